@@ -6,20 +6,18 @@ import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
 import { phase, type Runbook, type Step } from '../engine/step.ts'
+import { RestoreSequence } from '../steps/batches/sequence.ts'
 import { restoreClientSettings } from '../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
-import { commitGroupOffsets, translateGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../steps/restore/declared-users.ts'
-import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../steps/restore/schemas.ts'
-import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
-import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
+import { reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
 import { hours } from '../units.ts'
 
@@ -59,7 +57,8 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
       const withoutOtherLoads = stopEarlierLoadsFirst(sharing)
       const exclusively = (step: Step) => withoutClients(withoutOtherLoads(step))
       topics = () => tracker.topics(from.plan.valueOrNull())
-      const groups = translateGroupOffsets(from, clients)
+      const batches = new RestoreSequence({ restore: from, clients, live: null, guard: exclusively })
+      const { main } = batches
       return [
         phase(
           'look',
@@ -69,7 +68,8 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           from.plan.step,
           checkRestorePermissions(from),
           clients.step,
-          ...(sharing?.loaders === undefined ? [] : [withoutClients(startLoaderPods(from, sharing.loaders))]),
+          batches.order.step,
+          ...(sharing?.loaders === undefined ? [] : [withoutClients(startLoaderPods(main.restore, sharing.loaders))]),
         ),
         phase(
           'metadata',
@@ -78,27 +78,14 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
             unmanageTopics(from),
             deleteReplacedTopics(from),
             createRestoredTopics(from),
-            enterLoadMode(from),
+            batches.enterLoadMode(),
             restoreAcls(from),
             restoreQuotas(from),
             restoreClientSettings(from),
           ].map(exclusively),
         ),
-        phase(
-          'data',
-          'Records',
-          exclusively(preserveOffsets(from)),
-          exclusively(loadRecords(from)),
-          compareRestoredRecords(from),
-        ),
-        phase(
-          'finish',
-          'Settings and consumer groups',
-          restoreTopicConfigs(from),
-          groups.step,
-          commitGroupOffsets(groups),
-          ...manageTopics(from),
-        ),
+        phase('data', 'Records', batches.restoreFirstTopics(), ...main.load.map(exclusively), main.compare),
+        phase('finish', 'Settings and consumer groups', ...main.finish, ...manageTopics(from)),
         phase(
           'verify',
           'Verify',
@@ -106,7 +93,8 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           verifyRestoredTopics(from),
           ...restoreSchemas(from),
           checkSchemasOfRestore(from),
-          reportRestore(from, groups),
+          batches.openAll(),
+          reportRestore(from, batches.groups),
         ),
       ]
     },

@@ -90,7 +90,11 @@ export const composeRebuild = (
         lossy: null,
       }),
     },
-    openStore: async () => ({ store, keyring: null, saveOptions: () => Promise.reject(new Error('not needed')) }),
+    openStore: async () => ({
+      store,
+      keyring: null,
+      saveOptions: async () => ({ encryption: null, kdrVersion: '0', holder: 'test' }),
+    }),
     passwordOf: (user) => (user === 'alice' ? known('s3cret', 'test') : unknown(`no password for ${user}`, 'test')),
   })
   const scenario = { ...completeLossRunbook, steps }

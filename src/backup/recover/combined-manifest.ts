@@ -1,4 +1,4 @@
-// Builds the full backup of a recovered topic that exists only in memory: its manifest, metadata and segments.
+// Builds the full backup of recovered topics that exists only in memory: its manifest, metadata and segments.
 import { createHash } from 'node:crypto'
 import { omitUndefined, sumBy, unique } from '../../collections.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
@@ -19,7 +19,6 @@ import {
 import { withoutArchiveName } from '../format/stored-reasons.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import type { CombinedSegment } from './route-records.ts'
-import type { TopicSources } from './topic-sources.ts'
 
 export interface CombinedPartition {
   readonly segments: CombinedSegment[]
@@ -34,7 +33,8 @@ export const countCombinedRecords = (segments: readonly CombinedSegment[]): numb
 
 type CombinedIdentity = {
   readonly toTime: Instant | null
-  readonly sources: TopicSources
+  /** The names of the backup and of the saved copy. */
+  readonly base: string | undefined
   readonly saved: string | null
 }
 
@@ -68,11 +68,11 @@ const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, 
 
 /** Kafka keeps the ACLs of a deleted topic, and the settings of its groups. */
 export const buildCombinedMetadata = (
-  topic: TopicBackup,
+  topics: readonly TopicBackup[],
   groups: readonly GroupBackup[],
   source: BackupMetadata | undefined,
 ): BackupMetadata => ({
-  topics: [topic],
+  topics,
   acls: [],
   quotas: [],
   scramUsers: [],
@@ -83,14 +83,17 @@ export const buildCombinedMetadata = (
   inheritedSettings: source?.inheritedSettings ?? {},
 })
 
+/** `combined`: the partitions of each topic of `metadata`. */
 export const buildCombinedArchive = (
   request: CombinedIdentity,
   source: ArchiveManifest | null,
   metadata: BackupMetadata,
-  combined: readonly CombinedPartition[],
+  combined: readonly (readonly CombinedPartition[])[],
 ): RestoreArchive => {
-  const [topic] = metadata.topics as [TopicBackup]
-  const partitions = combined.map((each, partition) => toPartitionRow(topic, each, partition))
+  const byTopic = new Map(metadata.topics.map(({ name }, at) => [name, combined[at] ?? []]))
+  const partitions = metadata.topics.flatMap((topic, at) =>
+    (combined[at] ?? []).map((each, partition) => toPartitionRow(topic, each, partition)),
+  )
   const incomplete = unique(
     partitions.flatMap((row) => row.gaps.filter(isGapBackupFault).map(({ why }) => `${formatPartition(row)}: ${why}`)),
   )
@@ -98,8 +101,8 @@ export const buildCombinedArchive = (
     backup_date: source?.backup_date ?? formatInstant(request.toTime ?? 0),
     backup_type: 'full',
     kafka_brokers: '',
-    topics_count: 1,
-    topics: [topic.name],
+    topics_count: byTopic.size,
+    topics: [...byTopic.keys()],
     consumer_groups_count: metadata.groups.length,
     consumer_groups: metadata.groups.map(({ group }) => group),
     backup_size_bytes: sumBy(partitions, ({ bytes }) => bytes),
@@ -122,20 +125,19 @@ export const buildCombinedArchive = (
     ...omitUndefined({ inconsistent: source?.inconsistent }),
   }
   // A resumed run compares this digest: it must find the same records.
-  const shape = [
-    request.sources.base?.backup?.name,
-    request.saved,
-    partitions.map(({ start, records }) => [start, records]),
-  ]
+  const shape = [request.base, request.saved, partitions.map(({ start, records }) => [start, records])]
   const sha256 = createHash('sha256').update(JSON.stringify(shape)).digest('hex')
   return {
     manifest,
     backupManifest: buildBackupManifest(manifest, [], { offset: 0, length: 0, bytes: 0, sha256 }),
     metadata: async () => metadata,
     entry: (path) => Promise.reject(new RangeError(`a recovered topic has no entry ${path}`)),
-    segment: (_, { path }, signal) => {
+    segment: ({ topic }, { path }, signal) => {
       const [partition = 0, at = 0] = path.split('/').map(Number)
-      return combined[partition]?.segments[at]?.read(signal) ?? Promise.reject(new RangeError(`no segment ${path}`))
+      return (
+        byTopic.get(topic)?.[partition]?.segments[at]?.read(signal) ??
+        Promise.reject(new RangeError(`no segment ${path}`))
+      )
     },
   }
 }

@@ -45,6 +45,8 @@ export interface RecordLoadOptions {
   readonly mayWrite?: () => boolean
   /** In a sharded load, all workers write as one producer. */
   readonly producer?: ProducerIdentity
+  /** Gets each topic that another client writes to, and the load continues without it. Omitted: the load fails. */
+  readonly onForeignWrite?: ((topic: string) => void) | undefined
 }
 
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
@@ -93,6 +95,7 @@ class RecordLoader {
   /** Aborts all requests in flight. */
   #inFlightAbort = new AbortController()
   #sending: AbortSignal
+  readonly #cancelledTopics = new Set<string>()
 
   constructor(
     partitions: readonly PartitionToLoad[],
@@ -169,7 +172,9 @@ class RecordLoader {
       if (lane === null || next === undefined || (this.#memory > 0 && this.#memory + next.memory > MAX_OPEN_BYTES))
         return
       this.#memory += next.memory
-      this.#load(lane, lane.admit(next, this.#identity))
+      const sender = lane.admit(next, this.#identity)
+      if (this.#cancelledTopics.has(sender.topic)) this.#cancel(lane, sender)
+      else this.#load(lane, sender)
     }
   }
 
@@ -266,7 +271,12 @@ class RecordLoader {
         for (const [at, sender] of senders.entries()) {
           const { batch } = rows[at] as RawProduceBatch
           const answer = byName.get(sender.name) ?? noAnswer('the answer does not have this partition')
-          records += sender.handleResponse(batch, answer, now)
+          try {
+            records += sender.handleResponse(batch, answer, now)
+          } catch (error) {
+            this.#cancelTopicOrThrow(sender.topic, error)
+            continue
+          }
           if (answer.error !== null) sender.notBefore = now + RETRY_DELAY_MS
           this.#memory -= lane.review(sender)
         }
@@ -279,6 +289,20 @@ class RecordLoader {
         this.#inFlightBytes -= bytes
         this.#wake()
       })
+  }
+
+  #cancel(lane: BrokerLane, sender: PartitionSender): void {
+    sender.cancelled = true
+    this.#memory -= lane.review(sender)
+  }
+
+  #cancelTopicOrThrow(topic: string, error: unknown): void {
+    const { onForeignWrite } = this.#options
+    if (onForeignWrite === undefined || !hasCode(error, 'foreign-write')) throw error
+    onForeignWrite(topic)
+    this.#cancelledTopics.add(topic)
+    for (const lane of this.#lanes)
+      for (const sender of lane.open.keys()) if (sender.topic === topic) this.#cancel(lane, sender)
   }
 
   #fail(error: unknown): void {

@@ -39,8 +39,11 @@ export interface TopicRestorePlan {
   readonly target: string
   readonly partitions: number
   readonly replicationFactor: number
-  /** `replace`: the topic exists with other records, and kdr deletes it first. */
-  readonly was: 'missing' | 'there' | 'replace'
+  /**
+   * `replace`: the topic exists with other records, and kdr deletes it first. `written`: clients have created it or
+   * written to it, and kdr appends their records to those of the backup.
+   */
+  readonly was: 'missing' | 'there' | 'replace' | 'written'
   /** The id of the topic that kdr deletes; null: kdr deletes no topic, or does not know its id. */
   readonly replaces: string | null
   /** The records of that topic which the restore does not bring back, by its offsets; null: kdr deletes no topic. */
@@ -132,6 +135,8 @@ interface RestorePlanInput {
   /** The topics that get their retention from a declaration, and not from the backup. */
   readonly isDeclared?: (topic: string) => boolean
   readonly fit?: TargetFit
+  /** On a rebuilt cluster, a topic of clients is `written` instead of a reason to refuse. */
+  readonly keepsClientWrites?: boolean
 }
 
 /** A live topic has records that no backup has, so kdr never advises to delete it. */
@@ -177,6 +182,26 @@ const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicC
   const foreign = facts.find(({ checkpoint }) => checkpoint?.state === 'foreign')
   if (foreign?.checkpoint?.state !== 'foreign') return { selected, existing, was: 'there', because: null }
   return replace(`partition ${foreign.stored.partition} is not empty, and ${foreign.checkpoint.because}`)
+}
+
+/** A topic with the id that the backup has for it is the original, and no client has created it. */
+const markClientTopic = (input: RestorePlanInput, comparison: TopicComparison): TopicComparison => {
+  const { options, contents, ids, emptyTopics } = input
+  const {
+    selected: { name, source },
+    existing,
+    was,
+  } = comparison
+  if (existing === null || input.keepsClientWrites !== true || options.existing !== 'refuse') return comparison
+  if (emptyTopics.has(name) || ids.get(name) === source.id) return comparison
+  const isAutoCreated =
+    valueOr(existing.overrides, null)?.size === 0 &&
+    input.isDeclared?.(name) !== true &&
+    existing.partitions.every((extent) => extent.known && extent.value.end === 0n)
+  const replicas = Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers)
+  return was === 'replace' || (isAutoCreated && existing.replicationFactor < replicas)
+    ? { ...comparison, was: 'written' }
+    : comparison
 }
 
 /** The partitions of a topic that are incomplete in the backup, or may be. */
@@ -312,7 +337,7 @@ const planTopic = (
     partitions: source.partitions,
     replicationFactor,
     was,
-    replaces: was === 'replace' ? (input.ids.get(name) ?? null) : null,
+    replaces: was === 'replace' || was === 'written' ? (input.ids.get(name) ?? null) : null,
     unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
     load: fitted?.load ?? buildLoadModeConfigs(final.configs, largest, defaults),
     final: fitted?.final ?? final.configs,
@@ -513,7 +538,7 @@ const explainNewOffsets = (
 }
 
 export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
-  const comparisons = input.selected.map((selected) => compareTopic(input, selected))
+  const comparisons = input.selected.map((selected) => markClientTopic(input, compareTopic(input, selected)))
   const refused = findRefusal(input, comparisons)
   if (refused !== null) return refused
   const notRestored: NotRestoredItem[] = []

@@ -52,37 +52,39 @@ const listTopicsWith = (archives: Archives, test: (row: PartitionBackup) => bool
 /** For each topic, kdr reads only its newest segments that have a hole, or that one follows. */
 const MAX_SEGMENTS_PER_TOPIC = 4
 
-/** Those of these topics that have transactional batches. */
+/** Those of these topics that have transactional batches, each with the producer ids of its newest ones. */
 export const findTransactionalTopics = async (
   archives: Archives,
   topics: ReadonlySet<string>,
   signal: AbortSignal,
-): Promise<ReadonlySet<string>> => {
-  const [found, read] = [new Set<string>(), new Map<string, number>()]
+): Promise<ReadonlyMap<string, readonly bigint[]>> => {
+  const [found, read] = [new Map<string, readonly bigint[]>(), new Map<string, number>()]
   for (const archive of archives.toReversed())
     for (const row of archive.manifest.partitions) {
       // The marker of the only transaction may lie behind the end.
       if (!topics.has(row.topic) || !(hasHoles(row) || row.highWatermark !== row.end)) continue
       let next = -1n
       for (const segment of row.segments.toReversed()) {
-        if (found.has(row.topic) || (read.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) break
+        if ((read.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) break
         const dense = BigInt(segment.baseOffset) + BigInt(segment.records) === next
         next = BigInt(segment.baseOffset)
         if (dense) continue
         read.set(row.topic, (read.get(row.topic) ?? 0) + 1)
-        const isTransactional = (bytes: Buffer) => [...walkBatches(bytes)].some((batch) => batch.transactional)
-        if (await withBorrowedBuffer(archive.segment(row, segment, signal), isTransactional)) found.add(row.topic)
+        const ids = await withBorrowedBuffer(archive.segment(row, segment, signal), (bytes) =>
+          [...walkBatches(bytes)].flatMap(({ transactional, producerId }) => (transactional ? [producerId] : [])),
+        )
+        if (ids.length > 0) found.set(row.topic, unique([...(found.get(row.topic) ?? []), ...ids]))
       }
     }
   return found
 }
 
-const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(topic) || isChangelogTopic(topic)
+export const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(topic) || isChangelogTopic(topic)
 
 /** Topics whose records must match each other and the offsets of groups, and the topics that these groups read. */
 const findApplicationTopics = async (archives: Archives, selected: ReadonlySet<string>, signal: AbortSignal) => {
   const written = new Set([
-    ...(await findTransactionalTopics(archives, selected, signal)),
+    ...(await findTransactionalTopics(archives, selected, signal)).keys(),
     ...[...selected].filter(isStreamsTopic),
   ])
   const owned = [...written].filter(isStreamsTopic)

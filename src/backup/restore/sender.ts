@@ -69,6 +69,8 @@ export class PartitionSender {
   recovering = false
   loading = false
   ended = false
+  /** Another client has written to the topic: kdr sends nothing more. */
+  cancelled = false
   /** The time of the first error since the last stored batch; null if there is none. */
   stuckSince: number | null = null
   notBefore = 0
@@ -92,11 +94,13 @@ export class PartitionSender {
   }
 
   get done(): boolean {
+    if (this.cancelled) return this.#inFlight === 0 && !this.loading
     return this.ended && this.#sent.length === 0
   }
 
   /** The size of the next batch; null if kdr can send none now. */
   ready(now: number): number | null {
+    if (this.cancelled) return null
     if (this.recovering)
       return this.#inFlight === 0 && now >= this.notBefore ? (this.#sent[0]?.piece.batch.length ?? null) : null
     if (this.#inFlight >= (this.begun ? MAX_IN_FLIGHT : 1)) return null
@@ -131,6 +135,7 @@ export class PartitionSender {
     now: number,
   ): number {
     this.#inFlight -= 1
+    if (this.cancelled) return 0
     const sent = this.#sent.find(({ piece }) => piece.batch === batch)
     if (sent === undefined) throw new Error(`${this.name}: an answer to a batch that was not sent`)
     sent.answered = true

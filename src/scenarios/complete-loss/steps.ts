@@ -7,6 +7,9 @@ import { phase, type RunbookPart } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import type { Survey } from '../../model/survey.ts'
+import { keepFirstTarget } from '../../steps/batches/batch.ts'
+import { fenceUnrestoredTopics } from '../../steps/batches/order.ts'
+import { RestoreSequence } from '../../steps/batches/sequence.ts'
 import {
   type ApplicationProblems,
   checkApplicationHealth,
@@ -41,17 +44,16 @@ import {
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
-import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
+import { repairGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
 import { manageKeptTopics, manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
-import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
-import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
+import { expireOldRecords } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
-import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
@@ -121,7 +123,11 @@ export const buildCompleteLossSteps = ({
     const from = { options, open, chosen, plan: checkRestoreTarget(options, open, (now) => now.contents) }
     // Applications that kdr cannot stop reconnect by themselves. They are named, and do not hold up the recovery.
     const clients = findRunningClients(from)
-    const groups = translateGroupOffsets(from, clients)
+    const fence = fenceUnrestoredTopics(from, coverage)
+    const live = { fence, openStore, hasEarlierRun: () => lost.value().how === 'built' }
+    const startRegistry = () => startApplications('schema-registry', applications, health)
+    const batches = new RestoreSequence({ restore: from, clients, live, afterSchemas: () => [startRegistry()] })
+    const { main, result } = batches
     const problems: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
     const proof = {
@@ -147,6 +153,7 @@ export const buildCompleteLossSteps = ({
         applyDeployment(rebuild?.deployment ?? [], declared),
         waitForNewQuorum(),
         waitForNewBrokers(),
+        ...fence.steps,
         built.step,
         sendCanaryRecords({ ...proof, id: 'canary-when-built' }),
         from.plan.step,
@@ -161,35 +168,34 @@ export const buildCompleteLossSteps = ({
         'data',
         'Restore the data from the backup',
         clients.step,
+        batches.order.step,
         unmanageTopics(from),
         deleteReplacedTopics(from),
-        createRestoredTopics(from),
-        enterLoadMode(from),
-        preserveOffsets(from),
-        loadRecords(from),
-        compareRestoredRecords(from),
-        restoreTopicConfigs(
-          from,
-          'Compaction, limits and retention apply again. ' +
-            'A topic with records beyond its retention keeps them until you agree to their loss.',
-        ),
-        groups.step,
-        commitGroupOffsets(groups),
-        ...manageTopics(from, { isRebuilt: true }),
-        waitForOperators(from),
-        verifyRestoredTopics(from, (now) => findApplicationSkipReason(now, applications)),
-        reportRestore(from, groups, (saved, now) => [
+        keepFirstTarget(createRestoredTopics(from, { allowsMismatch: true })),
+        batches.enterLoadMode(),
+        batches.restoreFirstTopics(),
+        ...main.load,
+        main.compare,
+        ...main.finish,
+        main.verified.step,
+        ...batches.open(),
+        ...batches.restoreWrittenTopics(),
+        ...batches.finishWithClients(live),
+        ...manageTopics(result, { isRebuilt: true }),
+        waitForOperators(result),
+        verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
+        reportRestore(result, batches.groups, (saved, now) => [
           ...listUnrestoredUsers(saved, now),
           ...listUnrestoredSettings(saved, now),
         ]),
-        expireOldRecords(from),
+        expireOldRecords(result),
       ),
       phase(
         'services',
         'Start the services again',
         repairGroupOffsets(),
         ...restoreSchemas(from),
-        startApplications('schema-registry', applications, health),
+        startRegistry(),
         probeSchemaRegistry(null, () => (hasRegistry() ? null : 'there is no Schema Registry')),
         checkSchemasOfRestore(from, hasRegistry),
         startApplications('connect', applications, health),
@@ -203,6 +209,7 @@ export const buildCompleteLossSteps = ({
         verifyRecovery(proof),
         checkStability({ ...proof, interval: stability }),
         checkApplicationHealth((now) => listExpectedApplications(applications.value(), now), health, problems),
+        batches.requireGroupsOpen(),
         requireApplicationsBack(applications, problems),
       ),
     ]

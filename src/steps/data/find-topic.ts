@@ -1,14 +1,9 @@
 // The decisions of a topic's recovery: which backups it takes and what none of them has, what the recovered topic
 // consists of, and the report at the end.
-import {
-  createNextStartFinder,
-  getBackupStatus,
-  isGapBackupFault,
-  listGroupsWithOffsets,
-  type TopicBackup,
-} from '../../backup/format/manifest.ts'
+import { getBackupStatus, listGroupsWithOffsets, type TopicBackup } from '../../backup/format/manifest.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { loadManifestPair, openArchive } from '../../backup/read/read-archive.ts'
+import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import {
   type CombinedTopic,
   type CombineRequest,
@@ -300,8 +295,7 @@ export const findSavedCopy = async (
   for (const { name } of backups.filter((each) => isSavedCopy(each) && parseInstant(each.date) >= foundAt).reverse()) {
     const { manifest } = await loadManifestPair(store, name, signal)
     const rows = manifest.partitions.filter((row) => row.topic === topic && row.topicId === live?.shape.id)
-    const findNextStart = createNextStartFinder(manifest)
-    const ends = rows.map((row) => BigInt(row.gaps.find(isGapBackupFault)?.from ?? findNextStart(row)))
+    const ends = listSavedEnds(manifest, rows)
     if (rows.length === 0) continue
     if (listUnreadGroupReasons(manifest).length === 0) return { name, ends, onlyGroups: null }
     const metadata = await (await openArchive(store, name, keyring, signal)).metadata(signal)

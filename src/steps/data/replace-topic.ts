@@ -31,7 +31,7 @@ import { hours, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { getAccessPart, type RestoreContext, requireReadableChain } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
-import { toNewTopics } from '../restore/topics.ts'
+import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
 import type { TargetTrial } from '../restore/trial.ts'
 import type { RecoveryStoreOpener } from './context.ts'
 import {
@@ -45,7 +45,7 @@ import {
   type TopicIncident,
 } from './find-topic.ts'
 
-const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
+export const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
 
 /** The offsets of the topic after the end of its copy. */
 const countUnsaved = ({ extents }: LiveTopic, ends: SavedCopy['ends']): number =>
@@ -125,11 +125,11 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
     summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
   })
 
-const withoutTopic = (now: Survey, name: string): Survey =>
+export const withoutTopic = (now: Survey, name: string): Survey =>
   projectTopics(now, [{ name, partitions: 0, replicationFactor: 0 }], () => null)
 
 /** Kafka deletes the offsets of groups with their topic. */
-const withoutOffsets = (now: Survey, name: string): Survey => {
+export const withoutOffsets = (now: Survey, name: string): Survey => {
   const keepOthers = ({ offsets }: GroupContents) =>
     new PartitionMap([...offsets].filter(([{ topic }]) => topic !== name))
   return projectAccessAndGroups(now, (rights) => ({
@@ -168,7 +168,7 @@ export const planTopicRestore = (
       [`${plural(partitions.length, 'partition')}, ${plural(records, 'record')}`, ...notes].join('; '),
   })
 
-interface ReplacedTopic {
+export interface ReplacedTopic {
   readonly topic: string
   readonly id: string | null
   /** How far kdr has saved each partition; none for a topic that appeared during the run. */
@@ -205,7 +205,7 @@ const checkOffsetsSaved = (now: Survey, topic: string, saved: SavedCopy | null):
 }
 
 /** Whether kdr has created this topic for the load. */
-const isRecreatedByKdr = (live: LiveTopic, replaced: string | null): boolean =>
+export const isRecreatedByKdr = (live: LiveTopic, replaced: string | null): boolean =>
   isInLoadMode(live) && (live.shape.id === null ? countOffsets(live.extents) === 0 : live.shape.id !== replaced)
 
 const checkReplaced = (now: Survey, { topic, id }: ReplacedTopic): StepProgress => {
@@ -235,7 +235,13 @@ const deleteTopicById = async (world: WriteWorld, { topic, id }: ReplacedTopic, 
 /** How often kdr races a client that creates the topic, with auto.create.topics.enable. */
 const MAX_REPLACE_ATTEMPTS = 5
 
-const replaceTopic = async (world: WriteWorld, restore: RestoreContext, target: ReplacedTopic, signal: AbortSignal) => {
+/** Throws `records-unsaved` before it would delete a record that no copy has, and `topic-not-created`. */
+export const replaceTopic = async (
+  world: WriteWorld,
+  restore: RestoreContext,
+  target: ReplacedTopic,
+  signal: AbortSignal,
+) => {
   const { topic } = target
   let replaced = target
   for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS; attempt += 1) {
@@ -253,7 +259,7 @@ const replaceTopic = async (world: WriteWorld, restore: RestoreContext, target: 
       if (live.shape.id !== replaced.id) replaced = { topic, id: live.shape.id, ends: [] }
       await deleteTopicById(world, replaced, signal)
     }
-    const planned = toNewTopics(restore, restore.plan.value().topics)
+    const planned = toNewTopics(restore, getTopicPlans(restore, { topics: [topic] }))
     const create = async () => (await world.change.restore.createTopics(planned, signal)).get(topic)
     const refused = await poll(world.clock, create, {
       until: (why) => !isStillBeingDeleted(why),

@@ -65,7 +65,7 @@ export const judgeRestoreConsistency = async (
   const unchecked =
     cut === undefined || lossy !== null || hasConsistentCut(cut)
       ? []
-      : [...(await findTransactionalTopics(archives, restored, signal))]
+      : [...(await findTransactionalTopics(archives, restored, signal)).keys()]
   const applications = [
     ...(archives.at(-1)?.manifest.inconsistent ?? []).filter(({ topics }) => topics.some((one) => restored.has(one))),
     ...unrewound.map((topic) => ({ what: `topic ${topic}`, why: NO_EARLIER_BACKUP_REASON })),

@@ -15,7 +15,7 @@ import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
@@ -29,7 +29,7 @@ import {
   restoresData,
 } from './context.ts'
 
-type GroupOffsetsToRestore = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
+export type GroupOffsetsToRestore = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
 
 export interface GroupRestorePlan {
   readonly groups: GroupOffsetsToRestore
@@ -40,6 +40,8 @@ export interface GroupRestorePlan {
   readonly unset: readonly string[]
   /** The names of the share groups. */
   readonly shareGroups: readonly string[]
+  /** Groups that run too early, where the restore sets their offsets once they have stopped. */
+  readonly running: GroupOffsetsToRestore
 }
 
 /** Offsets whose next records have expired, with the offset before those records. */
@@ -112,7 +114,11 @@ const describeExpiredRange = (
   return [{ what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`, why }]
 }
 
-const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [], shareGroups: [] }
+/** False also if the groups could not be read. */
+export const isRunningIn = (now: Survey, group: string): boolean =>
+  isGroupRunning(valueOr(getAccessPart(now, 'groups'), null)?.get(group) ?? { state: 'Dead' })
+
+const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [], shareGroups: [], running: [] }
 
 const resolveGroupPlan = async (
   restore: RestoreContext,
@@ -172,6 +178,8 @@ const resolveGroupPlan = async (
     ...clients.empty,
   ])
   const restored: GroupOffsetsToRestore[number][] = []
+  const waiting: GroupOffsetsToRestore[number][] = []
+  const loaded = new Set(clients.loaded)
   for (const group of lost) {
     notRestored.push({ what: `group ${group}`, why: 'the backup lists the group without an offset' })
     behind.push(group)
@@ -180,6 +188,14 @@ const resolveGroupPlan = async (
     const what = `group ${group.group}`
     const offsets = await translateOffsets(group)
     if (offsets.length === 0) continue
+    if (
+      restore.watch !== undefined &&
+      isRunningIn(now, group.group) &&
+      offsets.some(({ topic }) => loaded.has(topic))
+    ) {
+      waiting.push({ group: group.group, offsets: offsets.filter(({ topic }) => loaded.has(topic)) })
+      continue
+    }
     const conflict = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
     if (conflict !== null) {
       notRestored.push({ what, why: conflict.why })
@@ -190,12 +206,22 @@ const resolveGroupPlan = async (
     notRestored.push(...offsets.flatMap((offset) => describeExpiredRange(group.group, offset, expired)))
   }
   const unset = listUncommittedGroups(now, { groups: restored }) ?? []
-  return { target: { groups: restored, notRestored, behind: unique(behind), unset, shareGroups: [...shareGroups] } }
+  const misplaced = unique(behind).filter((name) => !waiting.some(({ group }) => group === name))
+  return {
+    target: {
+      groups: restored,
+      notRestored,
+      behind: misplaced,
+      unset,
+      shareGroups: [...shareGroups],
+      running: waiting,
+    },
+  }
 }
 
 export const translateGroupOffsets = (
   restore: RestoreContext,
-  clients: Decision<ClientBaseline>,
+  clients: Pick<Decision<ClientBaseline>, 'value'>,
 ): Decision<GroupRestorePlan> =>
   decide<GroupRestorePlan>({
     id: 'map-groups',
@@ -237,9 +263,8 @@ const listOvertakingGroups = (
   { unset }: GroupRestorePlan,
   missing: readonly string[],
 ): readonly string[] => {
-  const existing = valueOr(getAccessPart(now, 'groups'), null)
   const left = new Set(missing)
-  return unset.filter((group) => !left.has(group) && isGroupRunning(existing?.get(group) ?? { state: 'Dead' }))
+  return unset.filter((group) => !left.has(group) && isRunningIn(now, group))
 }
 
 /** Share groups that Kafka has refused, for the report. A group that has read further since has its offsets. */
@@ -254,8 +279,25 @@ export const listUnrestoredShareGroups = (now: Survey, plan: GroupRestorePlan): 
   })
 }
 
-export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step => {
-  /** Why Kafka refused share groups in this process. They do not hold up the others: the report names them. */
+/** Throws Kafka's errors, such as that for a group with members. */
+export const writeGroupOffsets = (
+  { change: { restore } }: WriteWorld,
+  { group, offsets }: GroupOffsetsToRestore[number],
+  shareGroups: readonly string[],
+  signal: AbortSignal,
+) =>
+  shareGroups.includes(group)
+    ? restore.setShareGroupOffsets(group, offsets, signal)
+    : restore.commitOffsets(group, offsets, signal)
+
+/** `onRefused` gets each consumer group that has started meanwhile. Without it, such a group ends the run. */
+export const commitGroupOffsets = (
+  groupPlan: Decision<GroupRestorePlan>,
+  onRefused?: (group: string) => void,
+): Step => {
+  /** A consumer may start, and move on, as soon as its group has these offsets. */
+  const committed = new Set<string>()
+  /** Why Kafka refused groups in this process. They do not hold up the others: the report names them. */
   const refused = new Map<string, string>()
   return act<{ readonly groups: readonly string[] }>({
     id: 'commit-groups',
@@ -274,7 +316,8 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
       const missing = listUncommittedGroups(now, groupPlan.value())
       if (missing === null) return { unknown: GROUPS_UNREADABLE }
       const overtaking = listOvertakingGroups(now, groupPlan.value(), missing)
-      if (overtaking.length > 0)
+      for (const group of overtaking) onRefused?.(group)
+      if (overtaking.length > 0 && onRefused === undefined)
         return {
           blocked:
             `${joinTruncated(overtaking)} started before kdr had set its offsets, ` +
@@ -294,16 +337,19 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
     }),
     act: async (world, { groups }, signal) => {
       refused.clear()
-      const { restore } = world.change
-      await mapConcurrently(
-        selectPlannedGroups(groupPlan.value(), groups),
-        PARALLEL_COMMITS,
-        async ({ group, offsets }) => {
-          if (!groupPlan.value().shareGroups.includes(group)) return restore.commitOffsets(group, offsets, signal)
-          const onRefused = unlessAborted(signal, (error) => refused.set(group, `${group}: ${errorMessage(error)}`))
-          await restore.setShareGroupOffsets(group, offsets, signal).catch(onRefused)
-        },
-      )
+      const { shareGroups } = groupPlan.value()
+      await mapConcurrently(selectPlannedGroups(groupPlan.value(), groups), PARALLEL_COMMITS, async (planned) => {
+        const { group } = planned
+        try {
+          await writeGroupOffsets(world, planned, shareGroups, signal)
+          committed.add(group)
+        } catch (error) {
+          const isShareGroup = shareGroups.includes(group)
+          if (signal.aborted || (!isShareGroup && onRefused === undefined)) throw error
+          refused.set(group, `${group}: ${errorMessage(error)}`)
+          if (!isShareGroup) onRefused?.(group)
+        }
+      })
     },
     expect: (now) =>
       projectAccessAndGroups(now, (rights) => {
@@ -318,7 +364,10 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
         return { ...rights, groups: known(all, 'projected') }
       }),
     done: (now) => {
-      const missing = listUncommittedGroups(now, groupPlan.value())?.filter((group) => !refused.has(group))
+      const hasMovedOn = (group: string) => committed.has(group) && isRunningIn(now, group)
+      const missing = listUncommittedGroups(now, groupPlan.value())?.filter(
+        (group) => !refused.has(group) && !hasMovedOn(group),
+      )
       if (missing === undefined) return { state: 'unknown', detail: GROUPS_UNREADABLE }
       if (missing.length > 0)
         return { state: 'not-started', detail: `${joinTruncated(missing, 3)} do not have their offsets yet` }

@@ -44,13 +44,29 @@ export interface ChosenBackup {
 
 type ProgressWorld = Pick<ReadWorld, 'clock' | 'reportProgress'>
 
+/** Takes the topics that clients write to out of the plan, so that the restore of the others continues. */
+export interface ClientWriteWatch {
+  /** Compares what these partitions have gained since the last call with the backup. */
+  readonly check: (
+    now: Survey,
+    world: Pick<ReadWorld, 'backup' | 'kafka' | keyof ProgressWorld>,
+    signal: AbortSignal,
+  ) => Promise<void>
+  readonly hold: (topic: string) => void
+  readonly isHeld: (topic: string) => boolean
+  /** The brokers have stored every record of the remaining topics at its planned offset. */
+  readonly markLoaded: () => void
+}
+
 export interface RestoreContext {
   readonly options: RestoreOptions
   readonly open: (world: ProgressWorld, signal: AbortSignal, chosen?: ChosenBackup['archives']) => Promise<RestoreChain>
   readonly chosen: Decision<ChosenBackup>
   readonly plan: Decision<RestorePlan>
   /** Missing where the restore cannot be sharded, as on a cluster that is rebuilt. */
-  readonly sharing?: ShardedLoadSetup
+  readonly sharing?: ShardedLoadSetup | undefined
+  /** Omitted: a write of a client ends the run. */
+  readonly watch?: ClientWriteWatch
 }
 
 /** Opens a chain on the first call. A failed attempt is not cached. */
@@ -253,7 +269,7 @@ export const omitManagedTopics = (now: Survey, plans: readonly TopicRestorePlan[
  */
 export const needsReplacement = ({ partitions }: Survey, { target, was, replaces }: TopicRestorePlan): boolean => {
   const id = partitions.known ? (partitions.value.topic(target)?.id ?? null) : null
-  return was === 'replace' && (replaces === null || id === null || id === replaces)
+  return (was === 'replace' || was === 'written') && (replaces === null || id === null || id === replaces)
 }
 
 export const restoresData = ({ options }: Pick<RestoreContext, 'options'>): boolean => options.what !== 'metadata'
@@ -294,7 +310,7 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
         !(extent.start === extent.end && extent.end <= plan.base)
       )
     })
-    if (foreign.length === 0) return null
+    if (foreign.length === 0 || restore.watch !== undefined) return null
     const instead = `stop the applications that write to it; then ${adviseOnForeignRecords()}`
     return buildRefusal(
       'only-ours',
@@ -369,7 +385,11 @@ export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[])
   sumBy(partitions, ({ gone }) => gone)
 
 /** Done when every partition ends at its planned offset. */
-export const checkLoadProgress = (restore: RestoreContext, now: Survey, mayHaveGrown = false): StepProgress => {
+export const checkLoadProgress = (
+  restore: RestoreContext,
+  now: Survey,
+  mayHaveGrown = restore.watch !== undefined,
+): StepProgress => {
   if (!now.contents.known) return { state: 'unknown', detail: `${TOPICS_UNREADABLE}: ${now.contents.why}` }
   const { partitions } = restore.plan.value()
   const unreadable = describeUnreadableOffsets(now, partitions)

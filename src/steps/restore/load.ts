@@ -84,8 +84,9 @@ const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): Write
 
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const plans = restore.plan.value().partitions.filter(({ how, base }) => how === 'preserved' && base > 0n)
-  const { now, leaders } = await waitForHighWatermarks(world, plans, startsBeforeBaseOffset, signal)
-  const pending = plans.filter((plan) => startsBeforeBaseOffset(now, plan))
+  const { watch } = restore
+  const { now, leaders } = await waitForHighWatermarks(world, plans, startsBeforeBaseOffset, signal, watch)
+  const pending = listPartitionsBeforeBaseOffset(restore, now)
   await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) =>
     assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal),
   )
@@ -106,8 +107,12 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   })
   const total = sumBy(fills, ({ next, end }) => Number(end - next))
   const ports = { clock: world.clock, restore: world.change.restore }
-  await loadPartitions(fills, ports, buildLoadOptions(world, null, { total, unit: 'offsets' }), signal)
-  const deletions = pending.map((plan) => ({ ...toTargetPartition(plan), before: plan.base }))
+  const options = { ...buildLoadOptions(world, null, { total, unit: 'offsets' }), onForeignWrite: watch?.hold }
+  await loadPartitions(fills, ports, options, signal)
+  const deletions = listPartitionsBeforeBaseOffset(restore, now).map((plan) => ({
+    ...toTargetPartition(plan),
+    before: plan.base,
+  }))
   await world.change.restore.deleteRecords(deletions, signal)
 }
 
@@ -117,6 +122,7 @@ const resolveWithOffsets =
   async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
     if (!restoresData(restore)) return { nothing: 'no data is restored' }
     const now = await world.survey(['contents'])
+    await restore.watch?.check(now, world, world.clock.deadline(LOAD_STEP_TIMEOUT_MS))
     const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
     return unreadable === null ? resolve(now) : { unknown: unreadable }
   }
@@ -167,8 +173,10 @@ const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal
     if (sharing?.loaders === undefined)
       throw new KdrError('this run began with pods, and cannot continue here', { code: 'no-store', exit: 'usage' })
     await coordinateLoaderPods({ world, restore, sharing, source }, sharing.loaders, signal)
-  } else if (shards === 1) await loadPlannedPartitions(world, source, plan.partitions, {}, signal)
-  else if (sharing === undefined)
+  } else if (shards === 1) {
+    await loadPlannedPartitions(world, { ...source, watch: restore.watch }, plan.partitions, {}, signal)
+    restore.watch?.markLoaded()
+  } else if (sharing === undefined)
     throw new KdrError('this run began with several kdr, and cannot continue here', { code: 'no-store', exit: 'usage' })
   else await coordinateShards({ world, restore, sharing, source }, shards, signal)
 }

@@ -19,6 +19,7 @@ import { poll } from '../../ports/retry.ts'
 import type { WritePorts, WriteWorld } from '../../ports/world.ts'
 import { days, formatBytes, formatDuration, minutes, seconds } from '../../units.ts'
 import {
+  type ClientWriteWatch,
   computeCompareConcurrency,
   countUnloadedRecords,
   findTargetExtent,
@@ -132,12 +133,16 @@ export const waitForHighWatermarks = async (
   all: readonly PartitionRestorePlan[],
   hasWork: (now: Survey, plan: PartitionRestorePlan) => boolean,
   signal: AbortSignal,
+  watch?: ClientWriteWatch,
 ): Promise<{ readonly now: Survey; readonly leaders: ReadonlyPartitionMap<number> }> => {
   let reported: string | null = null
   const read = async () => {
     const now = await world.survey(['contents'])
+    await watch?.check(now, world, signal)
     // A partition that could not be read may have work left.
-    const plans = all.filter((plan) => findTargetExtent(now, plan) === null || hasWork(now, plan))
+    const plans = all.filter(
+      (plan) => !watch?.isHeld(plan.target) && (findTargetExtent(now, plan) === null || hasWork(now, plan)),
+    )
     const leaders = await readLeaders(world, plans, signal)
     const byLeader = [...groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(
       ([broker]) => broker >= 0,
@@ -170,6 +175,7 @@ export const waitForHighWatermarks = async (
 export interface LoadSource {
   readonly options: Pick<RestoreOptions, 'toTime' | 'bytesPerSecond'>
   readonly stored: StoredPartitions
+  readonly watch?: ClientWriteWatch | undefined
 }
 
 /** For a sharded load: the lease check, the common producer, and a progress note about the other shards. */
@@ -241,10 +247,11 @@ export const loadPlannedPartitions = async (
 ): Promise<void> => {
   if (plans.length === 0) return
   const { toTime, bytesPerSecond } = source.options
-  const { now, leaders } = await waitForHighWatermarks(world, plans, hasUnloadedRecords, signal)
-  const left = plans.filter((plan) => hasUnloadedRecords(now, plan))
-  await verifyLoadedRecords(world, source, left, now, signal)
   const sampled = new Set(samplePartitionPlans(plans))
+  const { watch } = source
+  const { now, leaders } = await waitForHighWatermarks(world, plans, hasUnloadedRecords, signal, watch)
+  const left = plans.filter((plan) => !watch?.isHeld(plan.target) && hasUnloadedRecords(now, plan))
+  if (watch === undefined) await verifyLoadedRecords(world, source, left, now, signal)
   const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {
     const restored = plan.records - Number(countUnloadedRecords(now, plan))
     const partitionBackup = getStoredPartition(source.stored, plan)
@@ -263,6 +270,7 @@ export const loadPlannedPartitions = async (
   const options = {
     ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, left), unit: 'records', others }),
     ...shared,
+    onForeignWrite: watch?.hold,
   }
   await loadPartitions(left.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
   const rest = left.filter((plan) => !isSchemasPartition(plan))

@@ -235,6 +235,9 @@ const findTopicsWrittenSince = async (
       hasLoadModeConfigs(existing.overrides.value)
     )
       continue
+    // Without records to compare, only the settings tell a restored topic from one that a client has created.
+    const lacksSettings = existing.overrides.value.size === 0 && Object.keys(source.configs ?? {}).length > 0
+    if (lacksSettings && facts.every(({ records }) => records === 0)) continue
     const all = await Promise.all(
       facts.map((one) => {
         const extent = existing.partitions[one.stored.partition]
@@ -383,6 +386,7 @@ export const resolveRestorePlan = async (
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
     emptyTopics,
+    keepsClientWrites: rebuilt !== null,
     keepOld: rebuilt !== null && !options.restoreRetention,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }

@@ -15,6 +15,7 @@ import { projectTopics } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
 import {
   indexTopicPlans,
+  needsReplacement,
   type RestoreContext,
   requireReadableChain,
   restoresData,
@@ -97,7 +98,15 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
       const replaced = restore.plan.value().topics.flatMap(({ was, target }) => (was === 'replace' ? [target] : []))
       if (replaced.length === 0) return { nothing: 'no topic has to be replaced' }
       await requireReadableChain(restore, world)
-      const left = filterExistingTopics(await world.survey(['contents']), replaced)
+      const now = await world.survey(['partitions', 'contents'])
+      // At a resume, the name may belong to a topic that is restored and open.
+      const old = getTopicPlans(restore, { topics: replaced }).filter(
+        (plan) => world.hasSettled?.('create-topics') !== true || needsReplacement(now, plan),
+      )
+      const left = filterExistingTopics(
+        now,
+        old.map(({ target }) => target),
+      )
       if (left === null) return { unknown: TOPICS_UNREADABLE }
       return left.length === 0 ? { nothing: 'they are already deleted' } : { target: { topics: left } }
     },
@@ -125,10 +134,13 @@ export const toNewTopics = (restore: RestoreContext, plans: readonly TopicRestor
     configs: getInitialTopicConfigs(restore, plan),
   }))
 
-const checkTopicsCreated = (restore: RestoreContext, now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
+const checkTopicsCreated = (
+  now: Survey,
+  { topics }: RestoreTopicsTarget,
+  mismatch: string | undefined,
+): StepProgress => {
   const existing = filterExistingTopics(now, topics)
   if (existing === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
-  const [mismatch] = describeTopicMismatches(now, getTopicPlans(restore, { topics }))
   if (mismatch !== undefined)
     return { state: 'not-started', detail: mismatch, fatalReason: `${mismatch}; ${adviseOnMismatch()}` }
   const measure = { done: existing.length, total: topics.length, unit: 'topics' }
@@ -146,7 +158,8 @@ const formatCreateCommand = (
   return commands.kafka('kafka-topics', ['--create', '--topic', name, ...shape, ...settings])
 }
 
-export const createRestoredTopics = (restore: RestoreContext): Step =>
+/** `allowsMismatch`: a later step replaces the topics that clients have created. */
+export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch = false } = {}): Step =>
   act<RestoreTopicsTarget>({
     id: 'create-topics',
     title: 'Create the topics',
@@ -163,7 +176,7 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
       const existing = filterExistingTopics(now, planned)
       if (existing === null) return { unknown: TOPICS_UNREADABLE }
       const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
-      if (mismatch !== undefined) return { blocked: mismatch, hint: adviseOnMismatch() }
+      if (mismatch !== undefined && !allowsMismatch) return { blocked: mismatch, hint: adviseOnMismatch() }
       const found = new Set(existing)
       const missing = planned.filter((name) => !found.has(name))
       return missing.length === 0 ? { nothing: 'every topic already exists' } : { target: { topics: missing } }
@@ -196,5 +209,10 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
       withTopicOverrides(restore, now, target, (plan) =>
         known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected'),
       ),
-    done: (now, target) => checkTopicsCreated(restore, now, target),
+    done: (now, target) =>
+      checkTopicsCreated(
+        now,
+        target,
+        allowsMismatch ? undefined : describeTopicMismatches(now, getTopicPlans(restore, target))[0],
+      ),
   })

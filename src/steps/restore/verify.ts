@@ -17,7 +17,7 @@ import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact } from '../../collections.ts'
-import { type Decision, decide, inspect, perform, type Step } from '../../engine/step.ts'
+import { type Decision, decide, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { findLack } from '../../model/capabilities.ts'
@@ -253,8 +253,39 @@ interface RestoreCheck {
   readonly topics: number
   /** Every partition was seen to end after its last record, so later records are those of clients. */
   readonly wasLoaded: boolean
-  /** Since then, the settings belong to the owners of the topics again. */
-  readonly wasVerified: boolean
+  /** Since then, the settings of the topic belong to its owners again. */
+  readonly wasVerified: (topic: string) => boolean
+}
+
+export const checkRestoredTopics = (
+  restore: RestoreContext,
+  now: Survey,
+  { topics, wasLoaded, wasVerified }: RestoreCheck,
+): StepProgress => {
+  if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
+  const loaded = checkLoadProgress(restore, now, wasLoaded)
+  if (loaded.state !== 'done') return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
+  const [returned] = listPartitionsBeforeBaseOffset(restore, now)
+  if (returned !== undefined) {
+    const detail =
+      `${formatTargetPartition(returned)} begins with empty records again: ` +
+      'its broker died before it saved their deletion. Run the same command again to delete them'
+    return { state: 'not-started', detail, fatalReason: detail }
+  }
+  const [mismatch] = describeTopicMismatches(
+    now,
+    omitManagedTopics(now, restore.plan.value().topics).filter(({ target }) => !wasVerified(target)),
+  )
+  if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
+  const unreadable = listUnreadableConfigs(restore, now)
+  if (unreadable.length > 0)
+    return { state: 'unknown', detail: `the settings of ${joinTruncated(unreadable, 3)} could not be read` }
+  const mismatched = listMismatchedConfigs(restore, now).filter(
+    (topic) => !wasVerified(topic) || hasLoadModeConfigs(findTopicOverrides(now, topic) ?? new Map()),
+  )
+  if (mismatched.length > 0)
+    return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
+  return { state: 'done', detail: `the backup matches ${plural(topics, 'topic')}; ${loaded.detail}` }
 }
 
 /** `skipReason` says why the result can no longer be checked, for example because applications write again. */
@@ -272,36 +303,14 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     resolve: async (world) => {
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
       if (nothing !== null) return { nothing }
-      const wasVerified = world.hasSettled?.('verify-restore') === true
-      const wasLoaded = wasVerified || world.hasSettled?.(LOAD_STEP_ID) === true
+      const isRepeated = world.hasSettled?.('verify-restore') === true
+      const open = new Set(world.listOpened?.().flatMap(({ topics }) => topics))
+      const wasVerified = (topic: string) => isRepeated || open.has(topic)
+      const wasLoaded = isRepeated || open.size > 0 || world.hasSettled?.(LOAD_STEP_ID) === true
       return { target: { topics: restore.plan.value().topics.length, wasLoaded, wasVerified } }
     },
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`,
-    done: (now, { topics, wasLoaded, wasVerified }) => {
-      if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
-      const loaded = checkLoadProgress(restore, now, wasLoaded)
-      if (loaded.state !== 'done')
-        return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
-      const [returned] = listPartitionsBeforeBaseOffset(restore, now)
-      if (returned !== undefined) {
-        const detail =
-          `${formatTargetPartition(returned)} begins with empty records again: ` +
-          'its broker died before it saved their deletion. Run the same command again to delete them'
-        return { state: 'not-started', detail, fatalReason: detail }
-      }
-      const [mismatch] = describeTopicMismatches(now, omitManagedTopics(now, restore.plan.value().topics))
-      if (mismatch !== undefined && !wasVerified)
-        return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
-      const unreadable = listUnreadableConfigs(restore, now)
-      if (unreadable.length > 0)
-        return { state: 'unknown', detail: `the settings of ${joinTruncated(unreadable, 3)} could not be read` }
-      const mismatched = listMismatchedConfigs(restore, now).filter(
-        (topic) => !wasVerified || hasLoadModeConfigs(findTopicOverrides(now, topic) ?? new Map()),
-      )
-      if (mismatched.length > 0)
-        return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
-      return { state: 'done', detail: `the backup matches ${plural(topics, 'topic')}; ${loaded.detail}` }
-    },
+    done: (now, check) => checkRestoredTopics(restore, now, check),
   })
 
 const listBackupGaps = async (
@@ -366,7 +375,7 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
 
 export const reportRestore = (
   restore: RestoreContext,
-  groupPlan: Decision<GroupRestorePlan>,
+  groupPlan: Pick<Decision<GroupRestorePlan>, 'value'>,
   listUnrestored = listUnrestoredPasswords,
 ): Step =>
   decide<RestoreReport & { readonly shortfalls: readonly Shortfall[] }>({

@@ -12,6 +12,7 @@ it('the preview reads each missing group only a few times', () => {
     notRestored: [],
     behind: [],
     unset: [],
+    running: [],
     shareGroups: [],
   }
   let reads = 0

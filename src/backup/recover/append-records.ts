@@ -1,0 +1,184 @@
+// Appends the records of a topic's later incarnations to those of the original, and finds where each group continues.
+
+import type { DecodedRecord } from '../../model/batches/records.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { SavedGroup } from '../../model/saved-survey.ts'
+import type { Instant } from '../../units.ts'
+import { type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
+import { maxOffset } from '../offsets.ts'
+import type { CombinedPartition } from './combined-manifest.ts'
+import { findLoadedRecords } from './compare-records.ts'
+import type { StoredTopic } from './incarnations.ts'
+import {
+  appendPartition,
+  detectPartitioner,
+  partitionByMurmur2,
+  type SegmentRewriter,
+  toUnchangedSegment,
+} from './route-records.ts'
+import type { TopicPart } from './topic-sources.ts'
+
+export interface CombineContext {
+  readonly request: {
+    readonly topic: string
+    readonly toTime: Instant | null
+    readonly laterOffsets: readonly SavedGroup[]
+  }
+  readonly rewrite: SegmentRewriter
+  readonly warnings: string[]
+  readonly signal: AbortSignal
+}
+
+/** How far a group has read the appended records of each partition. */
+interface AppendedReads {
+  readonly firstUnread: Map<number, bigint>
+  /** The records that it has read, in all and before `firstUnread`. */
+  readonly read: Map<number, { all: number; leading: number }>
+}
+
+export const listTopicGroups = async (stored: StoredTopic | null, topic: string, signal: AbortSignal) =>
+  (stored === null ? [] : listGroupsWithOffsets(await stored.archive.metadata(signal)))
+    .map((group) => ({ ...group, offsets: group.offsets.filter((offset) => offset.topic === topic) }))
+    .filter(({ offsets }) => offsets.length > 0)
+
+export interface LaterTopic {
+  readonly part: Pick<TopicPart, 'interrupted'>
+  readonly stored: StoredTopic
+  readonly groups: readonly GroupBackup[]
+}
+
+/** Says where a record of a later incarnation goes. Records without a key keep their order. */
+const createPartitionChooser = async (
+  { request: { topic }, warnings, signal }: CombineContext,
+  combined: readonly CombinedPartition[],
+  { partitions }: StoredTopic,
+): Promise<(record: DecodedRecord, from: number) => number> => {
+  const count = combined.length
+  if (partitions.length === count) return (_, from) => from
+  let found = await detectPartitioner(
+    combined.map(({ segments }) => segments),
+    signal,
+  )
+  if (found === 'any' && count > 1)
+    found = await detectPartitioner(
+      partitions.map(({ segments }) => segments.map(toUnchangedSegment)),
+      signal,
+    )
+  const partitioner = typeof found === 'string' ? partitionByMurmur2 : found
+  const doubt =
+    `no partitioner that kdr knows explains the keys of ${topic}: it places the appended records as the Java client ` +
+    'would, so a key may now be in two partitions'
+  return ({ key }, from) => {
+    if (key === null) return from % count
+    if (found === 'none' && !warnings.includes(doubt)) warnings.push(doubt)
+    return partitioner(key, count)
+  }
+}
+
+/** Counts the records that it has appended, and those that an interrupted load has written. */
+const appendLaterTopic = async (
+  context: CombineContext,
+  combined: readonly CombinedPartition[],
+  ends: bigint[],
+  { part, stored, groups }: LaterTopic,
+  progress: ReadonlyMap<string, AppendedReads>,
+): Promise<{ readonly count: number; readonly loaded: number }> => {
+  const { request, rewrite, warnings, signal } = context
+  const choose = await createPartitionChooser(context, combined, stored)
+  const earlier = combined.map(({ segments }) => [...segments])
+  let [count, loaded] = [0, 0]
+  for (const source of stored.partitions) {
+    const loadable = stored.partitions.length === earlier.length ? (earlier[source.partition] ?? []) : earlier.flat()
+    const fromLoad = part.interrupted ? await findLoadedRecords(source, loadable, signal) : null
+    loaded += fromLoad?.count ?? 0
+    const isKept = ({ timestamp, offset }: DecodedRecord): boolean =>
+      (request.toTime === null || timestamp <= request.toTime) && fromLoad?.has(offset) !== true
+    if (source.gaps.some(isGapBackupFault))
+      warnings.push(`${stored.archive.manifest.name} lacks records of ${formatPartition(source)}`)
+    const readers = Array.from(progress, ([name, state]) => {
+      const committed = groups
+        .find(({ group }) => group === name)
+        ?.offsets.find((at) => at.partition === source.partition)
+      // A consumer that outlived the deletion may have committed its offset of the earlier topic.
+      const next = BigInt(committed?.offset ?? -1)
+      return { ...state, next: next > source.end ? -1n : next }
+    })
+    const onRecord = (sourceOffset: bigint, partition: number, offset: bigint): void => {
+      count += 1
+      for (const { next, firstUnread, read } of readers) {
+        if (sourceOffset >= next) {
+          if (!firstUnread.has(partition)) firstUnread.set(partition, offset)
+          continue
+        }
+        const counts = read.get(partition) ?? { all: 0, leading: 0 }
+        counts.all += 1
+        if (!firstUnread.has(partition)) counts.leading += 1
+        read.set(partition, counts)
+      }
+    }
+    const choosePartition = (record: DecodedRecord) => (isKept(record) ? choose(record, source.partition) : null)
+    for (const [partition, segment] of await appendPartition(
+      rewrite,
+      { source, choosePartition, ends, onRecord },
+      signal,
+    ))
+      combined[partition]?.segments.push(segment)
+  }
+  return { count, loaded }
+}
+
+/** A group continues at the first record that it has not read, in whichever incarnation that was. */
+const placeGroup = (
+  { topic, laterOffsets }: CombineContext['request'],
+  combined: readonly CombinedPartition[],
+  ends: readonly bigint[],
+  {
+    group,
+    old,
+    progress,
+  }: { readonly group: GroupBackup; readonly old: GroupBackup | undefined; readonly progress: AppendedReads },
+) => {
+  const surveyed = laterOffsets.find((each) => each.group === group.group)?.offsets ?? []
+  let repeats = 0
+  const offsets = combined.flatMap(({ segments, end }, partition) => {
+    const backedUp = old?.offsets.find((at) => at.partition === partition)
+    const known = surveyed.find((at) => at.partition === partition)?.offset ?? backedUp?.offset
+    const newEnd = ends[partition] ?? end
+    // A group that reads only some partitions stays without an offset in the others.
+    if (known === undefined && old !== undefined && newEnd === end) return []
+    const committed = BigInt(known ?? segments[0]?.segment.baseOffset ?? end)
+    const lastOld = segments.findLast(({ segment }) => BigInt(segment.baseOffset) < end)?.segment.lastOffset
+    const hasUnreadOld = lastOld !== undefined && committed <= BigInt(lastOld)
+    const { all = 0, leading = 0 } = progress.read.get(partition) ?? {}
+    repeats += hasUnreadOld ? all : all - leading
+    const offset = hasUnreadOld ? committed : (progress.firstUnread.get(partition) ?? newEnd)
+    const metadata = backedUp?.metadata ?? ''
+    return [{ topic, partition, offset: String(offset), leaderEpoch: -1, metadata, archivedIndex: null }]
+  })
+  return { placed: { ...group, offsets }, repeats }
+}
+
+/** Adds segments to `combined`. `later`: oldest first. `oldGroups`: the offsets in the original topic. */
+export const appendLaterTopics = async (
+  context: CombineContext,
+  combined: readonly CombinedPartition[],
+  later: readonly LaterTopic[],
+  oldGroups: readonly GroupBackup[],
+) => {
+  const groups = new Map([...later.flatMap((each) => each.groups), ...oldGroups].map((group) => [group.group, group]))
+  const progress = new Map([...groups.keys()].map((name) => [name, { firstUnread: new Map(), read: new Map() }]))
+  const ends = combined.map(({ end, segments }) =>
+    maxOffset(end, BigInt(segments.at(-1)?.segment.lastOffset ?? -1) + 1n),
+  )
+  const counts = []
+  for (const each of later)
+    counts.push({ stored: each.stored, ...(await appendLaterTopic(context, combined, ends, each, progress)) })
+  const placed = [...groups.values()].map((group) =>
+    placeGroup(context.request, combined, ends, {
+      group,
+      old: oldGroups.find((each) => each.group === group.group),
+      progress: progress.get(group.group) as AppendedReads,
+    }),
+  )
+  return { counts, placed }
+}

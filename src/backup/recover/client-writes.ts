@@ -1,0 +1,143 @@
+// The records that clients wrote to a rebuilt cluster before their topics were restored. kdr saves them in the store,
+// and then restores each such topic from one backup in memory: the old records first, then the saved ones.
+import { crc32 } from 'node:zlib'
+import { groupBy, sumBy } from '../../collections.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import {
+  type ArchiveManifest,
+  createNextStartFinder,
+  type GroupBackup,
+  isGapBackupFault,
+  type PartitionBackup,
+} from '../format/manifest.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { SAVED_COPY_CHAIN_PREFIX } from '../read/chain-ids.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import type { RestoreArchive, RestoreChain } from '../restore/options.ts'
+import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
+import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
+import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
+import { type OpenedStore, openStoredTopic } from './incarnations.ts'
+import { createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
+
+/** The store says which copies belong to a restore, so a new run finds those of a run that was given up. */
+export const getCopyChainPrefix = ({ archives }: RestoreChain): string =>
+  `${SAVED_COPY_CHAIN_PREFIX}${crc32(archives.at(-1)?.manifest.chain.id ?? '').toString(16)}-`
+
+/** The saved copy of one incarnation of a topic. */
+export interface TopicCopy {
+  readonly backup: string
+  readonly id: string | null
+  /** The offset up to which it has every record of each partition. */
+  readonly ends: readonly bigint[]
+}
+
+/** See `TopicCopy`. `rows`: the partitions of one topic. */
+export const listSavedEnds = (manifest: ArchiveManifest, rows: readonly PartitionBackup[]): readonly bigint[] => {
+  const findNextStart = createNextStartFinder(manifest)
+  return rows.map((row) => BigInt(row.gaps.find(isGapBackupFault)?.from ?? findNextStart(row)))
+}
+
+/** By topic: the last copy of each incarnation, oldest first. Throws the errors of the store and of damaged copies. */
+export const findTopicCopies = async (
+  store: BackupStoreReader,
+  chain: RestoreChain,
+  clusterId: string | null,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, readonly TopicCopy[]>> => {
+  const prefix = getCopyChainPrefix(chain)
+  const saved = (await scanBackupStore(store, signal)).backups.filter((backup) => backup.chain.id.startsWith(prefix))
+  const copies = new Map<string, readonly TopicCopy[]>()
+  for (const { name } of saved.toSorted((a, b) => parseInstant(a.date) - parseInstant(b.date))) {
+    const { manifest } = await loadManifestPair(store, name, signal)
+    // A rehearsal on another cluster may have restored the same backup.
+    if (manifest.cluster_id !== clusterId) continue
+    for (const [topic, rows] of groupBy(manifest.partitions, (row) => row.topic)) {
+      const id = rows[0]?.topicId ?? null
+      const earlier = (copies.get(topic) ?? []).filter((copy) => copy.id !== id)
+      copies.set(topic, [...earlier, { backup: name, id, ends: listSavedEnds(manifest, rows) }])
+    }
+  }
+  return copies
+}
+
+interface ClientWrites {
+  readonly chain: RestoreChain
+  /** It cuts only the records of the backup. */
+  readonly toTime: Instant | null
+  readonly topics: readonly { readonly topic: string; readonly copies: readonly TopicCopy[] }[]
+}
+
+const listOldPartitions = async (
+  { rewrite, signal }: CombineContext,
+  count: number,
+  stored: readonly StoredPartition[],
+  toTime: Instant | null,
+): Promise<readonly CombinedPartition[]> => {
+  const combined = Array.from(
+    { length: count },
+    (): CombinedPartition => ({ segments: [], gaps: [], largestBatch: 0, end: 0n }),
+  )
+  for (const old of stored) {
+    const isCut = toTime !== null && old.maxTimestamp > toTime
+    const segments = isCut
+      ? [...(await cutPartitionAtTime(rewrite, old, { from: 0n, toTime }, signal)).kept]
+      : old.segments.map(toUnchangedSegment)
+    const end = isCut ? BigInt(segments.at(-1)?.segment.lastOffset ?? old.first - 1n) + 1n : old.end
+    combined[old.partition] = { segments, gaps: old.gaps, largestBatch: old.largestBatch, end }
+  }
+  return combined
+}
+
+/**
+ * Reads every record of the copies. `segments` are those of the result, for a caller that has to read all of them.
+ * Throws `archive-corrupt`, `wrong-key` and the errors of the store.
+ */
+export const appendClientWrites = async (
+  opened: OpenedStore,
+  { chain, toTime, topics }: ClientWrites,
+  signal: AbortSignal,
+) => {
+  const archive = chain.archives.at(-1) as RestoreArchive
+  const described = await archive.metadata(signal)
+  const copiesByTopic = new Map(topics.map(({ topic, copies }) => [topic, copies]))
+  const shapes = described.topics.filter(({ name }) => copiesByTopic.has(name))
+  const old = groupBy(listStoredPartitions(chain.archives, [...copiesByTopic.keys()]), ({ topic }) => topic)
+  const shared = { rewrite: createSegmentRewriter(), warnings: [] as string[], signal }
+  const results = []
+  for (const { name: topic, partitions } of shapes) {
+    const context = { ...shared, request: { topic, toTime: null, laterOffsets: [] } }
+    const combined = await listOldPartitions(context, partitions, old.get(topic) ?? [], toTime)
+    const later: LaterTopic[] = []
+    for (const { backup } of copiesByTopic.get(topic) ?? []) {
+      const stored = await openStoredTopic(opened, backup, topic, signal)
+      // A consumer that outlived the cluster commits its old position, or jumps to the end: it may not have read anything.
+      const groups = (await listTopicGroups(stored, topic, signal)).map((group) => ({ ...group, offsets: [] }))
+      later.push({ part: { interrupted: true }, stored, groups })
+    }
+    const oldGroups = await listTopicGroups({ archive, chain: chain.archives, partitions: [] }, topic, signal)
+    results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups)) })
+  }
+  const placed = results.flatMap((result) => result.placed.map((each) => each.placed))
+  const groups = Array.from(groupBy(placed, ({ group }) => group).values(), (same) => ({
+    ...(same[0] as GroupBackup),
+    offsets: same.flatMap(({ offsets }) => offsets),
+  }))
+  const combined = results.map((result) => result.combined)
+  const identity = { toTime, base: undefined, saved: null }
+  return {
+    archive: buildCombinedArchive(
+      identity,
+      archive.manifest,
+      buildCombinedMetadata(shapes, groups, described),
+      combined,
+    ),
+    segments: combined.flat().flatMap(({ segments }) => segments),
+    appended: sumBy(
+      results.flatMap(({ counts }) => counts),
+      ({ count }) => count,
+    ),
+    warnings: shared.warnings,
+  }
+}

@@ -1,0 +1,98 @@
+// The order in which a restore loads topics, and when topics and groups open to their clients. Pure.
+
+import { groupBy, pushToGroup, unique } from '../../collections.ts'
+import type { OpenedNames } from '../../model/verdict.ts'
+import { isStreamsTopic } from './point-in-time.ts'
+
+export interface GroupTopics {
+  readonly group: string
+  readonly topics: readonly string[]
+}
+
+export interface TopicOrder {
+  /** The batches that come before all other topics. */
+  readonly first: readonly (readonly string[])[]
+  /** Topics that open together. No topic is in two of these lists. */
+  readonly tied: readonly (readonly string[])[]
+  /** A group opens with the last of its topics. */
+  readonly groups: readonly GroupTopics[]
+}
+
+interface OrderInput {
+  readonly topics: readonly string[]
+  /** The topics that `--first` names. */
+  readonly important: readonly string[]
+  readonly schemasTopic: string
+  readonly groups: readonly GroupTopics[]
+  /** The ids of the transactional producers of each topic. */
+  readonly producers: ReadonlyMap<string, readonly bigint[]>
+}
+
+/** Joins the lists that have a topic in common. */
+const joinOverlapping = (lists: readonly (readonly string[])[]): readonly (readonly string[])[] => {
+  const joined = new Map<string, readonly string[]>()
+  for (const list of lists.filter(({ length }) => length > 1)) {
+    const all = unique(unique(list.map((topic) => joined.get(topic) ?? [topic])).flat())
+    for (const topic of all) joined.set(topic, all)
+  }
+  return unique(joined.values())
+}
+
+/** Kafka Streams names its internal topics after the application, which is also its group. */
+const listTiedTopics = ({ topics, groups, producers }: OrderInput): TopicOrder['tied'] => {
+  const internal = topics.filter(isStreamsTopic)
+  const applications = groups.map(({ group, topics: inputs }) => {
+    const own = internal.filter((topic) => topic.startsWith(`${group}-`))
+    return own.length === 0 ? [] : unique([...inputs, ...own])
+  })
+  const byProducer = new Map<bigint, string[]>()
+  for (const [topic, ids] of producers) for (const id of ids) pushToGroup(byProducer, id, topic)
+  return joinOverlapping([...applications, ...byProducer.values()])
+}
+
+/** These topics, and those of every list that has one of them. */
+const expandBy = (topics: readonly string[], lists: readonly (readonly string[])[]): readonly string[] => {
+  const given = new Set(topics)
+  return unique([...topics, ...lists.filter((list) => list.some((topic) => given.has(topic))).flat()])
+}
+
+/** The schemas and the important topics come first, then the other topics of their groups. */
+export const orderTopics = (input: OrderInput): TopicOrder => {
+  const { topics, important, schemasTopic, groups } = input
+  const tied = listTiedTopics(input)
+  if (important.length === 0) return { first: [], tied, groups }
+  const first = expandBy(important, tied)
+  const ofGroups = expandBy(
+    expandBy(
+      first,
+      groups.map((group) => group.topics),
+    ),
+    tied,
+  )
+  const head = new Set([...topics.filter((topic) => topic === schemasTopic), ...first])
+  const batches = [[...head], ofGroups.filter((topic) => !head.has(topic))]
+  return { first: batches.filter(({ length }) => length > 0), tied, groups }
+}
+
+/** What clients may use once these topics are verified. `waiting`: the groups that lack their offsets. */
+export const selectOpenNames = (
+  { tied, groups }: TopicOrder,
+  verified: readonly string[],
+  waiting: readonly string[],
+): OpenedNames => {
+  const open = new Set(verified)
+  for (const topic of tied.filter((list) => !list.every((each) => open.has(each))).flat()) open.delete(topic)
+  const ready = groups.filter(
+    ({ group, topics }) => !waiting.includes(group) && topics.every((topic) => open.has(topic)),
+  )
+  return { topics: [...open], groups: ready.map(({ group }) => group) }
+}
+
+/** For each group with topics in several batches: those of the last one. */
+export const listDelayedGroups = ({ first, groups }: TopicOrder): readonly GroupTopics[] => {
+  const positions = new Map(first.flatMap((batch, at) => batch.map((topic) => [topic, at])))
+  return groups.flatMap(({ group, topics }) => {
+    const byBatch = groupBy(topics, (topic) => positions.get(topic) ?? first.length)
+    return byBatch.size < 2 ? [] : [{ group, topics: byBatch.get(Math.max(...byBatch.keys())) ?? [] }]
+  })
+}

@@ -1,0 +1,189 @@
+// Finds the topics that a client has created or written to before kdr had loaded them. The cluster itself shows this, so
+// a resumed run finds the same topics. A record after the last restored one of its partition does no harm.
+
+import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { joinTruncated, unique } from '../../collections.ts'
+import { type Decision, decide } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import { poll } from '../../ports/retry.ts'
+import { PROJECTED_SOURCE } from '../../survey/projection.ts'
+import { hours, type Instant, MAX_INSTANT, minutes, seconds } from '../../units.ts'
+import { retryWhileUnknown } from '../polling.ts'
+import {
+  type ClientWriteWatch,
+  computeCompareConcurrency,
+  describeUnreadableOffsets,
+  findTargetExtent,
+  findTopicOverrides,
+  getPlannedEndOffset,
+  getStoredPartition,
+  openStoredPartitions,
+  type RestoreContext,
+  toTargetPartition,
+} from '../restore/context.ts'
+import { describeTopicMismatches } from '../restore/topics.ts'
+import { narrowPlan } from './plans.ts'
+
+type WatchWorld = Parameters<ClientWriteWatch['check']>[1]
+
+/** The offset of the first record of each partition that has this timestamp or a later one; -1: there is none. */
+const readFirstOffsetsSince = async (
+  world: WatchWorld,
+  plans: readonly PartitionRestorePlan[],
+  time: Instant,
+  signal: AbortSignal,
+): Promise<readonly bigint[]> => {
+  if (plans.length === 0) return []
+  const answers = await poll(
+    world.clock,
+    () => world.kafka.offsets({ kind: 'since', time }, plans.map(toTargetPartition), signal),
+    {
+      until: (all) => all.every(({ offset }) => offset.known),
+      every: seconds(1),
+      timeout: minutes(1),
+      signal,
+    },
+  )
+  return answers.map((answer) => {
+    if (answer.offset.known) return answer.offset.value
+    throw new KdrError(
+      `kdr cannot tell whether a client has written to ${formatPartition(answer)}: ${answer.offset.why}`,
+      {
+        code: 'record-not-read',
+        exit: 'unknown',
+      },
+    )
+  })
+}
+
+/** A partition that has records, or filler, up to `end`. */
+interface GrownPartition {
+  readonly plan: PartitionRestorePlan
+  readonly start: bigint
+  readonly end: bigint
+}
+
+const findMixedPartitions = async (
+  restore: RestoreContext,
+  world: WatchWorld,
+  grown: readonly GrownPartition[],
+  signal: AbortSignal,
+): Promise<readonly GrownPartition[]> => {
+  const stored = await openStoredPartitions(restore, world, signal)
+  const filterByTimestamp = async (
+    rows: readonly GrownPartition[],
+    time: Instant,
+    getLimit: (row: GrownPartition) => bigint,
+  ) => {
+    const firsts = await readFirstOffsetsSince(
+      world,
+      rows.map(({ plan }) => plan),
+      time,
+      signal,
+    )
+    return rows.filter((row, at) => (firsts[at] ?? -1n) >= 0n && (firsts[at] ?? -1n) < getLimit(row))
+  }
+  const newest = [...stored.values()].reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1)
+  const mixed = [
+    // Filler has no timestamp, and no restored record is newer than the backup.
+    ...(await filterByTimestamp(
+      grown.filter(({ plan, start }) => start < plan.base),
+      0,
+      ({ plan }) => plan.base,
+    )),
+    ...(await filterByTimestamp(newest < MAX_INSTANT ? grown : [], newest + 1, ({ end }) => end)),
+  ]
+  // A client may set old timestamps. Its record has still moved all later ones.
+  const found = new Set(mixed.map(({ plan }) => plan.target))
+  const others = grown.filter(({ plan, end }) => end > plan.base && !found.has(plan.target))
+  await mapConcurrently(others, computeCompareConcurrency(stored.values()), async (row) => {
+    const { plan, end } = row
+    const [expected, actual] = await Promise.all([
+      readBackupRecord(getStoredPartition(stored, plan), Number(end - 1n - plan.base), restore.options.toTime, signal),
+      readTargetRecord(world.backup, toTargetPartition(plan), end - 1n, signal),
+    ])
+    if (expected === null || actual === null || !isSameRecordContent(expected, actual)) mixed.push(row)
+  })
+  return mixed
+}
+
+/** Whether a topic cannot take its records, whatever it holds. */
+export type TopicObstacleCheck = (now: Survey, plan: TopicRestorePlan) => boolean
+
+/**
+ * Returns the restore of the topics that no client has spoilt, and the step that journals the others after the load.
+ * Until then, the plan of that restore shrinks with every topic that kdr finds.
+ */
+export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacleCheck) => {
+  let held: ReadonlySet<string> = new Set()
+  /** The offset up to which each partition is known to have only what kdr has written. */
+  const checked = new PartitionMap<bigint>()
+  const hold = (...topics: readonly string[]): void => {
+    if (topics.some((topic) => !held.has(topic))) held = new Set([...held, ...topics])
+  }
+  const check: ClientWriteWatch['check'] = async (now, world, signal) => {
+    if (written.valueOrNull() !== null) return
+    const unfit = restore.plan
+      .value()
+      .topics.filter((plan) => isBlocked(now, plan) || describeTopicMismatches(now, [plan]).length > 0)
+    hold(...unfit.map(({ target }) => target))
+    if (now.contents.by === PROJECTED_SOURCE) return
+    const grown = restore.plan.value().partitions.flatMap((plan) => {
+      const [extent, overrides] = [findTargetExtent(now, plan), findTopicOverrides(now, plan.target)]
+      // A topic with its own settings is restored, and Kafka may have compacted it since.
+      if (extent === null || (overrides !== null && !hasLoadModeConfigs(overrides))) return []
+      const end = minOffset(extent.end, getPlannedEndOffset(plan))
+      return end > maxOffset(extent.start, checked.get(plan) ?? 0n) ? [{ plan, start: extent.start, end }] : []
+    })
+    if (grown.length === 0) return
+    hold(...unique((await findMixedPartitions(batch, world, grown, signal)).map(({ plan }) => plan.target)))
+    for (const { plan, end } of grown) checked.set(plan, end)
+  }
+  const written: Decision<{ readonly topics: readonly string[] }> = decide({
+    id: 'find-written-topics',
+    title: 'Find the topics that clients have used too early',
+    why: 'New records must come after the restored ones. kdr finishes the other topics first.',
+    budget: { expected: seconds(2), deadline: hours(12) },
+    resolve: (world) =>
+      retryWhileUnknown<{ readonly topics: readonly string[] }>(
+        world,
+        async (now) => {
+          await check(now, world, world.clock.deadline(hours(12)))
+          const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
+          return unreadable === null ? { target: { topics: [...held] } } : { unknown: unreadable }
+        },
+        { aspects: ['contents'] },
+      ),
+    isRoutine: ({ topics }) => topics.length === 0,
+    summary: ({ topics }) =>
+      topics.length === 0
+        ? 'no client came too early'
+        : `not loaded, because clients came first: ${joinTruncated(topics, 10)}`,
+  })
+  const restore: RestoreContext = {
+    ...batch,
+    plan: narrowPlan(
+      batch.plan,
+      () => written.valueOrNull() ?? held,
+      (now) => {
+        const names = new Set('topics' in now ? now.topics : now)
+        return (topic) => !names.has(topic)
+      },
+    ),
+    watch: {
+      check,
+      hold,
+      isHeld: (topic) => held.has(topic),
+      markLoaded: () => {
+        for (const plan of restore.plan.value().partitions) checked.set(plan, getPlannedEndOffset(plan))
+      },
+    },
+  }
+  return { restore, written }
+}

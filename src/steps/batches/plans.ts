@@ -1,0 +1,86 @@
+// Views of a restore's plan. The steps of a restore work on any of them as on the whole plan.
+
+import type { RestorePlan } from '../../backup/restore/plan.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
+import { type Decision, UndecidedError } from '../../engine/step.ts'
+import type { GroupOffsetsToRestore, GroupRestorePlan } from '../restore/consumer-groups.ts'
+import { indexTopicPlans } from '../restore/context.ts'
+
+/** Computes the value again only when a source has changed: steps ask for their plan once for each topic. */
+export const deriveDecision = <const Sources extends readonly unknown[], T>(
+  { step }: Pick<Decision<unknown>, 'step'>,
+  readSources: () => Sources,
+  derive: (...sources: Sources) => T,
+): Decision<T> => {
+  let last: { readonly sources: Sources; readonly value: T } | null = null
+  const value = (): T => {
+    const sources = readSources()
+    if (last?.sources.length !== sources.length || last.sources.some((source, at) => source !== sources[at]))
+      last = { sources, value: derive(...sources) }
+    return last.value
+  }
+  const valueOrNull = (): T | null => {
+    try {
+      return value()
+    } catch (error) {
+      if (error instanceof UndecidedError) return null
+      throw error
+    }
+  }
+  return { step, value, valueOrNull }
+}
+
+/** `bytes` becomes an estimate, by the share of the records. */
+const filterPlan = (plan: RestorePlan, includes: (topic: string) => boolean): RestorePlan => {
+  const topics = plan.topics.filter(({ target }) => includes(target))
+  if (topics.length === plan.topics.length) return plan
+  const partitions = plan.partitions.filter(({ target }) => includes(target))
+  const records = sumBy(partitions, (each) => each.records)
+  const bytes = Math.round((plan.bytes * records) / Math.max(1, plan.records))
+  return { ...plan, topics, partitions, records, bytes, beyond: plan.beyond.filter(({ topic }) => includes(topic)) }
+}
+
+/** The plan of the topics that `createFilter` includes. */
+export const narrowPlan = <Source>(
+  plan: Decision<RestorePlan>,
+  readSource: () => Source,
+  createFilter: (source: Source) => (topic: string) => boolean,
+): Decision<RestorePlan> =>
+  deriveDecision(
+    plan,
+    () => [plan.value(), readSource()],
+    (whole, source) => filterPlan(whole, createFilter(source)),
+  )
+
+/** The whole plan, in which the topics of `later` plans are as those have them. */
+export const overridePlan = (whole: RestorePlan, ...later: readonly RestorePlan[]): RestorePlan => {
+  if (later.length === 0) return whole
+  const all = [filterPlan(whole, (topic) => !later.some((plan) => indexTopicPlans(plan).has(topic))), ...later]
+  return {
+    ...whole,
+    topics: all.flatMap(({ topics }) => topics),
+    partitions: all.flatMap(({ partitions }) => partitions),
+    beyond: all.flatMap(({ beyond }) => beyond),
+    records: sumBy(all, ({ records }) => records),
+  }
+}
+
+export const joinGroupPlans = (plans: readonly GroupRestorePlan[]): GroupRestorePlan => ({
+  groups: joinGroupOffsets(plans.flatMap(({ groups, running }) => [...groups, ...running])),
+  notRestored: [
+    ...new Map(
+      plans.flatMap(({ notRestored }) => notRestored).map((item) => [`${item.what} ${item.why}`, item]),
+    ).values(),
+  ],
+  behind: unique(plans.flatMap(({ behind }) => behind)),
+  unset: unique(plans.flatMap(({ unset }) => unset)),
+  shareGroups: unique(plans.flatMap(({ shareGroups }) => shareGroups)),
+  running: [],
+})
+
+/** One entry for each group. */
+export const joinGroupOffsets = (groups: GroupOffsetsToRestore): GroupOffsetsToRestore =>
+  Array.from(
+    groupBy(groups, ({ group }) => group),
+    ([group, same]) => ({ group, offsets: same.flatMap(({ offsets }) => offsets) }),
+  )

@@ -1,0 +1,191 @@
+// A complete loss while clients keep running: they hold up only their own topics, and lose no acknowledged record.
+import { describe, expect, it } from 'vitest'
+import { createDrillApprover } from '../../src/engine/approval.ts'
+import type { Approver } from '../../src/engine/interaction.ts'
+import { readJournal } from '../../src/engine/journal.ts'
+import { listOpenings } from '../../src/engine/run-state.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { authorizeByAcls, parseAcl } from './authorizer.ts'
+import { openSimulation } from './harness.ts'
+import { onceAt, openLiveLoss } from './live-clients-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  dumpPartition,
+  openSourceCluster,
+  signal,
+} from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
+
+const setBilling = ({ state }: Simulation, isRunning: boolean) =>
+  state.groups.set('billing', {
+    state: isRunning ? 'Stable' : 'Empty',
+    protocolType: 'consumer',
+    topics: isRunning ? ['orders'] : [],
+    offsets: new Map(),
+  })
+
+describe('a producer without a fence', () => {
+  it.each([
+    ['check-target', 'survey', 0],
+    ['create-topics', 'survey', 0],
+    ['preserve-offsets', 'survey', 1],
+    ['preserve-offsets', 'write', 1],
+    ['load-data', 'survey', 0],
+    ['load-data', 'write', 2],
+  ])('holds up only its topic if it writes at %s, before a %s', async (step, moment, partition) => {
+    const loss = await openLiveLoss()
+    const first = await loss.run({ client: onceAt(step, () => loss.write('orders', partition), moment) })
+    expect(first, first.why).toMatchObject({
+      exit: 'stopped',
+      why: expect.stringContaining('except orders (it is silent'),
+      opened: ['empty,people'],
+    })
+    expect(first.hint).toContain(`runs resume ${first.run}`)
+    expect(first.lines.filter((line) => line.type === 'step.intent' && line.effect === 'delete')).toEqual([])
+    expect(await dumpPartition(loss.simulation, 'people', 0)).toEqual(loss.before['people-0'])
+    await loss.write('orders', partition)
+    await loss.write('people')
+    const second = await loss.run({ resume: first.run })
+    expect(second, second.why).toMatchObject({ exit: 'ok', opened: ['empty,people', 'billing,orders'] })
+    expect(second.verdict.followUps?.[0]?.text).toContain('such as those of topic orders')
+    expect(loss.acknowledged).toHaveLength(3)
+    await loss.expectAllRecords()
+    expect(await loss.readOffsets()).toEqual([55n, 56n, 57n])
+  })
+
+  it('is noticed although its timestamps are older than the backup', async () => {
+    const loss = await openLiveLoss()
+    const { run, exit } = await loss.run({ client: onceAt('load-data', () => loss.write('people', 0, 5)) })
+    expect([exit, (await loss.run({ resume: run })).exit]).toEqual(['stopped', 'ok'])
+    await loss.expectAllRecords()
+  })
+
+  it('holds up nothing if it writes after the load', async () => {
+    const loss = await openLiveLoss()
+    const { exit, why } = await loss.run({ client: onceAt('find-written-topics', () => loss.write('orders')) })
+    expect([exit, loss.acknowledged.length], why).toEqual(['ok', 1])
+    await loss.expectAllRecords()
+  })
+
+  it.each(['written-choose-topics', 'written-replace-topics', 'written-load-data'])(
+    'loses nothing if it only paused, and writes again at %s',
+    async (step) => {
+      const loss = await openLiveLoss()
+      const { run } = await loss.run({ client: onceAt('check-target', () => loss.write('people')) })
+      const second = await loss.run({ resume: run, client: (current) => current === step && loss.write('people') })
+      expect(second.why).toContain('except people')
+      const third = await loss.run({ resume: run })
+      expect(third.exit, third.why).toBe('ok')
+      await loss.expectAllRecords()
+    },
+  )
+
+  it.each([true, false])('needs no resume if the operator confirms that it is stopped: %s', async (confirms) => {
+    const loss = await openLiveLoss()
+    const approver: Approver = {
+      needsPlan: true,
+      ask: async ({ text }) => ({
+        approved: confirms || !text.join().includes('you confirm'),
+        by: 'operator',
+        answer: '',
+      }),
+    }
+    const client = onceAt('check-target', () => loss.write('orders'))
+    const { exit, why, opened } = await loss.run({ approver, client, backup: { first: ['orders'] } })
+    expect([exit, ...opened], why).toEqual(
+      confirms ? ['ok', 'billing,orders', 'empty,people'] : ['stopped', 'empty,people'],
+    )
+  })
+
+  it('gets its records back from a new run, after the first one has deleted their topic', async () => {
+    const loss = await openLiveLoss()
+    const { run } = await loss.run({ client: onceAt('check-target', () => loss.write('orders')) })
+    await expect(
+      loss.run({ resume: run, client: onceAt('written-check-replaced', () => loss.simulation.kill()) }),
+    ).rejects.toThrow('killed')
+    loss.simulation = loss.simulation.reboot()
+    const { exit, why } = await loss.run({ takeOver: run, approver: createDrillApprover(true) })
+    expect(exit, why).toBe('ok')
+    await loss.expectAllRecords()
+  })
+})
+
+it('takes one command where ACLs keep the producer out, and leaves no DENY behind', async () => {
+  const acls = [parseAcl('ALLOW User:app ALL TOPIC *')]
+  const loss = await openLiveLoss({ rights: { acls }, faults: { files: { [ALLOW_EVERYONE_KEY]: 'true' } } })
+  const mayWrite = authorizeByAcls(loss.simulation, 'User:app', true)
+  let isUp = false
+  const client = (step: string) => {
+    isUp ||= step === 'plan-fence'
+    return isUp && mayWrite('TOPIC', 'orders', 'WRITE') && loss.write('orders')
+  }
+  const { exit, why, opened } = await loss.run({ client, backup: { first: ['orders'] } })
+  expect([exit, ...opened], why).toEqual(['ok', 'billing,orders', 'empty,people'])
+  await loss.expectAllRecords()
+  expect([...(loss.simulation.state.security.acls?.values() ?? [])]).toEqual(acls)
+})
+
+it.each(['load-data', 'commit-groups'])(
+  'names a consumer that starts at %s, and sets its offsets at the resume',
+  async (step) => {
+    const loss = await openLiveLoss()
+    const first = await loss.run({ client: onceAt(step, () => setBilling(loss.simulation, true)) })
+    expect(first, first.why).toMatchObject({
+      exit: 'stopped',
+      why: expect.stringContaining('billing started without its offsets'),
+      opened: ['empty,orders,people'],
+    })
+    setBilling(loss.simulation, false)
+    const second = await loss.run({ resume: first.run })
+    expect(second, second.why).toMatchObject({
+      exit: 'backupIncomplete',
+      why: expect.stringContaining('may process records twice'),
+      opened: ['empty,orders,people', 'billing'],
+    })
+    expect(await loss.readOffsets()).toEqual([55n, 56n, 57n])
+  },
+)
+
+describe('--first', () => {
+  it('opens the schemas and its topic, and starts the registry, before it loads the rest', async () => {
+    const loss = await openLiveLoss({ registries: 1 })
+    const client = onceAt('preserve-offsets', async () => {
+      expect(await dumpPartition(loss.simulation, 'orders', 0)).toEqual(['0 to 0'])
+      expect(loss.simulation.world.effects).toContainEqual(
+        expect.objectContaining({ what: 'release', target: 'schema-registry' }),
+      )
+      await loss.write('people')
+    })
+    const { exit, why, opened } = await loss.run({ client, backup: { first: ['peo*'] } })
+    expect([exit, ...opened], why).toEqual(['ok', '_schemas,people', 'billing,empty,orders'])
+    expect(loss.acknowledged).toHaveLength(1)
+    await loss.expectAllRecords()
+  })
+
+  it('takes the other topics of a group next, also in kdr backup restore', async () => {
+    const [source, target, store] = [await openSourceCluster(), openSimulation({ topics: [] }), createMemoryStore()]
+    await source.write.restore.commitOffsets(
+      'billing',
+      [{ topic: 'people', partition: 0, offset: 3n, leaderEpoch: -1, metadata: '' }],
+      signal,
+    )
+    const { deps, events } = composeRestore(target, store, {
+      name: await backUpSimulation(source, store),
+      first: ['people'],
+    })
+    const { exit, why, run } = await executeRun(deps)
+    expect(exit, why).toBe('ok')
+    expect(JSON.stringify(events)).toContain('first people; then orders; then the rest; group billing waits for orders')
+    expect(listOpenings(readJournal(deps.store.find(run)).lines)).toMatchObject([
+      { topics: ['people'], groups: [] },
+      { topics: ['orders'], groups: ['billing'] },
+      { topics: ['empty'], groups: [] },
+    ])
+    expect(await dumpAllPartitions(target)).toEqual(await dumpAllPartitions(source))
+    expect((await target.ports.backup.groupOffsets(['billing'], signal))[0]?.offsets).toHaveLength(4)
+  })
+})

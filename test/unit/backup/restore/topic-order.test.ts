@@ -1,0 +1,39 @@
+import { expect, it } from 'vitest'
+import { listDelayedGroups, orderTopics, selectOpenNames } from '../../../../src/backup/restore/topic-order.ts'
+
+const order = (...important: string[]) =>
+  orderTopics({
+    topics: ['_schemas', 'payments', 'ledger', 'audit', 'clicks', 'counter-sums-changelog', 'sums', 'logs'],
+    important,
+    schemasTopic: '_schemas',
+    groups: [
+      { group: 'billing', topics: ['payments', 'audit'] },
+      { group: 'archive', topics: ['audit', 'logs'] },
+      { group: 'counter', topics: ['clicks'] },
+    ],
+    producers: new Map(
+      Object.entries({ payments: [1n], ledger: [1n, 2n], sums: [3n], 'counter-sums-changelog': [3n] }),
+    ),
+  })
+
+it('puts the schemas and the topics of one transactional producer first, then those of their groups', () => {
+  expect(order('payments').first).toEqual([['_schemas', 'payments', 'ledger'], ['audit']])
+  expect(listDelayedGroups(order('payments'))).toEqual([
+    { group: 'billing', topics: ['audit'] },
+    { group: 'archive', topics: ['logs'] },
+  ])
+})
+
+it('keeps the input, the state and the output of a Streams application together', () => {
+  expect(order('sums').first.map((batch) => batch.toSorted())).toEqual([
+    ['_schemas', 'clicks', 'counter-sums-changelog', 'sums'],
+  ])
+})
+
+it('opens a topic with those that it is tied to, and a group with its last topic', () => {
+  expect(selectOpenNames(order(), ['payments', 'audit', 'logs'], [])).toEqual({
+    topics: ['audit', 'logs'],
+    groups: ['archive'],
+  })
+  expect(selectOpenNames(order(), ['payments', 'ledger', 'audit', 'logs'], ['archive']).groups).toEqual(['billing'])
+})

@@ -195,6 +195,11 @@ export interface PlatformReader {
    * `data`.
    */
   dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
+  /**
+   * `dial` for an address that the cluster has named, not the user: it refuses a port of this machine that the platform
+   * does not tie to the cluster. Omitted: `dial` reaches no such port.
+   */
+  readonly dialAdvertised?: PlatformReader['dial']
   /** Omitted if only the configuration says how to connect. */
   readonly listener?: ListenerSource
   /** Every operation that this scope needs; empty if the platform has no permissions. */

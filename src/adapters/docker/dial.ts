@@ -3,7 +3,13 @@
 
 import { isIP } from 'node:net'
 import type { PlatformReader } from '../../ports/platform.ts'
-import { isLoopbackHost, WILDCARD_HOSTS } from '../nodes/environment.ts'
+import {
+  findZooKeeperConnect,
+  isLoopbackAddress,
+  isLoopbackHost,
+  listNodeAddresses,
+  WILDCARD_HOSTS,
+} from '../nodes/environment.ts'
 import { createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 import { type DockerContainer, hasProcess } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
@@ -18,6 +24,8 @@ interface RouteContext {
   readonly reachesContainers: boolean
   /** Names of services without a container. */
   readonly absent: readonly string[]
+  /** For an address that the cluster has named: the addresses of brokers that the user gave. */
+  readonly bootstrap?: readonly string[] | undefined
 }
 
 /** Every name that other containers may use for this one. */
@@ -83,17 +91,50 @@ const routeToContainer = (container: DockerContainer, port: number, context: Rou
 
 /** The container that publishes this port on the engine's host. */
 const findPortPublisher = (port: number, all: readonly DockerContainer[]): DockerContainer | undefined =>
-  all.find((container) =>
-    Object.values(container.inspected.HostConfig.PortBindings ?? {}).some((bindings) => hasPort(bindings, port)),
+  all.find(({ inspected: { HostConfig, NetworkSettings } }) =>
+    // Only the second has the ports that the engine has chosen.
+    [HostConfig.PortBindings, NetworkSettings.Ports].some((ports) =>
+      Object.values(ports ?? {}).some((bindings) => hasPort(bindings, port)),
+    ),
   )
 
 const hasPort = (bindings: unknown, port: number): boolean =>
   Array.isArray(bindings) &&
   bindings.some((binding: { readonly HostPort?: string }) => binding.HostPort === String(port))
 
+const getPort = (address: string): number => Number(address.slice(address.lastIndexOf(':') + 1))
+
+/** A node on the host's network, or a broker whose ZooKeeper runs on the host. */
+const usesHostPort = (container: DockerContainer, port: number): boolean => {
+  const { inspected, roles, env } = container
+  const servers = findZooKeeperConnect(env, [])?.split(/[,/]/) ?? []
+  if (inspected.HostConfig.NetworkMode !== 'host') return servers.includes(`host.docker.internal:${port}`)
+  return servers.map(getPort).includes(port) || (hasProcess(container) && !roles.includes('service'))
+}
+
+/** In a container, a loopback address is the container itself. On the host, another cluster may have that port. */
+const routeToUnpublishedPort = (
+  port: number,
+  all: readonly DockerContainer[],
+  { endpoint, bootstrap }: RouteContext,
+): ContainerRoute => {
+  const isOwnTunnel = (address: string) =>
+    isLoopbackAddress(address) && findPortPublisher(getPort(address), all) === undefined
+  if (bootstrap === undefined || bootstrap.some(isOwnTunnel) || all.some((each) => usesHostPort(each, port)))
+    return { host: endpoint.hostname, port }
+  const owner = all
+    .filter(hasProcess)
+    .find(({ env, roles, service }) =>
+      listNodeAddresses(env, roles, service).some((address) => isLoopbackAddress(address) && getPort(address) === port),
+    )
+  return owner === undefined
+    ? { refused: `no container of the project publishes port ${port}` }
+    : { unreachable: `${owner.name} does not publish port ${port}; publish it, or name an address with --bootstrap` }
+}
+
 const routeToEngineHost = (port: number, all: readonly DockerContainer[], context: RouteContext): ContainerRoute => {
   const publisher = findPortPublisher(port, all)
-  if (publisher === undefined) return { host: context.endpoint.hostname, port }
+  if (publisher === undefined) return routeToUnpublishedPort(port, all, context)
   // A port's publisher is known even when it does not run. Then no other program may answer in its place.
   if (!hasProcess(publisher)) return { refused: `${publisher.name} does not run (${publisher.status})` }
   const inside = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
@@ -129,11 +170,12 @@ export const createDockerDialer = (
   engine: DockerEngine,
   inventory: ContainerInventory,
   absent: () => readonly string[],
+  bootstrap?: RouteContext['bootstrap'],
 ): PlatformReader['dial'] => {
   const find = async (address: SocketAddress, signal: AbortSignal): Promise<SocketAddress> => {
     const { reachesContainers } = await engine.info(signal)
     const routeAmong = (all: readonly DockerContainer[]): ContainerRoute =>
-      resolveContainerRoute(address, all, { endpoint: engine.endpoint, reachesContainers, absent: absent() })
+      resolveContainerRoute(address, all, { endpoint: engine.endpoint, reachesContainers, absent: absent(), bootstrap })
     const recent = inventory.recent()
     const cachedRoute = recent && routeAmong(recent)
     // Only a found route is taken from the cache: a container that was missing may be back.

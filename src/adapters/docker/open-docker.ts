@@ -305,6 +305,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       readContainerMetadataLog(engine, await requireContainer(nodeName, signal), previous, signal),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, inventory, absentNames),
+    dialAdvertised: createDockerDialer(engine, inventory, absentNames, settings.bootstrap ?? []),
     precautions: async (signal) => listDockerPrecautions((await readSnapshot(signal)).containers, formatDocker),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],

@@ -16,6 +16,7 @@ import type { DiskShell } from '../log-dir/shell.ts'
 import {
   getMetadataLogDir,
   isLoopbackAddress,
+  isLoopbackHost,
   listBrokerListeners,
   sortMetadataDirFirst,
 } from '../nodes/environment.ts'
@@ -178,7 +179,8 @@ export const openHosts = ({
     const own = answering.find(
       ({ host, view }) => host === name || view.addresses.some((address) => address.startsWith(`${name}:`)),
     )
-    return (own ?? answering[0])?.host ?? null
+    // A loopback name never means this machine, even if no host answers.
+    return (own ?? answering[0] ?? (isLoopbackHost(name) ? last[0] : undefined))?.host ?? null
   }
 
   return {

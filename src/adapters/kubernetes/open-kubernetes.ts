@@ -36,7 +36,7 @@ import {
 import { replaceStrandedClaims } from './disks/stranded-claims.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
-import { openKubeDialer } from './network/dial.ts'
+import { openKubeDialer, withoutLoopback } from './network/dial.ts'
 import { execInPod } from './network/exec.ts'
 import { checkKubePermissions } from './permissions.ts'
 import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
@@ -358,6 +358,7 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
         namespace: client.namespace,
       }),
     dial: dialer.dial,
+    dialAdvertised: withoutLoopback(dialer.dial, settings.connection?.bootstrap ?? []),
     close: async () => {
       listener.close()
       dialer.close()

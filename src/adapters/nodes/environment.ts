@@ -150,15 +150,15 @@ export const isLoopbackHost = (host: string): boolean => LOOPBACK_PATTERN.test(h
 export const isLoopbackAddress = (address: string): boolean =>
   isLoopbackHost(address.slice(0, address.lastIndexOf(':')).replace(/^\[|\]$/g, ''))
 
-/** The inter-broker listener first, then other listeners, then those on a loopback name. */
+/** The inter-broker listener first, loopback names last. On a loopback name, the inter-broker listener is private. */
 const sortInternalFirst = (
   env: NodeEnvironment,
   listeners: readonly ConfiguredListener[],
 ): readonly ConfiguredListener[] => {
   const interBroker = getKafkaVariable(env, 'INTER_BROKER_LISTENER_NAME')
   const rank = ({ name, host }: ConfiguredListener): number => {
-    if (name === interBroker) return 0
-    return isLoopbackHost(host) ? 2 : 1
+    if (isLoopbackHost(host)) return name === interBroker ? 3 : 2
+    return name === interBroker ? 0 : 1
   }
   return [...listeners].sort((a, b) => rank(a) - rank(b))
 }

@@ -2,8 +2,8 @@
 import { systemClock } from '../../adapters/system/clock.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
-import { known } from '../../model/known.ts'
-import type { ClusterNode, NodeRole } from '../../model/node.ts'
+import { known, valueOr } from '../../model/known.ts'
+import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
@@ -49,6 +49,7 @@ export const resolveClusterAddresses = async (
   if (endpoints.length > 0 || declared !== null)
     return {
       endpoints,
+      nodes,
       zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')),
     }
   const hint =
@@ -95,4 +96,33 @@ export const acceptsLogin = async (
   decided.abort()
   await kafka.close()
   return hasAnswered
+}
+
+/** The id on the brokers' disks, if it rules out that one of them answers with `id`. */
+const findOtherDiskId = (nodes: readonly ClusterNode[], id: string): string | undefined => {
+  const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
+  const listIds = ({ volumes }: ClusterNode) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? [])
+  const ids = brokers.flatMap(listIds)
+  return ids.includes(id) || brokers.some((node) => !isNodeDown(node) && listIds(node).length === 0)
+    ? undefined
+    : ids[0]
+}
+
+/**
+ * A broker starts only on disks with its own cluster id. So an advertised address that answers with another id leads to
+ * another cluster. A rebuild changes the id: the check reads the disks again before it throws `other-cluster`.
+ */
+export const createClusterIdCheck = (platform: Pick<PlatformReader, 'members'>, first: readonly ClusterNode[]) => {
+  let nodes = first
+  return async (id: string, address: string, signal: AbortSignal): Promise<void> => {
+    if (findOtherDiskId(nodes, id) === undefined) return
+    nodes = await platform.members(signal)
+    const own = findOtherDiskId(nodes, id)
+    if (own !== undefined)
+      throw new KdrError(`${address} leads to another cluster: it answers as ${id}, but the disks belong to ${own}`, {
+        code: 'other-cluster',
+        exit: 'refused',
+        hint: 'name an address of this cluster with --bootstrap',
+      })
+  }
 }

@@ -33,7 +33,7 @@ import { withWaitForSlowBrokers } from '../../survey/slow-brokers.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
-import { acceptsLogin, cacheFirstNodeList, resolveClusterAddresses } from './cluster-addresses.ts'
+import { acceptsLogin, cacheFirstNodeList, createClusterIdCheck, resolveClusterAddresses } from './cluster-addresses.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 import {
   pickBackupReader,
@@ -250,6 +250,8 @@ export const composeWorld = async (
   const guessed = await lookUpAddresses().finally(() => clearTimeout(noteTimer))
   const began = isSlowLookup ? clock.monotonic() : openedAt
   const { dial, listener } = platform
+  const { dialAdvertised = dial } = opened
+  const checkClusterId = createClusterIdCheck(reader, guessed.nodes ?? [])
   const note = listener?.current()?.note
   if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
   const closed = new AbortController()
@@ -283,7 +285,8 @@ export const composeWorld = async (
       get sasl() {
         return sasl ?? listener?.current()?.sasl ?? null
       },
-      dial,
+      dial: dialAdvertised,
+      ...(settings.bootstrap.length === 0 && { checkClusterId }),
       requestTimeout,
     })
   const probeDeadline = clock.deadline(Math.max(0, began + lookupTime - clock.monotonic()), interruption.signal)
@@ -298,7 +301,7 @@ export const composeWorld = async (
       ? null
       : (await import('../../adapters/zookeeper/open-zookeeper.ts')).openZooKeeper({
           servers: zookeeper,
-          dial,
+          dial: settings.zookeeper.length > 0 ? dial : dialAdvertised,
           timeout,
           ...settings.zookeeperAccess,
         })

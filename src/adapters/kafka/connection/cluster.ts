@@ -226,6 +226,7 @@ export class ClusterClient {
     const requestOne = async (by: string) => {
       const answer = await this.#requestMetadata(by, topics, signal)
       if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
+      if (answer.clusterId !== null) await this.#settings.checkClusterId?.(answer.clusterId, by, signal)
       return {
         by,
         partitions: countMetadataPartitions(answer),

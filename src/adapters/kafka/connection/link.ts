@@ -34,6 +34,8 @@ export interface LinkSettings {
   readonly listener?: ListenerSource | undefined
   /** Called while no address is known: the platform may have been silent when kdr started. */
   readonly findBootstrap?: (signal: AbortSignal) => Promise<readonly string[]>
+  /** Throws if the broker at this address belongs to another cluster. Its Metadata then does not count. */
+  readonly checkClusterId?: (id: string, address: string, signal: AbortSignal) => Promise<void>
   /** `platform.dial`, which opens every connection. */
   readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
   /** Time limit for one request to one broker: a hung broker costs no more than this. */

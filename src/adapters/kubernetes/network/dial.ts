@@ -7,7 +7,8 @@ import type { V1Pod, V1Service } from '@kubernetes/client-node'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
 import type { Millis } from '../../../units.ts'
-import { buildOnReadOptions } from '../../system/streams.ts'
+import { isLoopbackAddress, isLoopbackHost } from '../../nodes/environment.ts'
+import { buildOnReadOptions, createDeferredSocket } from '../../system/streams.ts'
 import type { KubeClient } from '../client.ts'
 import { nullIfNotFound } from '../objects.ts'
 import { isPodReady, readPod } from '../read/pods.ts'
@@ -295,3 +296,12 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
     },
   }
 }
+
+/** A pod's loopback address is not this machine's, unless `bootstrap` shows that the user forwards the ports. */
+export const withoutLoopback =
+  (dial: KubeDialer['dial'], bootstrap: readonly string[]): KubeDialer['dial'] =>
+  (host, port, intake) => {
+    if (!isLoopbackHost(host) || bootstrap.some(isLoopbackAddress)) return dial(host, port, intake)
+    const why = `${host}:${port} is an address inside a pod; if you forward that port, name it with --bootstrap`
+    return createDeferredSocket(() => Promise.reject(tunnelError(why, 'ETUNNEL')), intake)
+  }

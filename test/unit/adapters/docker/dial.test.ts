@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
 import { resolveContainerRoute } from '../../../../src/adapters/docker/dial.ts'
 import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
+import { listBrokerListeners } from '../../../../src/adapters/nodes/environment.ts'
 import type { SocketAddress } from '../../../../src/adapters/system/streams.ts'
 
 interface Cut {
@@ -11,17 +12,29 @@ interface Cut {
   readonly ports?: Readonly<Record<string, readonly { readonly HostIp: string; readonly HostPort: string }[]>>
   readonly aliases?: readonly string[]
   readonly mode?: string
+  readonly role?: string
+  readonly env?: Readonly<Record<string, string>>
 }
 
 const container = (
   service: string,
-  { status = 'running', ip = '172.18.0.9', ports = {}, aliases = [], mode = 'lab_net' }: Cut = {},
+  {
+    status = 'running',
+    ip = '172.18.0.9',
+    ports = {},
+    aliases = [],
+    mode = 'lab_net',
+    role = 'broker',
+    env = {},
+  }: Cut = {},
 ): DockerContainer =>
   ({
     id: `${service}0123456789ab`,
     name: `lab-${service}-1`,
     service,
     status,
+    roles: [role],
+    env: new Map(Object.entries(env)),
     inspected: {
       Config: { Hostname: service, Domainname: '' },
       HostConfig: { NetworkMode: mode, PortBindings: ports },
@@ -123,5 +136,40 @@ describe('the engine is remote, or its containers have no reachable address', ()
       resolveContainerRoute(at('localhost:9093'), [container('kafka-2', { ports: HOST_PORT })], far),
     ).toHaveProperty('unreachable')
     expect(resolveContainerRoute(at('kafka-2:29092'), [container('kafka-2')], desktop)).toHaveProperty('unreachable')
+  })
+})
+
+describe('a loopback address that the cluster advertises', () => {
+  const env = {
+    KAFKA_ADVERTISED_LISTENERS: 'LOCAL://127.0.0.1:29092,CLIENTS://kafka:9092',
+    KAFKA_INTER_BROKER_LISTENER_NAME: 'LOCAL',
+  }
+  const broker = container('kafka', { env, ports: HOST_PORT })
+  const LOCAL = at('127.0.0.1:29092')
+  const route = (all: readonly DockerContainer[], bootstrap: readonly string[] = []) =>
+    resolveContainerRoute(LOCAL, all, { ...here, bootstrap })
+
+  it('is the last choice, even between brokers', () => {
+    expect(listBrokerListeners(broker.env, 'kafka').map(({ name }) => name)).toEqual(['CLIENTS', 'LOCAL'])
+  })
+
+  it('never leads to a port that the project does not publish', () => {
+    expect(route([broker])).toHaveProperty('unreachable')
+    expect(route([broker], ['localhost:9093'])).toHaveProperty('unreachable')
+    expect(route([broker, container('exporter', { mode: 'host', role: 'service' })])).toHaveProperty('unreachable')
+    expect(route([container('kafka', { env, mode: 'host', status: 'exited' })])).toHaveProperty('refused')
+    expect(route([])).toHaveProperty('refused')
+  })
+
+  it('leads to the host if the project or the user ties it to the cluster', () => {
+    const ports = { '29092/tcp': [{ HostIp: '0.0.0.0', HostPort: '29092' }] }
+    const random = container('kafka', { env, ports })
+    random.inspected.HostConfig.PortBindings = {}
+    expect(route([random])).toEqual(LOCAL)
+    expect(route([container('kafka', { env, mode: 'host' })])).toEqual(LOCAL)
+    expect(route([broker], ['localhost:29092'])).toEqual(LOCAL)
+    expect(route([container('kafka', { env: { KAFKA_ZOOKEEPER_CONNECT: 'host.docker.internal:29092/k' } })])).toEqual(
+      LOCAL,
+    )
   })
 })

@@ -1,0 +1,43 @@
+// An address that the user did not give must lead to this cluster.
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { expect, it, onTestFinished } from 'vitest'
+import { withoutLoopback } from '../../../../src/adapters/kubernetes/network/dial.ts'
+import { createClusterIdCheck } from '../../../../src/cli/wiring/cluster-addresses.ts'
+import type { Known } from '../../../../src/model/known.ts'
+import { filterNodesByRole } from '../../../../src/model/node.ts'
+import { asKnown, makeHealthySurvey, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+
+const listBrokers = (clusterId: Known<string>) =>
+  filterNodesByRole(makeHealthySurvey().members, 'broker').map((node) => ({
+    ...node,
+    volumes: [makeVolume('data', { clusterId })],
+  }))
+
+const check = (answer: string, onDisksNow: Known<string>) =>
+  createClusterIdCheck({ members: async () => listBrokers(onDisksNow) }, listBrokers(asKnown('own')))(
+    answer,
+    'kafka.example:9092',
+    new AbortController().signal,
+  )
+
+it('refuses a broker whose cluster id is on no disk', async () => {
+  await expect(check('other', asKnown('own'))).rejects.toMatchObject({ code: 'other-cluster' })
+})
+
+it('accepts its own id, that of a rebuild, and any while the disks are unread', async () => {
+  await expect(check('own', asKnown('own'))).resolves.toBeUndefined()
+  await expect(check('rebuilt', asKnown('rebuilt'))).resolves.toBeUndefined()
+  await expect(check('other', UNKNOWN_VALUE)).resolves.toBeUndefined()
+})
+
+it("takes a pod's loopback address for this machine only if the user has named one", async () => {
+  const server = createServer((socket) => socket.end('hello')).listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  const { port } = server.address() as AddressInfo
+  const read = (bootstrap: string) =>
+    once(withoutLoopback((host, to) => connect(to, host), [bootstrap])('127.0.0.1', port), 'data')
+  await expect(read('kafka:9092')).rejects.toThrow('--bootstrap')
+  expect(String(await read(`localhost:${port}`))).toBe('hello')
+})

@@ -143,7 +143,7 @@ interface StepDefinition<T> {
   readonly examined?: (now: Survey, target: T) => Evidence | null
   /** What the run does not bring back. One that is not accepted makes the run incomplete. */
   readonly shortfalls?: (now: Survey, target: T) => readonly Shortfall[]
-  readonly coverage?: (now: Survey, target: T) => Coverage
+  readonly coverage?: (now: Survey, target: T) => Coverage | undefined
   /** The ending of the run prints them. */
   readonly followUps?: (target: T) => readonly FollowUp[]
   /** What clients may use once this step is done. The journal keeps it, and `world.listOpened` has all of it. */

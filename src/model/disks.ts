@@ -59,10 +59,24 @@ export const METADATA_LOG_DIR = '__cluster_metadata-0'
 const META_PROPERTIES = 'meta.properties'
 
 /**
+ * Begins the name of the folder in which kdr keeps all that a disk had before a rebuild. Kafka skips it, like
+ * `KEPT_FILES_DIR`.
+ */
+export const OLD_DISK_PREFIX = '__cluster_metadata-998'
+
+export const isOldDiskFolder = (name: string): boolean => name.startsWith(OLD_DISK_PREFIX)
+
+/**
  * Files that are no data: from a formatter before it writes meta.properties, from `mkfs`, and from ZooKeeper images at
  * every start.
  */
-export const NON_DATA_FILES = ['bootstrap.checkpoint', 'meta.properties.tmp', 'lost+found', 'myid'] as const
+export const NON_DATA_FILES = [
+  'bootstrap.checkpoint',
+  'meta.properties.tmp',
+  'lost+found',
+  'myid',
+  OLD_DISK_PREFIX,
+] as const
 
 export const isDataFileName = (name: string): boolean => !NON_DATA_FILES.some((prefix) => name.startsWith(prefix))
 
@@ -101,8 +115,9 @@ export interface DataDirStatus {
   readonly partitionFolders?: readonly string[]
 }
 
-/** mkfs creates this folder only in the root of a file system. */
-const isSeparateDisk = ({ own, names }: DataDirListing): boolean => own || names?.includes('lost+found') === true
+/** mkfs creates lost+found only in the root of a file system, and old data shows that the disk is mounted. */
+const isSeparateDisk = ({ own, names }: DataDirListing): boolean =>
+  own || names?.some((name) => name === 'lost+found' || isOldDiskFolder(name)) === true
 
 /** The state of a directory without `markerFile`, which every data directory has. */
 const classifyUnmarkedDir = (dir: DataDirListing, markerFile: string, by: string): DataDirState => {

@@ -5,6 +5,7 @@ import type { identifyFailedBroker } from '../steps/brokers/failed-broker.ts'
 import { endWhenNodesFail } from '../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
 import { createLossMeter } from '../steps/checks/loss-meter.ts'
+import { withNewestBackup } from '../steps/checks/newest-backup.ts'
 import {
   checkStability,
   type RecoveryCriteria,
@@ -14,7 +15,7 @@ import {
 import { electPreferredLeaders } from '../steps/partitions/preferred-leaders.ts'
 import { createReplicaDisks } from '../steps/partitions/replica-disks.ts'
 import type { Millis } from '../units.ts'
-import type { RecoveryOptions } from './scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from './scenario.ts'
 
 export const buildInspectionPhase = (...parts: readonly RunbookPart[]): RunbookPhase =>
   phase('look', 'Look before touching anything', ...parts)
@@ -53,13 +54,14 @@ interface BrokerRecoveryParts {
 export const prepareBrokerRecovery = (
   failed: ReturnType<typeof identifyFailedBroker>,
   { thresholds, stability }: RecoveryOptions,
+  { findNewestBackup }: ScenarioSources,
 ): BrokerRecoveryParts => {
   const disks = createReplicaDisks(() => [failed.value()])
   const from = { from: failed, disks }
   const proof = {
     through: () => [failed.value().broker],
     before: failed.before,
-    loss: createLossMeter(disks),
+    loss: withNewestBackup(createLossMeter(disks), disks, findNewestBackup),
     thresholds,
   }
   const priorProblems = recordPriorProblems(proof)

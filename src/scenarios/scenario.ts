@@ -1,6 +1,8 @@
 // A scenario is one object with everything that kdr says and does about one disaster. Commands, flags, help,
 // completion, diagnosis, drills and printed pages follow from the list in index.ts. A scenario with a missing part
 // does not compile.
+
+import type { NewestBackupFinder } from '../backup/choose/newest-logs.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { type RecoveryObjectives, type Runbook, type RunbookPart, UndecidedError } from '../engine/step.ts'
@@ -45,6 +47,11 @@ export interface RebuildOptions {
    * Omitted: from `deployment`.
    */
   readonly fromBackup?: 'new' | 'kept'
+  /**
+   * Disks may be left, and kdr compares them with the backup: those that are `visible`, or `all`, for which it mounts
+   * volume claims. Omitted: none were left when the run began.
+   */
+  readonly compareDisks?: 'visible' | 'all'
   /** Absolute paths of the deployment's files and folders; empty: kdr uses what the platform knows. */
   readonly deployment: readonly string[]
   /** Empty: kdr finds the applications by their settings, in no particular order. */
@@ -113,6 +120,8 @@ export interface ScenarioSources {
   readonly openStore: RecoveryStoreOpener
   /** How pods take part in the restore of a rebuilt cluster; omitted where none can. */
   readonly sharing?: ShardedLoadSetup
+  /** Omitted: there is no store. */
+  readonly findNewestBackup?: NewestBackupFinder
 }
 
 /** For pages without a chosen backup: steps that would read one have no preview. */

@@ -84,7 +84,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       {
         how: 'unmount',
         because: /whether .*data of kafka2 is lost.*nothing is mounted/,
-        hint: new RegExp(`mount .* it again, then ${formatQuorumCommand(mode)} .*--gone 2`),
+        hint: new RegExp(`mount .* it again, then ${formatQuorumCommand(mode)}; .*--gone 2`),
       },
     ] as const
     for (const { how, because, hint } of kept) {

@@ -12,6 +12,7 @@ import {
   type LogDirFiles,
   SNAPSHOT_NAME_PATTERN,
 } from '../../model/damaged-files/formats.ts'
+import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 import { MIB } from '../../units.ts'
 import { runProgram } from '../system/programs.ts'
 import type { DiskShell } from './shell.ts'
@@ -181,6 +182,17 @@ for f in "$@"; do
 done
 `
 
+/** What marks a directory as used goes last, so that one that is half moved never counts as empty. */
+const MOVE_ALL_SCRIPT = `
+cd "$1" || exit 1
+to=$2
+move() { [ ! -e "./$1" ] && [ ! -L "./$1" ] || mv "./$1" "$to/$1" || exit 1; }
+for f in * .[!.]*; do
+  case $f in ${OLD_DISK_PREFIX}* | lost+found | myid | version-2 | .lock | meta.properties) ;; *) move "$f" ;; esac
+done
+move version-2; move .lock; move meta.properties
+`
+
 /** Returns the folders that now have the files. Throws `data-unreachable`, and what `run` throws. */
 export const moveAsideByShell = async (
   run: DiskShell,
@@ -188,18 +200,19 @@ export const moveAsideByShell = async (
   resolve: ShellPathResolver = (path) => path,
 ): Promise<readonly string[]> => {
   const kept: string[] = []
-  for (const { dir, names, keptIn = KEPT_FILES_DIR } of entries) {
+  for (const { dir, names, keptIn = KEPT_FILES_DIR, everything } of entries) {
     const root = await resolve(dir)
     const runScript = async (script: string, args: readonly string[]): Promise<string> => {
       const { code, stdout, stderr } = await run(['sh', '-c', script, 'kdr', root, ...args])
       if (code === 0) return stdout.toString('utf8').trim()
       throw new KdrError(`cannot move files in ${dir}: ${stderr.trim() || `exit ${code}`}`, {
         code: 'data-unreachable',
-        hint: `move these out of ${dir} yourself, then run the same command again: ${names.join(', ')}`,
+        hint: `move these out of ${dir} yourself, then run the same command again: ${everything ? 'all files and folders' : names.join(', ')}`,
       })
     }
     const folder = await runScript(PREPARE_SCRIPT, [keptIn])
     for (const part of inChunks(names, EXEC_LIMITS.files)) await runScript(MOVE_SCRIPT, [folder, ...part])
+    if (everything) await runScript(MOVE_ALL_SCRIPT, [folder])
     kept.push(posix.join(dir, folder))
   }
   return kept

@@ -10,6 +10,7 @@ import {
   type DataDirListing,
   findLastZxid,
   isDataFileName,
+  isOldDiskFolder,
   METADATA_LOG_DIR,
   type ZooKeeperContent,
 } from '../../model/disks.ts'
@@ -77,6 +78,15 @@ const META_PROPERTIES = 'meta.properties'
 const isPartitionData = (name: string): boolean =>
   name !== META_PROPERTIES && name !== METADATA_LOG_DIR && isDataFileName(name)
 
+const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
+
+/** An archive would send all the old data before the next name. A broker writes its checkpoint at every start. */
+const listUpToData = async (reader: DirectoryReader, path: string): Promise<readonly string[] | null> => {
+  const names = await reader.names(path, (name) => isPartitionData(name) || isOldDiskFolder(name))
+  if (names === null || !names.some(isOldDiskFolder) || names.some(isPartitionData)) return names
+  return (await reader.text(`${path}/${RECOVERY_POINT_FILE}`)) === null ? names : [...names, RECOVERY_POINT_FILE]
+}
+
 /** One entry with data is enough: on a disk with many partitions, kdr reads only the first entries. */
 const listKafkaEntries = async (
   reader: DirectoryReader,
@@ -86,7 +96,7 @@ const listKafkaEntries = async (
 ): Promise<readonly string[] | null> => {
   const log = await reader.names(`${path}/${METADATA_LOG_DIR}`, () => true)
   // A controller has no partition at which the listing would stop.
-  const names = !isBroker && meta !== null && log !== null ? [] : await reader.names(path, isPartitionData)
+  const names = !isBroker && meta !== null && log !== null ? [] : await listUpToData(reader, path)
   return names === null
     ? null
     : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))

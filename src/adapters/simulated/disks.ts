@@ -323,3 +323,11 @@ export const moveSimFilesAside = (cluster: SimCluster, node: SimNode, names: rea
   }
   return `${getSimDataDir(node)}/${KEPT_FILES_DIR}/kept-1`
 }
+
+/** With the last disk, the old cluster is gone. */
+export const emptySimDisk = (cluster: SimCluster, node: SimNode): void => {
+  if (node.role === 'broker') cluster.disks.delete(node.id)
+  Object.assign(node, { disk: 'blank', formatted: false, cleanShutdown: false })
+  if (cluster.nodes.every(({ role, disk }) => role === 'schema-registry' || disk === 'blank'))
+    cluster.forgetEverything(cluster.clusterId)
+}

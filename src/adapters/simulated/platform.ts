@@ -22,6 +22,7 @@ import {
   applyFreeSpace,
   createSimDiskReader,
   createSimDiskWriter,
+  emptySimDisk,
   hasDamagedFile,
   isDiskUninspected,
   listSimDataFiles,
@@ -334,6 +335,7 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
       call('platform.files.move', signal, () => {
         const node = getUnchangedNode(cluster, ref)
         record('move-aside', node.name)
+        if (entries.some(({ everything }) => everything)) emptySimDisk(cluster, node)
         return entries.map(({ names }) => moveSimFilesAside(cluster, node, names))
       }),
     installMetadataLog: (ref, install, signal) =>

@@ -111,6 +111,9 @@ const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: Back
     : `none of the newest ${all.indexOf(unchecked)} can be used; ` +
       `kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
 
+const ADD_KEY_HINT =
+  'add its private key to the configuration, as backup: { encryption: { identity: { file: … } } }, or its passphrase'
+
 type DefectiveBackup = BackupCandidate & { readonly defect: BackupDefect }
 
 /**
@@ -134,6 +137,7 @@ export class UnusableBackupError extends KdrError {
           `it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
     const isRestorable = criteria.name === null && RESTORABLE_DEFECTS.includes(named.defect.kind)
     const commands = compact([
+      named.defect.kind === 'wrong-key' && ADD_KEY_HINT,
       best !== null && criteria.command(best.name),
       unchecked !== null && `to check ${unchecked.name}: ${criteria.command(unchecked.name)}`,
       isRestorable && `to use ${named.name} despite that: ${criteria.command(named.name)}`,

@@ -1,5 +1,7 @@
 // Prepares a scenario for a run: finds it by name, builds its options from the command line and the cluster's
 // configuration, and gives it the archives that it restores a lost cluster from.
+
+import { findNewestBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
@@ -10,15 +12,22 @@ import {
   restoreRedactedOptions,
 } from '../../engine/journal-values.ts'
 import type { Runbook } from '../../engine/step.ts'
-import { usageError } from '../../errors.ts'
+import { hasCode, usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
-import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
+import {
+  loadRunbook,
+  NO_SCENARIO_SOURCES,
+  type RecoveryOptions,
+  type Scenario,
+  type ScenarioSources,
+} from '../../scenarios/scenario.ts'
+import type { Instant } from '../../units.ts'
 import { RESTORE_FLAGS } from '../commands/backup/restore/flags.ts'
 import type { Invocation } from '../invocation.ts'
-import { createLazyArchiveSource } from '../wiring/backup-store.ts'
+import { chooseBackupStore, createLazyArchiveSource, withStore } from '../wiring/backup-store.ts'
 import type { World } from '../wiring/world-type.ts'
 
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
@@ -120,13 +129,43 @@ export const withClusterTitle = (entry: Scenario, { ports }: Pick<World, 'ports'
     ? { ...entry, title: entry.kraftTitle ?? entry.title, symptoms: entry.kraftSymptoms ?? entry.symptoms }
     : entry
 
+interface ScenarioRun {
+  readonly entry: Scenario
+  readonly options: RecoveryOptions
+  /** Of a resumed run: when it began, and the store that it was given. */
+  readonly began?: Instant | undefined
+  readonly store?: string | undefined
+}
+
+/** A wrong store must not block the recovery of a broker: it fails only the comparison with the newest backup. */
+const buildDiskRecoverySources = (
+  invocation: Invocation,
+  { ports: { clock } }: World,
+  { began = clock.now(), store }: ScenarioRun,
+): ScenarioSources => {
+  try {
+    const chosen = chooseBackupStore({ ...invocation, options: { ...invocation.options, ...omitUndefined({ store }) } })
+    return {
+      ...NO_SCENARIO_SOURCES,
+      findNewestBackup: (clusterId, signal) =>
+        withStore(chosen, (opened) => findNewestBackedUpLogs(opened, clusterId, { began, now: clock.now() }, signal)),
+    }
+  } catch (error) {
+    return {
+      ...NO_SCENARIO_SOURCES,
+      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error) }),
+    }
+  }
+}
+
 /** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
 export const withScenarioRunbook = async <T>(
   invocation: Invocation,
   world: World,
-  { entry, options }: { readonly entry: Scenario; readonly options: RecoveryOptions },
+  run: ScenarioRun,
   use: (scenario: Runbook<RecoveryOptions>) => Promise<T>,
 ): Promise<T> => {
+  const { entry, options } = run
   if (options.data !== undefined) {
     const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(
       invocation,
@@ -135,7 +174,8 @@ export const withScenarioRunbook = async <T>(
     return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore })).finally(close)
   }
   const backup = options.rebuild?.backup ?? null
-  if (backup === null) return use(await loadRunbook(withClusterTitle(entry, world)))
+  if (backup === null)
+    return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(invocation, world, run)))
   const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
   const archives = createLazyArchiveSource(invocation, backup.store)
   const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store)

@@ -42,9 +42,8 @@ export const listDataNodes = ({ members }: Survey): readonly ClusterNode[] =>
   valueOr(members, []).filter(({ roles }) => DATA_NODE_ROLES.some((role) => roles.includes(role)))
 
 /** The recovery that keeps the remaining data. The quorum comes first. */
-const adviseRecovery = (now: Survey): string =>
-  `${hasQuorum(now) ? kdr('recover', 'multi-broker') : formatQuorumCommand(usesKraft(now) ? 'kraft' : 'zookeeper')} ` +
-  'recovers the cluster from the remaining data'
+export const adviseRecovery = (now: Survey): string =>
+  hasQuorum(now) ? kdr('recover', 'multi-broker') : formatQuorumCommand(usesKraft(now) ? 'kraft' : 'zookeeper')
 
 const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: DeclaredLosses): boolean =>
   goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))

@@ -43,6 +43,8 @@ export interface PartitionBaseline {
   readonly marks: readonly BaselineLogMark[]
   /** The highest log start that a disk had saved; null: none had one. Older journals lack it. */
   readonly logStart: number | null
+  /** The highest log end offset of any disk. Without the ISR, the marks may end before it. Older journals lack it. */
+  readonly longestEnd: number
   /** Acknowledged records that no disk had any more. */
   readonly missing: number
   /** How many replicas may have lost records that no disk shows; null: the marks do not cover all replicas. */
@@ -118,6 +120,7 @@ export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBa
     diskEpoch,
     marks,
     logStart: starts.length > 0 ? Math.max(...starts) : null,
+    longestEnd: Math.max(0, ...copies.map(({ end }) => end)),
     missing,
     damaged: unread.length > 0 || unmarked ? null : damaged,
   }
@@ -134,6 +137,7 @@ export const buildCommittedBaseline = (
   leaderEpoch: null,
   diskEpoch: -1,
   logStart: null,
+  longestEnd: 0,
   marks: copies.flatMap((copy) => {
     const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0
     return toLogMark(copy, committed, committed).map((mark) => ({ ...mark, start: null }))

@@ -30,6 +30,8 @@ export interface LogDirEntries {
   readonly names: readonly string[]
   /** Omitted: `KEPT_FILES_DIR`. */
   readonly keptIn?: string
+  /** Then moves all other data too, so that the directory counts as an empty disk. */
+  readonly everything?: true
 }
 
 /**
@@ -43,8 +45,8 @@ export const KEPT_FILES_DIR = '__cluster_metadata-999'
  * Kafka 2.8 has another name for that topic. It loads the folder as an empty partition, and exits if two log
  * directories have the same one. So each directory of such a broker gets its own number.
  */
-export const buildOwnKeptDir = (dir: string): string =>
-  `${KEPT_FILES_DIR}${[...dir].reduce((sum, each) => (sum * 31 + each.charCodeAt(0)) % 999_983, 0)}`
+export const buildOwnKeptDir = (dir: string, prefix = KEPT_FILES_DIR): string =>
+  `${prefix}${[...dir].reduce((sum, each) => (sum * 31 + each.charCodeAt(0)) % 999_983, 0)}`
 
 const SEGMENT_NAME_PATTERN = /^\d+\.log$/
 export const SNAPSHOT_NAME_PATTERN = /^\d{20}-\d{10}\.checkpoint$/

@@ -35,6 +35,7 @@ import {
 } from '../../steps/rebuild/complete-loss.ts'
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
+import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
 import {
   listUnrestoredSettings,
   listUnrestoredUsers,
@@ -111,10 +112,12 @@ export const buildCompleteLossSteps = ({
     const order = rebuild?.applications ?? []
     const health = new Map(order.map((each) => [each.name, each.health]))
     const open = opening(options)
+    const oldDisks = rebuild?.compareDisks === undefined ? null : { declared, openStore, backup: options.name }
     const lost = checkCompleteLoss(
       declared,
       rebuild?.backup ?? null,
       createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null),
+      oldDisks,
     )
     const chosen = chooseBackupChain(options, open)
     const coverage = checkBackupCoverage(options, open)
@@ -140,6 +143,7 @@ export const buildCompleteLossSteps = ({
     }
     return [
       buildInspectionPhase(
+        ...(rebuild?.compareDisks === 'all' ? [inspectLeftClaims()] : []),
         lost.step,
         chosen.step,
         coverage.step,
@@ -150,6 +154,7 @@ export const buildCompleteLossSteps = ({
         'Rebuild the cluster',
         applications.step,
         stopApplications(applications, () => coverage.value().whole),
+        ...(oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lost.value().how === 'old')]),
         applyDeployment(rebuild?.deployment ?? [], declared),
         waitForNewQuorum(),
         waitForNewBrokers(),

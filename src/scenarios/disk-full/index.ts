@@ -80,5 +80,8 @@ export const diskFullScenario: Scenario = {
   need: () => 'recover',
   aspects: ['throttles'],
   drill: { faults: { 'fill-disk': {} }, usual: 'fill-disk' },
-  steps: async () => (await import('./steps.ts')).buildDiskFullSteps,
+  steps: async (sources) => {
+    const { buildDiskFullSteps } = await import('./steps.ts')
+    return (options) => buildDiskFullSteps(options, sources)
+  },
 }

@@ -16,7 +16,7 @@ import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operato
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
-import type { RecoveryOptions } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
 /**
  * The disk is full again: from other programs, or from the records that the broker copies. Waiting does not help then,
@@ -37,14 +37,14 @@ const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
   },
 })
 
-export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
+export const buildDiskFullSteps = (options: RecoveryOptions, sources: ScenarioSources): readonly RunbookPart[] => {
   const { diskUsed } = options.thresholds
   const failed = identifyFailedBroker({
     ...options,
     leaveHealthy: true,
     serving: (now) => listServingWithFullDisk(now, diskUsed),
   })
-  const { from, inspections, verify, watched } = prepareBrokerRecovery(failed, options)
+  const { from, inspections, verify, watched } = prepareBrokerRecovery(failed, options, sources)
   const measured = measureBrokerDisk({ ...from, diskUsed })
   const full = { ...from, measured, diskUsed }
   const clearing = deleteBrokerLeftovers(from)

@@ -96,5 +96,8 @@ export const multiBrokerScenario: Scenario = {
     usual: 'kill-two',
     revived: 'scale-to-zero',
   },
-  steps: async () => (await import('./steps.ts')).buildMultiBrokerSteps,
+  steps: async (sources) => {
+    const { buildMultiBrokerSteps } = await import('./steps.ts')
+    return (options) => buildMultiBrokerSteps(options, sources)
+  },
 }

@@ -15,6 +15,7 @@ import {
   describeStaleLeaderRisk,
   describeUnboundedLoss,
 } from '../../steps/checks/loss-meter.ts'
+import { withNewestBackup } from '../../steps/checks/newest-backup.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import {
@@ -40,11 +41,11 @@ import {
 } from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
-import type { RecoveryOptions } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
-export const buildMultiBrokerSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
+export const buildMultiBrokerSteps = (options: RecoveryOptions, sources: ScenarioSources): readonly RunbookPart[] => {
   const { stability, gone } = options
-  const decisions = declareDecisions(options)
+  const decisions = declareDecisions(options, sources)
   const { outage, disks, leaderless, moves, proof, priorProblems } = decisions
   const podOrder = checkPodOrder(outage)
   return endWhenNodesFail(
@@ -122,7 +123,7 @@ export const buildMultiBrokerSteps = (options: RecoveryOptions): readonly Runboo
 }
 
 /** What the steps of the list find out, and later ones read. */
-const declareDecisions = ({ thresholds, gone }: RecoveryOptions) => {
+const declareDecisions = ({ thresholds, gone }: RecoveryOptions, { findNewestBackup }: ScenarioSources) => {
   const outage = identifyOutage({ gone })
   const snapshot = takeOutageSnapshot(outage)
   const disks = createReplicaDisks(() => outage.value().dead, gone)
@@ -139,6 +140,11 @@ const declareDecisions = ({ thresholds, gone }: RecoveryOptions) => {
     ...safeBrokers.uncleanSeen(),
     ...laterBrokers.uncleanSeen(),
   ]
+  const loss = createLossMeter(disks, {
+    doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
+    atRisk: () => laterStarts.valueOrNull()?.atRisk ?? [],
+    uncleanSeen: listUncleanTopics,
+  })
   const proof = {
     through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
     before: () => outage.before(),
@@ -146,11 +152,7 @@ const declareDecisions = ({ thresholds, gone }: RecoveryOptions) => {
     extraChecks: checkNoLogTruncated(snapshot, leaderless),
     extraAspects: ['logs'] as const,
     scope: excludeGoneBrokers(outage),
-    loss: createLossMeter(disks, {
-      doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
-      atRisk: () => laterStarts.valueOrNull()?.atRisk ?? [],
-      uncleanSeen: listUncleanTopics,
-    }),
+    loss: withNewestBackup(loss, disks, findNewestBackup),
   }
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })

@@ -117,5 +117,8 @@ export const singleBrokerScenario: Scenario = {
     revived: 'stop-broker',
     paper: 'hang-broker',
   },
-  steps: async () => (await import('./steps.ts')).buildSingleBrokerSteps,
+  steps: async (sources) => {
+    const { buildSingleBrokerSteps } = await import('./steps.ts')
+    return (options) => buildSingleBrokerSteps(options, sources)
+  },
 }

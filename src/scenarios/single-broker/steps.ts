@@ -13,10 +13,10 @@ import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operato
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
-import type { RecoveryOptions } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
-export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
-  const { from, inspections, verify, watched } = prepareBrokerRecovery(identifyFailedBroker(options), options)
+export const buildSingleBrokerSteps = (options: RecoveryOptions, sources: ScenarioSources): readonly RunbookPart[] => {
+  const { from, inspections, verify, watched } = prepareBrokerRecovery(identifyFailedBroker(options), options, sources)
   return [
     buildInspectionPhase(...inspections, classifyBrokerFailure(from)),
     ...watched(

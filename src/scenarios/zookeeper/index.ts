@@ -342,5 +342,8 @@ export const zookeeperScenario: Scenario = {
     usual: 'stop-zookeeper',
     kraft: 'stop-controllers',
   },
-  steps: async () => (await import('./steps.ts')).buildZooKeeperSteps,
+  steps: async (sources) => {
+    const { buildZooKeeperSteps } = await import('./steps.ts')
+    return (options) => buildZooKeeperSteps(options, sources)
+  },
 }

@@ -8,6 +8,7 @@ import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/loss-meter.ts'
+import { withNewestBackup } from '../../steps/checks/newest-backup.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
@@ -44,11 +45,12 @@ import { planClusterStop, stopEachBroker, stopEmptyZooKeepers } from '../../step
 import { confirmFailedQuorum } from '../../steps/quorum/stopped-controllers.ts'
 import { clearForeignZooKeeperNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
+import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
 import { buildInspectionPhase } from '../phases.ts'
-import type { RecoveryOptions } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
-export const buildZooKeeperSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
-  const decisions = declareDecisions(options)
+export const buildZooKeeperSteps = (options: RecoveryOptions, sources: ScenarioSources): readonly RunbookPart[] => {
+  const decisions = declareDecisions(options, sources)
   const { inputs, snapshotPlan, watchedNodes, proof } = decisions
   const { failedQuorum: quorum, disks } = inputs
   return [
@@ -57,6 +59,7 @@ export const buildZooKeeperSteps = (options: RecoveryOptions): readonly RunbookP
       captureQuorumEvidence(inputs).step,
       ...decisions.confirmed.parts,
       decisions.replicasBefore.step,
+      ...warnOfOldDisks(sources.findNewestBackup),
     ),
     phase(
       'restore',
@@ -249,7 +252,7 @@ const repairQuorum = (
 }
 
 /** What the steps of the list find out, and later ones read. */
-const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions) => {
+const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions, { findNewestBackup }: ScenarioSources) => {
   const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
@@ -284,11 +287,12 @@ const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions) => {
     quorum.value().case === '4b'
       ? describeStaleLeaderRisk(epochsAfter.valueOrNull()?.inDoubt ?? ['every partition'])
       : (rebuild.doubt() ?? confirmed.doubt())
+  const loss = createLossMeter(disks, { doubt, atRisk: deadBrokers.atRisk, uncleanSeen: deadBrokers.uncleanSeen })
   const proof = {
     through: brokers,
     before: () => null,
     priorProblems,
-    loss: createLossMeter(disks, { doubt, atRisk: deadBrokers.atRisk, uncleanSeen: deadBrokers.uncleanSeen }),
+    loss: withNewestBackup(loss, disks, findNewestBackup),
     thresholds,
     extraChecks: checkQuorumHealth,
   }

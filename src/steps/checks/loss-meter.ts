@@ -8,6 +8,7 @@ import { toEvidence } from '../../model/evidence.ts'
 import { type Known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { Coverage } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
@@ -21,6 +22,8 @@ export interface LossMeter {
   readonly read: (world: ReadWorld) => Promise<void>
   /** Lost acknowledged records. */
   readonly judge: (now: Survey) => Known<number>
+  /** What `judge` could not take into account. */
+  readonly coverage?: () => Coverage | undefined
 }
 
 const MAX_EPOCH_ATTEMPTS = 8

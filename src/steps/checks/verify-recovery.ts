@@ -115,6 +115,7 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
         : progress
     },
     loss: loss.judge,
+    coverage: () => loss.coverage?.(),
   })
 }
 

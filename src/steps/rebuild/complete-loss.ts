@@ -27,9 +27,11 @@ import { formatInstant, hours, type Instant, minutes, parseInstant, plural, seco
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
+import { type OldDiskInputs, resolveOldDisks, resolveServingCluster } from './old-disks.ts'
 
 interface CompleteLoss {
-  readonly how: 'lost' | 'built'
+  /** `old`: disks are left, and the backup has all their records. */
+  readonly how: 'lost' | 'built' | 'old'
   readonly because: string
   /** RFC 3339: no record was written after this time. */
   readonly before: string
@@ -52,7 +54,7 @@ const STARTUP_GRACE_MS = minutes(1)
  */
 const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
   const built =
-    how === 'lost'
+    how !== 'built'
       ? []
       : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
   return built.reduce(
@@ -74,39 +76,42 @@ const resolveCompleteLoss = async (
   world: ReadWorld,
   declared: DeclaredLosses,
   isRestored: PriorRestoreCheck,
+  oldDisks: OldDiskInputs | null,
 ): Promise<StepResolution<CompleteLoss>> => {
   const classify = (now: Survey) => classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
   // Applications stop before the cluster is built, so the deployment files must be there first.
   const lacksFiles = (now: Survey) =>
     classify(now).state === 'lost' && world.platform.rebuild !== null && !now.deployment.known
+  const isDecided = (now: Survey) => classify(now).instead === null || ('full' in classify(now) && now.contents.known)
   let previous: Survey | null = null
   // The whole survey: if the cluster already exists, a dry run plans the restore with this same survey.
-  const now = await surveyUntil(
-    world,
-    (each) => lacksFiles(each) || classify(each).instead === null || !hasStartingNodes(each),
-    {
-      every: seconds(2),
-      timeout: STARTUP_GRACE_MS,
-      onWait: (each) => {
-        previous = each
-      },
+  const now = await surveyUntil(world, (each) => lacksFiles(each) || isDecided(each) || !hasStartingNodes(each), {
+    every: seconds(2),
+    timeout: STARTUP_GRACE_MS,
+    onWait: (each) => {
+      previous = each
     },
-  )
+  })
   const judged = classify(now)
   const toTarget = (how: CompleteLoss['how'], because: string) => ({
     target: { how, because, before: formatInstant(estimateLossTime(now, how)) },
   })
-  if (!now.deployment.known && lacksFiles(now)) {
+  const requireFiles = (how: CompleteLoss['how'], because: string): StepResolution<CompleteLoss> => {
+    if (now.deployment.known) return toTarget(how, because)
     const { why, hint = 'name the files of its deployment: --deployment PATH' } = now.deployment
-    return { unknown: `${judged.because}, and the deployment files of the cluster could not be read: ${why}`, hint }
+    return { unknown: `${because}, and the deployment files of the cluster could not be read: ${why}`, hint }
   }
+  if (lacksFiles(now)) return requireFiles('lost', judged.because)
   const found = toLossResolution(judged)
   if ('target' in found) return toTarget(found.target, judged.because)
   if ('full' in judged && (await isRestored(world)))
     return toTarget('built', 'there is already a cluster with the records of the backup')
   // A dry run has only one survey. A second one would show which cluster these nodes belong to.
-  if (now !== previous || judged.instead === null) return found
-  return { unknown: `${judged.because}, and some nodes have only just started`, hint: judged.instead }
+  if (now === previous && judged.instead !== null)
+    return { unknown: `${judged.because}, and some nodes have only just started`, hint: judged.instead }
+  if (oldDisks === null || !('blocked' in found)) return found
+  const old = await ('full' in judged ? resolveServingCluster : resolveOldDisks)(world, now, oldDisks, found)
+  return 'target' in old ? requireFiles('old', old.target) : old
 }
 
 /** Where kdr cannot build clusters: the steps for the operator. */
@@ -130,6 +135,7 @@ export const checkCompleteLoss = (
   declared: DeclaredLosses,
   backup: RebuildBackupRef | null,
   isRestored: PriorRestoreCheck,
+  oldDisks: OldDiskInputs | null,
 ): Decision<CompleteLoss> =>
   decide<CompleteLoss>({
     id: 'check-loss',
@@ -139,7 +145,7 @@ export const checkCompleteLoss = (
       'A new cluster next to it would never get that data back.',
     budget: { expected: seconds(5), deadline: hours(12) },
     resolve: async (world) => {
-      const found = await resolveCompleteLoss(world, declared, isRestored)
+      const found = await resolveCompleteLoss(world, declared, isRestored, oldDisks)
       if (!('target' in found)) return found
       if (backup === null)
         return {
@@ -269,12 +275,17 @@ const listLostPartitions = ({ topics, leftOut }: AcceptedLossWindow): readonly s
   ...leftOut.map((topic) => formatPartition({ topic, partition: 0 })),
 ]
 
-const computeWindowLength = ({ from, to }: AcceptedLossWindow): number =>
-  Math.max(0, parseInstant(to) - parseInstant(from))
+const computeWindowLength = ({ from, to }: AcceptedLossWindow): number => parseInstant(to) - parseInstant(from)
+
+/** The clock of this machine or that of the backup is wrong, so their difference says nothing. */
+const isDatedAhead = (window: AcceptedLossWindow): boolean => computeWindowLength(window) < 0
+
+const describeWrongDate = ({ from, to }: AcceptedLossWindow, backup: string): string =>
+  `${backup} is dated ${from}, but the cluster was lost before ${to}: one of the clocks is wrong`
 
 /** Rounded up to whole minutes: the gate shows the same figure that the operator types. */
 const formatWindowLength = (window: AcceptedLossWindow): string =>
-  `${Math.ceil(computeWindowLength(window) / minutes(1))} min`
+  isDatedAhead(window) ? 'unknown' : `${Math.ceil(computeWindowLength(window) / minutes(1))} min`
 
 const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonly string[] => {
   const { from, to, topics, leftOut, lossy } = window
@@ -282,7 +293,9 @@ const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonl
   const length = formatWindowLength(window)
   return compact([
     lossy !== null && `${backup} is LOSSY: ${lossy}`,
-    `Records written from ${from} to ${to} are lost in ${partitions}: at most ${length}`,
+    isDatedAhead(window)
+      ? `Records of an unknown period are lost in ${partitions}. ${describeWrongDate(window, backup)}`
+      : `Records written from ${from} to ${to} are lost in ${partitions}: at most ${length}`,
     leftOut.length > 0 &&
       `All records of ${plural(leftOut.length, 'topic')} that the backup leaves out are lost: ${leftOut.join(', ')}`,
   ])
@@ -292,7 +305,8 @@ const describeRestoreWithLoss = (window: AcceptedLossWindow, backup: string): st
   const { from, to, leftOut, lossy } = window
   const source = lossy === null ? backup : `${backup} (LOSSY)`
   const topics = leftOut.length === 0 ? '' : `, and ${plural(leftOut.length, 'topic')} that the backup leaves out`
-  return `restore ${source} and lose what was written from ${from} to ${to}${topics}`
+  const period = isDatedAhead(window) ? 'after it' : `from ${from} to ${to}`
+  return `restore ${source} and lose what was written ${period}${topics}`
 }
 
 interface AcceptLossInputs {
@@ -342,6 +356,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     lossWindow: (_, target) => {
       const { name } = chosen.value()
       const { leftOut } = target
+      if (isDatedAhead(target)) return unknown(describeWrongDate(target, name), 'backup')
       if (leftOut.length === 0) return known(computeWindowLength(target), `the date of ${name}`)
       return unknown(`${name} leaves out ${plural(leftOut.length, 'topic')}: ${joinTruncated(leftOut)}`, 'backup')
     },

@@ -11,6 +11,7 @@ import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import { checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
 import { checkRebuildPlan } from './deployment.ts'
+import { checkDeploymentData } from './deployment-data.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 import { checkBackupStore } from './store.ts'
@@ -36,6 +37,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
       const survey = await surveyAllAspects(world, signal)
       const ofCluster = [
         ...(await checkClusterAccess(invocation, world, survey)),
+        ...checkDeploymentData(world.settings.rebuild?.deployment ?? [], survey),
         await checkBackupAcls(world, signal),
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),

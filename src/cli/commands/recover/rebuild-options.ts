@@ -43,6 +43,7 @@ import { buildBackupCriteria } from './choose-backup.ts'
 
 interface RebuildFlags extends RestoreFlagValues {
   readonly backup?: string
+  readonly dryRun?: boolean
   readonly restoreRetention?: boolean
   readonly gone?: readonly (number | string)[]
 }
@@ -107,7 +108,9 @@ const printCandidates = (
   criteria: BackupCriteria,
 ): void => {
   if (terminal.quiet || terminal.format !== 'text' || all.length === 0) return
-  const table = formatCandidateTable(all, taken, (each) => computeBackupLossWindow(each, criteria), terminal.columns)
+  const getLossWindow = (each: BackupCandidate) =>
+    each.at > criteria.now ? Number.NaN : computeBackupLossWindow(each, criteria)
+  const table = formatCandidateTable(all, taken, getLossWindow, terminal.columns)
   for (const line of table) terminal.err(line)
 }
 
@@ -302,8 +305,12 @@ export const buildRebuildOptions = async (invocation: RebuildInvocation, world: 
   const about = { applications: applications.map(({ name }) => name), deployment }
   const lost = await isClusterDataLost(world, given, about, invocation.interruption.signal)
   const pinned = await pinBackupIfPossible(invocation, world, lost)
+  // An archive of the old script has no offsets, and a dry run creates no pod.
+  const canCompare = !lost && pinned.backup?.acceptLossy === false
+  const mountsClaims = world.ports.platform.kind === 'kubernetes' && !invocation.options.dryRun
   return {
     ...pinned,
+    ...(canCompare && { compareDisks: mountsClaims ? 'all' : 'visible' }),
     ...(await chooseRebuildSource(invocation, world, { ...pinned, ...given })),
     deployment,
     applications,

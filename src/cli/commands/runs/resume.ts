@@ -6,7 +6,7 @@ import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.
 import { compact } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, onCode, usageError } from '../../../errors.ts'
-import { kdr } from '../../../model/kdr-command.ts'
+import { kdr, refineCommandSelection } from '../../../model/kdr-command.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import {
@@ -20,6 +20,7 @@ import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
+import { parseInstant } from '../../../units.ts'
 import {
   APPROVAL_FLAGS,
   CLUSTER_FLAGS,
@@ -34,6 +35,7 @@ import { printWrapped } from '../../output/text.ts'
 import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
+import { findStoreOfRun } from '../../run/store-of-run.ts'
 import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
 import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
@@ -142,6 +144,8 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   const runInvocation = withClusterOfSummary(invocation, past)
   if (past.started?.config !== undefined && loadCommandConfig(runInvocation).path === null)
     printWrapped(invocation.terminal, `note: the run began with ${past.started.config}; name your own with --config`)
+  const store = past.started === null ? undefined : findStoreOfRun(runInvocation, past.started)
+  if (store !== undefined) refineCommandSelection({ store })
   if (id === RESTORE_RUNBOOK_ID)
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
   if (isPairRunKind(id)) {
@@ -159,14 +163,20 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     if (given.rebuild?.fromBackup !== undefined)
       await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
     const need = entry.need(given)
-    return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) => {
-      const result = await executeRun(
-        await buildRunDeps(runInvocation, world, session, { scenario, options: given, need, resumed }),
-        past.run,
-        isFromColleague(past) ? relocateDeployment(world) : undefined,
-      )
-      return session.finish(result)
-    })
+    const began = past.started === null ? undefined : parseInstant(past.started.at)
+    return await withScenarioRunbook(
+      runInvocation,
+      world,
+      { entry, options: given, began, store },
+      async (scenario) => {
+        const result = await executeRun(
+          await buildRunDeps(runInvocation, world, session, { scenario, options: given, need, resumed }),
+          past.run,
+          isFromColleague(past) ? relocateDeployment(world) : undefined,
+        )
+        return session.finish(result)
+      },
+    )
   } finally {
     session.close()
     await world.close()

@@ -1,5 +1,5 @@
 // Real files, read and moved by the shell scripts, and judged by the table of damaged files.
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
@@ -7,6 +7,7 @@ import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../../..
 import { findDamagedFiles, listEntriesToMove } from '../../../../src/judgement/damaged-files.ts'
 import { findLoggedDamage } from '../../../../src/judgement/survey-views.ts'
 import { classifyFolderName, KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
+import { classifyKafkaDirs, OLD_DISK_PREFIX } from '../../../../src/model/disks.ts'
 import { parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import { makeHealthySurvey } from '../../../helpers/survey.ts'
 
@@ -221,4 +222,17 @@ describe('the log of a node', () => {
   ])('shows %s (case %#)', (id, lines) => {
     expect(findLoggedDamage(kraft, parseLogSignals(lines))?.damage.id).toBe(id)
   })
+})
+
+it('sets all data aside, after which a plain folder counts as an empty disk', async () => {
+  const dir = mkdtempSync(path.join(root, 'old-'))
+  const data = ['-odd name', '.kafka_cleanshutdown', 'meta.properties', 'orders-0', 'version-2']
+  for (const name of [...data, 'myid']) writeFileSync(path.join(dir, name), name)
+  const [kept = ''] = await moveAsideByShell(shell, [{ dir, names: [], keptIn: OLD_DISK_PREFIX, everything: true }])
+  expect(readdirSync(kept).sort()).toEqual(data)
+  const names = readdirSync(dir).sort()
+  expect(names).toEqual([OLD_DISK_PREFIX, 'myid'])
+  expect(
+    classifyKafkaDirs({ roles: ['broker'], metadataDir: null }, [{ path: dir, names, own: false }], 'test'),
+  ).toMatchObject([{ state: { value: 'blank' } }])
 })

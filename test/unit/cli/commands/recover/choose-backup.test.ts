@@ -110,6 +110,7 @@ describe('the newest backup', () => {
       sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }),
     })
     const opener = await createArchiveKeyring({ identities: [KEY], passphrases: [] })
+    expect((await refused(choose(store))).hint).toMatch(/^add its private key/)
     expect((await chooseRebuildBackup(store, wanted, opener, NO_ABORT)).selected?.name).toBe(SECOND)
   })
 
@@ -164,7 +165,10 @@ describe('backups with another key', () => {
       last = await writeSampleArchive({ store, ...link, sealer: await sealed() })
     }
     const error = await refused(choose(store))
-    expect(error).toMatchObject({ exit: 'wrongKey', hint: `recover --backup ${good.name}` })
+    expect(error).toMatchObject({
+      exit: 'wrongKey',
+      hint: expect.stringContaining(`passphrase; recover --backup ${good.name}`),
+    })
     expect(error.all[1]?.defect).toMatchObject({
       kind: 'wrong-key',
       why: expect.stringContaining(`it continues ${at(14).name}`),
@@ -184,9 +188,9 @@ describe('backups with another key', () => {
     expect(error.message).toContain(
       'none of the newest 12 can be used; kdr stopped there and did not check 3 older ones',
     )
-    expect(error.hint).toBe(`to check ${at(13).name}: recover --backup ${at(13).name}`)
-    expect((await refused(choose(store, { name: at(13).name }))).hint).toBe(
-      `to check ${at(14).name}: recover --backup ${at(14).name}`,
+    expect(error.hint).toContain(`; to check ${at(13).name}: recover --backup ${at(13).name}`)
+    expect((await refused(choose(store, { name: at(13).name }))).hint).toContain(
+      `; to check ${at(14).name}: recover --backup ${at(14).name}`,
     )
   })
 })

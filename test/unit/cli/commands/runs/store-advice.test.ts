@@ -1,8 +1,9 @@
 // A colleague without a configuration sees a run only by --store, so the commands that kdr advises repeat the flag.
-import { mkdirSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { createFileRunStore } from '../../../../../src/adapters/system/run-store.ts'
+import { REDACTED } from '../../../../../src/engine/redact.ts'
 import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
 import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../helpers/runs.ts'
 
@@ -27,4 +28,17 @@ it.each([
 ])('kdr runs %s %s advises %s, on one line', async (command, run, advice) => {
   const { out, err } = await kdr(['runs', command, run, '--store', 'kafka-backups'], { COLUMNS: '80' })
   expect(out + err).toContain(`${advice} --store kafka-backups`)
+})
+
+it('advises the store of the run after a resume without --store', async () => {
+  const run = '20261224-031855-complete-loss-dddddd'
+  const store = path.join(kdr.home, 'kafka-backups')
+  const rebuild = { backup: { store }, event: { url: `https://shop/${REDACTED}`, topic: 'orders' } }
+  const started = makeRunStarted(run, { scenario: 'complete-loss', options: { rebuild }, cluster: 'prod' })
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), run, [started])
+  const config = path.join(kdr.home, 'resume.yaml')
+  const platform = { docker: { project: 'kafka', host: `unix://${kdr.home}/none.sock` } }
+  writeFileSync(config, JSON.stringify({ clusters: { prod: { platform } } }))
+  const { err } = await kdr(['runs', 'resume', run, '--config', config])
+  expect(err).toMatch(new RegExp(`kdr runs resume .*--store ${store}`))
 })

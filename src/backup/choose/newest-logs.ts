@@ -1,0 +1,79 @@
+// How far a backup has each log, for a comparison with disks. Only manifests are read, so no key is needed.
+import { onCode } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { type ArchiveManifest, isGapBackupFault } from '../format/manifest.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { isSavedCopy, orderBackups } from '../read/chain-ids.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+
+export interface BackedUpLog extends TopicPartition {
+  readonly topicId: string | null
+  /** -1: not known. */
+  readonly leaderEpoch: number
+  /** The log start offset of the cluster at that time. */
+  readonly start: number
+  readonly end: number
+  /** A record with a later timestamp is not in the backup. */
+  readonly until: Instant
+  readonly isWhole: boolean
+}
+
+export interface BackedUpLogs {
+  readonly name: string
+  readonly clusterId: string | null
+  readonly logs: readonly BackedUpLog[]
+  /** False for the topics that a backup of everything leaves out, such as Kafka's own. */
+  readonly needsTopic: (topic: string) => boolean
+}
+
+export const toBackedUpLogs = (manifest: ArchiveManifest): BackedUpLogs => {
+  const finishedAt = parseInstant(manifest.finished_at ?? manifest.backup_date)
+  return {
+    name: manifest.name,
+    clusterId: manifest.cluster_id,
+    logs: manifest.partitions.map(({ topic, partition, topicId, leaderEpoch, logStart, end, maxTimestamp, gaps }) => ({
+      topic,
+      partition,
+      topicId,
+      leaderEpoch,
+      start: Number(logStart),
+      end: Number(end),
+      until: Math.max(finishedAt, maxTimestamp),
+      isWhole: !gaps.some(isGapBackupFault),
+    })),
+    needsTopic: (topic) => listTopicsLeftOutOfBackup({ left_out: [{ topic, why: '' }] }).length > 0,
+  }
+}
+
+/** null: the store has no backup of this cluster. */
+export type NewestBackupFinder = (clusterId: string, signal: AbortSignal) => Promise<BackedUpLogs | null>
+
+const MAX_MANIFEST_READS = 20
+
+/**
+ * The newest backup with every topic, else the newest. One from during the run does not count: it may have saved the old
+ * disks. Throws the store's errors.
+ */
+export const findNewestBackedUpLogs = async (
+  store: BackupStoreReader,
+  clusterId: string,
+  run: { readonly began: Instant; readonly now: Instant },
+  signal: AbortSignal,
+): Promise<BackedUpLogs | null> => {
+  const { backups } = await scanBackupStore(store, signal)
+  const own = orderBackups(backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one)))
+  let partial: BackedUpLogs | null = null
+  for (const { backup } of own
+    .filter(({ at }) => at <= run.began || at > run.now)
+    .slice(-MAX_MANIFEST_READS)
+    .toReversed()) {
+    const pair = await loadManifestPair(store, backup.name, signal).catch(onCode(null, 'archive-corrupt'))
+    if (pair === null) continue
+    if (listTopicsLeftOutOfBackup(pair.manifest).length === 0) return toBackedUpLogs(pair.manifest)
+    partial ??= toBackedUpLogs(pair.manifest)
+  }
+  return partial
+}

@@ -1,0 +1,46 @@
+// Finds a copy of a node's data among the deployment files. A rebuild from them would meet old disks.
+import { readdirSync, statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { joinTruncated, unique } from '../../../collections.ts'
+import type { Survey } from '../../../model/survey.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
+
+const CHECK = defineDoctorCheck('deployment-data', 'Deployment without broker data', 'optional')
+
+/** A compose file may lie in a home folder or a large repository. */
+const MAX_DEPTH = 4
+const SKIPPED_FOLDERS = ['.git', '.local', '.cache', 'node_modules']
+const DATA_MARKERS = ['meta.properties', 'version-2']
+
+const findDataFolders = (folder: string, depth = 0): readonly string[] => {
+  try {
+    const entries = readdirSync(folder, { withFileTypes: true })
+    if (entries.some(({ name }) => DATA_MARKERS.includes(name))) return [folder]
+    return entries
+      .filter((entry) => depth < MAX_DEPTH && entry.isDirectory() && !SKIPPED_FOLDERS.includes(entry.name))
+      .flatMap(({ name }) => findDataFolders(join(folder, name), depth + 1))
+  } catch {
+    // This user could not pack an unreadable folder either.
+    return []
+  }
+}
+
+/** Only compose mounts folders beside its files. A folder that a node mounts now is no copy. */
+export const checkDeploymentData = (
+  deployment: readonly string[],
+  { target, members }: Survey,
+): readonly DoctorFinding[] => {
+  if (target.platform !== 'docker' || !members.known) return []
+  const inUse = members.value.flatMap(({ volumes }) => volumes.map(({ name }) => name))
+  const roots = deployment.map((path) => (statSync(path, { throwIfNoEntry: false })?.isFile() ? dirname(path) : path))
+  const copies = unique(roots.flatMap((root) => findDataFolders(root))).filter(
+    (folder) => !inUse.some((mount) => `${folder}/`.startsWith(`${mount}/`)),
+  )
+  if (copies.length === 0) return []
+  return [
+    CHECK.fail(
+      `the deployment has data of Kafka or ZooKeeper that this cluster does not use: ${joinTruncated(copies)}`,
+      'keep these folders empty in the recovery kit: after a loss, the nodes would find old data there',
+    ),
+  ]
+}

@@ -1,0 +1,306 @@
+// Disks that are left after a complete loss may be an old copy, such as a snapshot. If the backup has all their records
+// and more, kdr sets their data aside and restores. Otherwise the cluster must be recovered from them.
+import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
+import { loadManifestPair } from '../../backup/read/read-archive.ts'
+import { joinTruncated } from '../../collections.ts'
+import { act, type Guard, inspect, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { errorMessage } from '../../errors.ts'
+import { buildRefusal, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
+import {
+  adviseRestoringRest,
+  type BackupComparison,
+  compareWithBackup,
+  describeLackingRecords,
+  listLackingRecords,
+} from '../../judgement/loss/backup-comparison.ts'
+import {
+  adviseRecovery,
+  classifyCompleteLoss,
+  type DeclaredLosses,
+  listDataNodes,
+} from '../../judgement/loss/complete-loss.ts'
+import { buildOwnKeptDir } from '../../model/damaged-files/formats.ts'
+import { OLD_DISK_PREFIX } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { isKnownAs, type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { type ClusterNode, hasUninspectedDisks, type NodeVolume } from '../../model/node.ts'
+import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import { callWithin, mapConcurrently } from '../../ports/async.ts'
+import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { asProjected, PROJECTED_SOURCE, projectDisksInspected } from '../../survey/projection.ts'
+import { hours, minutes, seconds } from '../../units.ts'
+import { inspectClaimsWithFallback, previewInspection } from '../brokers/inspect-disks.ts'
+import { readNewestBackup } from '../checks/newest-backup.ts'
+import type { RecoveryStoreOpener } from '../data/context.ts'
+import { listNodesToStop, listNodeVolumes, withVolumesChanged } from '../nodes.ts'
+import { findTargetExtent } from '../restore/context.ts'
+
+export interface OldDiskInputs {
+  readonly declared: DeclaredLosses
+  readonly openStore: RecoveryStoreOpener
+  /** The name of the backup that the run would restore. */
+  readonly backup: string
+}
+
+const readBackup = async ({ clock }: ReadWorld, { openStore, backup }: OldDiskInputs): Promise<BackedUpLogs> => {
+  const { store } = await openStore()
+  return toBackedUpLogs((await loadManifestPair(store, backup, clock.deadline(minutes(10)))).manifest)
+}
+
+const LISTING_TIMEOUT_MS = minutes(20)
+/** The cluster is down while kdr waits for the store. */
+const WARNING_TIMEOUT_MS = seconds(5)
+const PARALLEL_LISTINGS = 4
+
+const hasData = ({ state }: NodeVolume): boolean => isKnownAs(state, 'intact')
+const isBroker = ({ roles }: ClusterNode): boolean => roles.includes('broker')
+const listNodesWithData = (now: Survey): readonly ClusterNode[] =>
+  listDataNodes(now).filter(({ volumes }) => volumes.some(hasData))
+const listUnstoppedNodes = (now: Survey): readonly string[] => listNodesToStop(now, listNames(listDataNodes(now)))
+
+const listDiskClusterIds = (now: Survey): readonly string[] =>
+  listDataNodes(now)
+    .flatMap(({ volumes }) => volumes.filter(hasData))
+    .flatMap(({ clusterId }) => valueOr(clusterId, null) ?? [])
+
+const projectDataSetAside = (now: Survey): Survey =>
+  listNodesWithData(now).reduce(
+    (after, { name }) =>
+      withVolumesChanged(after, name, (volume) =>
+        hasData(volume) ? { ...volume, state: asProjected('blank') } : volume,
+      ),
+    now,
+  )
+
+const compareDisks = async (
+  { platform, clock }: ReadWorld,
+  now: Survey,
+  backup: BackedUpLogs,
+): Promise<Known<BackupComparison>> => {
+  const other = listDiskClusterIds(now).find((id) => id !== backup.clusterId)
+  if (other !== undefined) return unknown(`they are of cluster ${other}, and the backup is not`, 'disks')
+  try {
+    const replicas = await mapConcurrently(listNodesWithData(now).filter(isBroker), PARALLEL_LISTINGS, ({ name }) =>
+      callWithin(clock, LISTING_TIMEOUT_MS, (signal) => platform.replicas(name, signal)),
+    )
+    return known(compareWithBackup(backup, replicas.flat()), 'disks')
+  } catch (error) {
+    return unknown(errorMessage(error), 'disks')
+  }
+}
+
+const hasNestedVolumes = ({ volumes }: ClusterNode): boolean =>
+  volumes.some((outer) => volumes.some(({ path }) => path.startsWith(`${outer.path}/`)))
+
+/** What the operator must do about old disks before a restore; null: kdr can set their data aside. */
+const findManualWork = ({ platform }: ReadWorld, now: Survey, backup: string): string | null => {
+  const nodes = listDataNodes(now)
+  if (platform.rebuild === null || nodes.some((node) => node.operator !== undefined || hasNestedVolumes(node)))
+    return (
+      'kdr cannot build a new cluster on these disks. Stop the clients, start the cluster if it is down, then replace ' +
+      `its topics: ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
+    )
+  const running = listUnstoppedNodes(now)
+  if (running.length === 0) return null
+  const how = nodes.some(({ revives }) => revives === 'always')
+    ? 'scale their StatefulSets to 0, and keep the volume claims'
+    : running.map((name) => platform.commands.stop(name, GRACEFUL_STOP_MS)).join('; ')
+  return `stop ${joinTruncated(running)} (${how}), then run ${kdr('recover', 'complete-loss')}`
+}
+
+/**
+ * For a cluster that is not lost, with the `refusal` that says so. A target says why kdr may set the data aside. A plan
+ * cannot mount volume claims, so it assumes that they are old; the run itself compares them.
+ */
+export const resolveOldDisks = async (
+  world: ReadWorld,
+  now: Survey,
+  inputs: OldDiskInputs,
+  refusal: { readonly blocked: string; readonly hint?: string },
+): Promise<StepResolution<string>> => {
+  const brokers = listNodesWithData(now).filter(isBroker)
+  const isStopped = listUnstoppedNodes(now).length === 0
+  const isAllSeen = isStopped
+    ? classifyCompleteLoss(projectDataSetAside(now), inputs.declared, world.platform.rebuild !== null).state === 'lost'
+    : listDataNodes(now)
+        .filter(isBroker)
+        .every((node) => brokers.includes(node))
+  if (brokers.length === 0 || !isAllSeen) return refusal
+  const backup = await readBackup(world, inputs)
+  if (isStopped && brokers.some(({ volumes }) => volumes.some(({ state }) => state.by === PROJECTED_SOURCE)))
+    return { target: `the disks may be older than ${backup.name}` }
+  const compared = await compareDisks(world, now, backup)
+  if (!compared.known)
+    return {
+      ...refusal,
+      blocked: `${refusal.blocked}; kdr could not compare the disks with ${backup.name}: ${compared.why}`,
+    }
+  const [lacking, { unsaved }] = [listLackingRecords(compared.value), compared.value]
+  if (lacking.length === 0) return refusal
+  const lack = describeLackingRecords(backup.name, lacking)
+  if (unsaved.length > 0) {
+    const blocked = `not everything is lost: only the disks have some records of ${joinTruncated(unsaved)}. But ${lack}`
+    const rest = adviseRestoringRest(backup.name, lacking)
+    return isStopped
+      ? { blocked: `${blocked}. Recover from the disks first; then, ${rest}`, hint: adviseRecovery(now) }
+      : { blocked, hint: rest }
+  }
+  const because = `${lack}, and have no other records`
+  const hint = findManualWork(world, now, backup.name)
+  return hint === null ? { target: because } : { blocked: because, hint }
+}
+
+/** The same for a cluster that serves. Its brokers say where the logs end, so a healthy one needs no look at disks. */
+export const resolveServingCluster: typeof resolveOldDisks = async (world, now, inputs, refusal) => {
+  const backup = await readBackup(world, inputs)
+  if (valueOr(now.clusterId, undefined) !== backup.clusterId) return refusal
+  const logs = listPartitionRows(now).map(({ topic, partition }) => ({
+    topic,
+    partition,
+    topicId: valueOr(now.partitions, null)?.topic(topic)?.id ?? null,
+    end: Number(findTargetExtent(now, { target: topic, partition })?.end ?? 0n),
+  }))
+  const lacking = listLackingRecords(compareWithBackup(backup, logs))
+  const hint = kdr('diagnose')
+  if (lacking.length === 0) return { blocked: `${refusal.blocked}, and is not older than ${backup.name}`, hint }
+  // A cluster that came back empty has none of the old logs.
+  return lacking.every(({ isAbsent }) => isAbsent) ? refusal : resolveOldDisks(world, now, inputs, { ...refusal, hint })
+}
+
+/** For a recovery that starts a whole cluster. It only warns: after a power cut, disks may lack just their last records. */
+export const warnOfOldDisks = (find: NewestBackupFinder | undefined): readonly Step[] =>
+  find === undefined ? [] : [compareBeforeStart(find)]
+
+const compareBeforeStart = (find: NewestBackupFinder): Step =>
+  inspect<{ readonly warning: string }>({
+    id: 'compare-with-backup',
+    title: 'Compare the disks with the newest backup',
+    why: 'Kafka starts on an old copy of its disks without an error, and gives the offsets of lost records to new ones.',
+    budget: { expected: seconds(5), deadline: hours(1) },
+    resolve: async (world) => {
+      const now = await world.survey(['members'])
+      const [clusterId] = listDiskClusterIds(now)
+      const isAllSeen = listDataNodes(now).every(({ volumes }) => volumes.every(({ state }) => state.known))
+      const later = { nothing: 'the verification compares them' }
+      if (clusterId === undefined || !isAllSeen || listUnstoppedNodes(now).length > 0) return later
+      const backup = valueOr(await readNewestBackup(world, find, clusterId, WARNING_TIMEOUT_MS), null)
+      const compared = backup && valueOr(await compareDisks(world, now, backup), null)
+      if (backup === null || compared === null) return later
+      const lacking = listLackingRecords(compared)
+      if (lacking.length === 0) return { nothing: `the disks are not older than ${backup.name}` }
+      const offer = compared.unsaved.length > 0 ? '' : `. To restore it instead: ${kdr('recover', 'complete-loss')}`
+      return { target: { warning: `OLD DISKS: ${describeLackingRecords(backup.name, lacking)}${offer}` } }
+    },
+    summary: ({ warning }) => warning,
+  })
+
+export const inspectLeftClaims = (): Step =>
+  perform<{ readonly members: readonly string[] }>({
+    id: 'look-at-left-claims',
+    title: 'Look at the volume claims that are left',
+    why: 'They may have every record, or be older than the backup. kdr mounts each one read-only.',
+    effect: 'probe',
+    aspects: ['members'],
+    guards: [],
+    budget: { expected: seconds(30), deadline: minutes(30) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      const members = listNames(listDataNodes(now).filter((node) => hasUninspectedDisks(node) && !node.operator))
+      return members.length === 0 || listUnstoppedNodes(now).length > 0
+        ? { nothing: 'kdr needs to mount no volume claim' }
+        : { target: { members } }
+    },
+    preview: previewInspection,
+    act: async (world, { members }, signal) => {
+      const nodes = listDataNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
+      const failures = new Map<string, string>()
+      await inspectClaimsWithFallback(
+        world,
+        nodes.map((node) => ({ name: node.name, replicas: isBroker(node) })),
+        signal,
+        failures,
+      )
+      return [`read the disks of ${nodes.length - failures.size} of ${nodes.length} nodes`, ...failures.values()].join(
+        '; ',
+      )
+    },
+    expect: (now, { members }) => projectDisksInspected(now, members),
+    summary: (text) => text,
+  })
+
+interface SetAsideTarget {
+  readonly nodes: readonly { readonly name: string; readonly paths: readonly string[] }[]
+}
+
+const allStoppedGuard: Guard<SetAsideTarget> = {
+  name: 'OLD-DATA',
+  check: (now, { nodes }) => {
+    const running = listNodesToStop(now, [...new Set(listNames([...nodes, ...listDataNodes(now)]))])
+    return running.length === 0
+      ? null
+      : buildRefusal('OLD-DATA', 'a node may run, and take new records', running, kdr('recover', 'complete-loss'))
+  },
+}
+
+const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise<StepResolution<SetAsideTarget>> => {
+  const now = await world.survey()
+  const { state, because, instead: hint } = classifyCompleteLoss(now, inputs.declared)
+  if (hint === null) return { nothing: because }
+  if (state === 'unseen') return { unknown: because, hint }
+  const found = await resolveOldDisks(world, now, inputs, { blocked: because, hint })
+  if (!('target' in found)) return found
+  // Brokers go last: after a kill, only their disks show that the rest is old.
+  const nodes = listNodesWithData(now).toSorted((a, b) => Number(isBroker(a)) - Number(isBroker(b)))
+  return {
+    target: {
+      nodes: nodes.map(({ name, volumes }) => ({ name, paths: volumes.filter(hasData).map(({ path }) => path) })),
+    },
+  }
+}
+
+/** `areOld`: the run has decided so, before its loss was accepted. */
+export const setOldDisksAside = (inputs: OldDiskInputs, areOld: () => boolean): Step =>
+  act<SetAsideTarget>({
+    id: 'set-old-disks-aside',
+    title: 'Set the data of the old disks aside',
+    why: 'The backup has all their records, and more. The new cluster needs empty data directories.',
+    effect: 'change',
+    aspects: ['members'],
+    guards: [allStoppedGuard],
+    budget: { expected: seconds(20), deadline: hours(1), settleTimeout: minutes(2) },
+    resolve: async (world) =>
+      areOld() && world.hasSettled?.('apply-deployment') !== true
+        ? resolveSetAside(world, inputs)
+        : { nothing: 'no disk has old data' },
+    preview: ({ nodes }) => ({
+      sentence: `set the old data of ${joinTruncatedNames(nodes)} aside`,
+      changes: [
+        ...nodes.flatMap(({ name, paths }) =>
+          paths.map((path) => `${name}: it moves to ${path}/${buildOwnKeptDir(path, OLD_DISK_PREFIX)}`),
+        ),
+        'nothing is deleted: Kafka ignores these folders, and they take space until you delete them',
+      ],
+    }),
+    act: async (world, { nodes }, signal) => {
+      for (const { name, paths } of nodes) {
+        const entries = paths.map((dir) => ({
+          dir,
+          names: [],
+          keptIn: buildOwnKeptDir(dir, OLD_DISK_PREFIX),
+          everything: true as const,
+        }))
+        await world.change.platform.moveAside({ name, uid: null }, entries, signal)
+      }
+    },
+    expect: projectDataSetAside,
+    done: (now, { nodes }) => {
+      if (!now.members.known) return { state: 'unknown', detail: `the nodes could not be read: ${now.members.why}` }
+      const left = nodes.filter(({ name, paths }) =>
+        listNodeVolumes(now, name).some(({ path, state }) => paths.includes(path) && !isKnownAs(state, 'blank')),
+      )
+      return left.length === 0
+        ? { state: 'done', detail: `the old data is in ${OLD_DISK_PREFIX}* of each data directory` }
+        : { state: 'not-started', detail: `the data directories of ${joinTruncatedNames(left)} are not empty yet` }
+    },
+  })

@@ -1,0 +1,46 @@
+// The recovery kit must hold no data of brokers.
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { afterAll, expect, it } from 'vitest'
+import { checkDeploymentData } from '../../../../../src/cli/commands/doctor/deployment-data.ts'
+import { changeVolume, makeHealthySurvey } from '../../../../helpers/survey.ts'
+
+const home = mkdtempSync(join(tmpdir(), 'kdr-kit-'))
+afterAll(() => rmSync(home, { recursive: true }))
+const live = join(home, 'live')
+for (const file of [
+  'compose.yaml',
+  '.env',
+  'data/k/meta.properties',
+  'data/k/orders-0/0.log',
+  'data/z/version-2/log.1',
+]) {
+  mkdirSync(dirname(join(live, file)), { recursive: true })
+  writeFileSync(join(live, file), '')
+}
+
+const check = (mounted: string) => {
+  const now = changeVolume(makeHealthySurvey(), 'kafka1', { name: mounted })
+  return checkDeploymentData([join(live, 'compose.yaml')], { ...now, target: { ...now.target, platform: 'docker' } })
+}
+
+it('names data folders beside the compose file, unless a node mounts them', () => {
+  expect(check('/srv/kafka/data')).toMatchObject([
+    { result: 'FAIL', detail: expect.stringContaining(`${live}/data/k, ${live}/data/z`) },
+  ])
+  expect(check(join(live, 'data'))).toEqual([])
+})
+
+it.runIf(process.platform === 'linux')('the manual copies the deployment with empty data folders', () => {
+  const [copy = ''] = /^mkdir deployment\n.*/m.exec(readFileSync('docs/getting-started.md', 'utf8')) ?? []
+  execFileSync('sh', ['-ec', copy.replace('/srv/kafka', 'live')], { cwd: home })
+  expect(readdirSync(join(home, 'deployment'), { recursive: true }).sort()).toEqual([
+    '.env',
+    'compose.yaml',
+    'data',
+    'data/k',
+    'data/z',
+  ])
+})

@@ -28,6 +28,7 @@ const BUNDLE_FILES = take('bundle/*', 'unit/backup/(write/write-archive|verify/w
 const SLOW_FILES = take(
   // They start kdr or other programs many times.
   'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion|*/policies)',
+  'unit/cli/commands/readiness/install/environment',
   'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
   'unit/model/memory-heap-growth',

@@ -15,6 +15,7 @@ import {
   type OutputFormat,
   openTerminal,
   printError,
+  registerPublicNames,
   type Terminal,
 } from './terminal.ts'
 import { buildCommandTree, SCENARIO_IDS_TEXT } from './tree.ts'
@@ -110,6 +111,7 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
     surviveHangUp(host, terminal.interactive)
     const args = command.processedArgs.map(joinArgument)
     const invocation = { args, options, globals, terminal, env: host.env, interruption, program }
+    registerPublicNames(Object.values(pick(options, ['config', 'deployment'])).flat())
     setCommandSelection({
       ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),

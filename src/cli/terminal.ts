@@ -7,23 +7,37 @@ import { readFileSync } from 'node:fs'
 import { SourceMap } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { mapStrings } from '../engine/journal-values.ts'
-import { createRedactor, findEnvSecrets } from '../engine/redact.ts'
-import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError } from '../errors.ts'
+import { createRedactor, findEnvSecrets, type Redactor, UNAMBIGUOUS_SECRET_CHARS } from '../engine/redact.ts'
+import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import { escapeControlChars } from '../model/escaping.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
 const knownSecrets = new Set<string>()
+const guessedSecrets = new Set<string>()
+const publicNames = new Set<string>()
 let redactor = createRedactor([])
 
-/** Hides these values from now on. */
-const registerSecrets = (more: readonly string[]): void => {
-  for (const secret of more) knownSecrets.add(secret)
-  redactor = createRedactor([...knownSecrets])
+const register = (set: Set<string>, more: readonly unknown[]): void => {
+  for (const value of more) if (typeof value === 'string') set.add(value)
+  redactor = createRedactor([...knownSecrets], { guesses: [...guessedSecrets], names: [...publicNames] })
 }
 
-const redactKnownSecrets = (text: string): string => redactor(text)
+/** Advised commands repeat these names, so a password or a variable that happens to be in one must not change it. */
+export const registerPublicNames = (names: readonly unknown[]): void => register(publicNames, names)
+
+const redactKnownSecrets: Redactor = (text, kind) => redactor(text, kind)
+
+const requireNoSecret = (lines: readonly string[]): void => {
+  const secrets = [...knownSecrets].filter(({ length }) => length >= UNAMBIGUOUS_SECRET_CHARS)
+  const line = lines.find((each) => secrets.some((secret) => each.includes(secret)))
+  if (line !== undefined)
+    throw usageError(
+      `the generated file would contain a secret: ${redactor(line.trim())}`,
+      'take the secret out of that setting',
+    )
+}
 
 /** Hides secrets and control characters. Do this before a text is measured, wrapped or cut. */
 export const sanitiseText = (text: string): string => escapeControlChars(redactKnownSecrets(text))
@@ -122,6 +136,8 @@ export interface Terminal {
   readonly verbose: boolean
   /** Lines of a result. A line end within a line comes from foreign text and is shown as a blank. */
   out(...lines: readonly string[]): void
+  /** Lines of a file that a machine will read. They are never redacted: a known secret in them is an error. */
+  file(...lines: readonly string[]): void
   /** A result as JSON: indented for people, one line for ndjson. */
   json(value: unknown): void
   /** Progress, a note or an error, a line each. */
@@ -130,7 +146,7 @@ export interface Terminal {
   pin(footer: Footer): PinnedFooter
   /** Replaces the last `rows` rows of the screen by a result. */
   redraw(rows: number, lines: readonly string[]): void
-  redact(text: string): string
+  readonly redact: Redactor
   /** Hides these values from now on. */
   registerSecrets(secrets: readonly string[]): void
 }
@@ -169,7 +185,7 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
   const stderr = ignoreClosedPipe(host.stderr)
   const environment = host.env
   const atTerminal = !isEnvEnabled(environment['CI'])
-  registerSecrets(findEnvSecrets(environment))
+  register(guessedSecrets, findEnvSecrets(environment))
   const joinLines = (lines: readonly string[]): string => lines.map((line) => `${toTerminalText(line)}\n`).join('')
   const screen = new Screen(host, (line) => ({
     text: toTerminalText(line),
@@ -191,13 +207,17 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     quiet: globals.quiet,
     verbose: globals.verbose,
     out: (...lines) => screen.write(stdout, joinLines(lines)),
+    file: (...lines) => {
+      requireNoSecret(lines)
+      screen.write(stdout, lines.map((line) => `${escapeControlChars(line)}\n`).join(''))
+    },
     json: (value) =>
       screen.write(stdout, `${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
     err: (...lines) => screen.write(stderr, joinLines(lines)),
     pin: (footer) => screen.pin(footer),
     redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),
     redact: redactKnownSecrets,
-    registerSecrets: registerSecrets,
+    registerSecrets: (secrets) => register(knownSecrets, secrets),
   }
 }
 

@@ -1,9 +1,10 @@
 // Turns YAML into settings, or into problems with the line, the path and the expected value. A problem never shows a
 // value from the file: it may be a secret in the wrong place.
+
 import { createRequire } from 'node:module'
 import * as v from 'valibot'
 import type { Document, LineCounter, Node } from 'yaml'
-import { compact } from '../collections.ts'
+import { compact, isPlainObject } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
@@ -219,7 +220,13 @@ export class ConfigError extends KdrError {
   }
 }
 
-const SECRET_KEY_PATTERN = /passw(or)?d|passphrase|secret|token|credential|jaas|private[_-]?key|api[_-]?key/i
+const SECRET_KEY_PATTERN = /passw(or)?d|passphrase|secret|token(?!Url$)|credential|jaas|private[_-]?key|api[_-]?key/i
+
+/** A cluster may be called `tokens`, which makes none of its settings a secret. */
+const withoutOwnNames = (key: string, section: unknown): unknown =>
+  (key === 'clusters' || key === 'pairs') && isPlainObject(section) && Object.values(section).every(isPlainObject)
+    ? Object.values(section)
+    : section
 
 /** Finds every value whose key looks secret, so that kdr can hide it in messages. References are not secrets. */
 const findLiteralSecrets = (value: unknown, secret = false, seen = new Map<object, boolean>()): readonly string[] => {
@@ -234,7 +241,7 @@ const findLiteralSecrets = (value: unknown, secret = false, seen = new Map<objec
   return entries.flatMap(([key, item]) =>
     secret && entries.length === 1 && (key === 'env' || key === 'file')
       ? []
-      : findLiteralSecrets(item, secret || SECRET_KEY_PATTERN.test(key), seen),
+      : findLiteralSecrets(withoutOwnNames(key, item), secret || SECRET_KEY_PATTERN.test(key), seen),
   )
 }
 

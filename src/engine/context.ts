@@ -324,7 +324,8 @@ export class RunContext {
       return file
     }
     const saveEvidence: ReadWorld['saveEvidence'] = (name, content) => {
-      const clean = deps.redact(typeof content === 'string' ? content : content())
+      const isLog = /\.(log|txt)$/.test(name)
+      const clean = deps.redact(typeof content === 'string' ? content : content(), { isLog })
       try {
         return recordEvidence(folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
       } catch (error) {

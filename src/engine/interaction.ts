@@ -1,5 +1,6 @@
 // The interfaces between a run and its operator: questions, failures, interrupts and results. The cli implements them
 // with a terminal, with flags, or not at all. The engine does not know which.
+
 import type { ExitName } from '../errors.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { RunVerdict, SignalName } from '../model/verdict.ts'
@@ -10,6 +11,7 @@ import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
 import type { OwnStepSet } from './own-steps/placement.ts'
+import type { Redactor } from './redact.ts'
 import type { Effect, Runbook } from './step.ts'
 
 export interface GateAnswer {
@@ -98,7 +100,7 @@ export interface RehearsalDeps<Options> {
   readonly events: EventSink
   readonly interrupt: InterruptSource
   /** Hides secrets in all text that leaves the engine. */
-  readonly redact: (text: string) => string
+  readonly redact: Redactor
   readonly actor: RunActor
   /** Guards that are forced by name: `--force=G1`. */
   readonly force: readonly string[]

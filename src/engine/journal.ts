@@ -9,7 +9,7 @@ import type { JournalFile, RunFolder } from '../ports/run-store.ts'
 import { formatInstant, parseInstant } from '../units.ts'
 import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEntry } from './events.ts'
 import { mapStrings } from './journal-values.ts'
-import { REDACTED } from './redact.ts'
+import { REDACTED, UNAMBIGUOUS_SECRET_CHARS } from './redact.ts'
 
 // Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line,
 // so the last line, and the line right before a break, must be checked directly.
@@ -242,8 +242,6 @@ const UNREDACTED_OPTIONS: ReadonlySet<string> = new Set([
 
 /** Names, addresses and paths, but no sentences or URLs. */
 const PLAIN_NAME_PATTERN = /^(?!.*:\/\/)[^\s=@]+$/
-/** A known secret of this length is not part of a name by accident. */
-const UNAMBIGUOUS_SECRET_CHARS = 16
 
 /**
  * Redacts the target of a step, which a resumed run needs: if the password is `kafka`, the node kafka1 keeps its name.

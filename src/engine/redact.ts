@@ -1,5 +1,6 @@
 // Hides secrets in all text that leaves kdr: known secret values in every encoding, and values whose name shows that
 // they are secret. Pure. This is the last protection, never the only one.
+// It must not change a name or an advised command, so a guess from the environment counts less than a known secret.
 import { unique } from '../collections.ts'
 
 export const REDACTED = '‹redacted›'
@@ -17,13 +18,25 @@ const NON_SECRET_VALUES = new Set([
   'disabled',
   'required',
 ])
-const SECRET_ENV_PATTERN = /PASSWORD|PASSWD|SECRET|TOKEN|APIKEY|API_KEY|PRIVATE_KEY|CREDENTIAL/i
+const SECRET_ENV_PATTERN =
+  /PASSWORD|PASSWD|SECRET|TOKEN|APIKEY|API_KEY|PRIVATE_KEY|CREDENTIAL|AZURE_STORAGE_(KEY|CONN)/i
+/** These variables say where a secret is, or which kind of login to use. */
+const SECRET_POINTER_PATTERN = /_(FILE|PATH|DIR|DIRECTORY|NAME|NAMESPACE)$|^AZURE_TOKEN_CREDENTIALS$/i
+
+/** A secret of this length is not part of a name by accident. */
+export const UNAMBIGUOUS_SECRET_CHARS = 16
+const NAME_PART_PATTERN = /^(?:[a-z]*\d{0,2}|\d{1,5}|[A-Z][a-z]*|[A-Z]+)$/
+
+/** `prod`, `kafka-0`, `secret`: the same text may be a topic, a node or a word of a command. */
+const isNameLike = (value: string): boolean =>
+  value.length < UNAMBIGUOUS_SECRET_CHARS && value.split(/[-_./: ]/).every((part) => NAME_PART_PATTERN.test(part))
 
 /** Values of environment variables whose names look like secrets. */
 export const findEnvSecrets = (environment: Readonly<Record<string, string | undefined>>): readonly string[] =>
   Object.entries(environment).flatMap(([name, value]) =>
     value !== undefined &&
     SECRET_ENV_PATTERN.test(name) &&
+    !SECRET_POINTER_PATTERN.test(name) &&
     value.length >= MIN_SECRET_CHARS &&
     !NON_SECRET_VALUES.has(value.toLowerCase())
       ? [value]
@@ -119,6 +132,13 @@ const isProse = (text: string, from: number, to: number): boolean =>
   (PROSE_PATTERNS.ends.test(text.slice(Math.max(from, to - 12), to)) &&
     matchAt(PROSE_PATTERNS.goesOn, text, to) !== null)
 
+const PORT_OR_PARTITIONS_PATTERN = /:(?:\d{1,5}(?:-\d{1,5})?|all|\*)(?=[\s,;'"/)]|\.?$)/y
+
+/** `--accept-loss tokens:0` and `secrets.example:9092` assign nothing. */
+const isAddress = (text: string, from: number, to: number): boolean =>
+  matchAt(PORT_OR_PARTITIONS_PATTERN, text, to) !== null &&
+  !/(?:passw(?:or)?d|passphrase|secret)$/i.test(text.slice(Math.max(from, to - 12), to))
+
 /**
  * A bare value after a quoted key is JSON: the replacement gets the key's quotes, so that the text stays valid JSON.
  */
@@ -145,7 +165,8 @@ const redactNamedValues = (text: string): string => {
     while (from > next && NAME_CHAR_PATTERN.test(text[from - 1] ?? ' ')) from -= 1
     next = found.index + found[0].length
     while (next < text.length && NAME_CHAR_PATTERN.test(text[next] ?? ' ')) next += 1
-    const assignment = isProse(text, from, next) ? null : matchAt(ASSIGNMENT_PATTERN, text, next)
+    const assignment =
+      isProse(text, from, next) || isAddress(text, from, next) ? null : matchAt(ASSIGNMENT_PATTERN, text, next)
     if (assignment === null) continue
     const [all, sign = '', value = ''] = assignment
     result += text.slice(done, next) + replaceValue(sign, value)
@@ -196,15 +217,36 @@ const REDACTION_RULES: readonly RedactionRule[] = [
 
 /**
  * Values with fewer than 4 characters are not hidden: half of every line would disappear, and the values could still be
- * guessed.
+ * guessed. A public value is hidden only in its other encodings.
  */
-export const createRedactor = (secrets: readonly string[]): ((text: string) => string) => {
-  const values = secrets
+const listHiddenForms = (secrets: readonly string[], isPublic: (value: string) => boolean): readonly string[] =>
+  secrets
     .flatMap((secret) => [secret, secret.trim()])
     .filter((secret) => secret.length >= MIN_SECRET_CHARS)
-  const encodings = unique(values.flatMap(listEncodings)).sort((a, b) => b.length - a.length)
-  return (text) => {
-    let result = redactPrivateKeys(redactKnownValues(text, encodings))
+    .flatMap((secret) => listEncodings(secret).filter((form) => form !== secret || !isPublic(secret)))
+
+interface RedactionHints {
+  /** From `findEnvSecrets`. */
+  readonly guesses?: readonly string[]
+  /** What the operator has selected: the cluster, its namespace, the store, the configuration file. */
+  readonly names?: readonly string[]
+}
+
+/** `isLog`: another program wrote the text and nothing executes it, so every secret and every guess is hidden. */
+export type Redactor = (text: string, kind?: { readonly isLog: boolean }) => string
+
+export const createRedactor = (
+  secrets: readonly string[],
+  { guesses = [], names = [] }: RedactionHints = {},
+): Redactor => {
+  const isInName = (value: string) => names.some((name) => name.includes(value))
+  const inLogs = unique(listHiddenForms([...secrets, ...guesses], () => false))
+  const elsewhere = unique([
+    ...listHiddenForms(secrets, (value) => isNameLike(value) && isInName(value)),
+    ...listHiddenForms(guesses, (value) => isNameLike(value) || isInName(value)),
+  ])
+  return (text, kind) => {
+    let result = redactPrivateKeys(redactKnownValues(text, kind?.isLog ? inLogs : elsewhere))
     for (const [pattern, replace] of REDACTION_RULES) result = result.replace(pattern, replace)
     return redactNamedValues(result)
   }

@@ -354,6 +354,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
   const script = SCRIPT_BY_SHELL.get(shell)
   if (script === undefined) throw usageError(`there is no completion for ${shell}`, 'name bash, zsh or fish')
-  terminal.out(...script.trimEnd().split('\n'))
+  terminal.file(...script.trimEnd().split('\n'))
   return 'ok'
 }

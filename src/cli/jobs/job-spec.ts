@@ -197,6 +197,9 @@ export const getKubernetesLocation = (
 /** The cluster's own name may have characters that Kubernetes does not allow. */
 export const toPodClusterName = (name: string): string => (/^[A-Za-z0-9][\w.-]*$/.test(name) ? name : 'kafka')
 
+const findStorageAccount = (env: Invocation['env']): string | undefined =>
+  /\bAccountName=([a-z0-9]+)/.exec(env['AZURE_STORAGE_CONNECTION_STRING'] ?? '')?.[1] ?? env['AZURE_STORAGE_ACCOUNT']
+
 export const buildKdrPodSettings = (
   invocation: PodInvocation,
   chosen: ChosenCluster,
@@ -213,7 +216,10 @@ export const buildKdrPodSettings = (
   const bucket = parseBucketLocation(store.where)
   // The volume with the backups is in another namespace than the drills.
   const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
-  const backup = { ...general, ...cluster.backup, store: reached }
+  // With a workload identity, the pods have no Secret that could name the account.
+  const storageAccount = bucket?.scheme === 'az' && findStorageAccount(invocation.env)
+  const azure = storageAccount && { azure: { account: storageAccount, ...store.settings.azure } }
+  const backup = { ...general, ...cluster.backup, ...azure, store: reached }
   const pairs = withPairs ? readPodPairs(invocation, chosen.name) : undefined
   for (const other of pairs?.unreachable ?? [])
     printWrapped(

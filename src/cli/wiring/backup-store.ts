@@ -28,6 +28,7 @@ import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
+import { registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
 import { addPreloadedPart } from './preload.ts'
 
@@ -114,6 +115,7 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
       : null
   const where = named ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
   if (where === null) throw noStoreError(config.path)
+  registerPublicNames([where, cluster])
   preloadAdapter(where)
   return {
     where: addTimeToLocation(where, invocation.options.storeAsOf),
@@ -142,6 +144,7 @@ export const chooseStoreByLocation = (invocation: Invocation, where: string): Ch
     const asOf = parseBucketLocation(moved.where) === null ? undefined : parseBucketLocation(where)?.asOf
     return { ...moved, where: addTimeToLocation(moved.where, asOf) }
   }
+  registerPublicNames([where])
   preloadAdapter(where)
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)

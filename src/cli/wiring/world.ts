@@ -14,6 +14,7 @@ import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/servi
 import type { JobRunner } from '../../ports/workers.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
+import { registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
@@ -93,6 +94,7 @@ export const resolveChosenCluster = async (
   access: 'read' | 'write' = 'read',
 ): Promise<ChosenCluster> => {
   const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  registerPublicNames([chosen.name, ...(chosen.flags ?? []), ...Object.values(chosen.settings.platform)])
   if (!invocation.isOtherCluster) refineCommandSelection({ cluster: { ...chosen, config: invocation.globals.config } })
   return chosen
 }

@@ -188,7 +188,7 @@ export class OwnStepRunner {
       item,
       brokers: listBrokersOf(decision?.target).join(','),
       outcome: end?.outcome ?? '',
-      detail: end === null ? (decision?.detail ?? '') : deps.redact(end.why),
+      detail: end === null ? (decision?.detail ?? '') : deps.redact(end.why, { isLog: true }),
     }
   }
 
@@ -339,7 +339,7 @@ export class OwnStepRunner {
       .finally(() => ended.abort())
     const seconds = (clock.monotonic() - since) / 1000
     // Redacted before it is cut: half a secret would no longer be recognised.
-    const text = deps.redact(output).trim()
+    const text = deps.redact(output, { isLog: true }).trim()
     if (text !== '') world.saveEvidence(`${at.key.replaceAll(/[^\w.-]+/g, '-').slice(0, 100)}.log`, `${text}\n`)
     if (state === 'done') return this.#settle(turn, detail, seconds)
     deps.sharing?.lost.throwIfAborted()

@@ -155,6 +155,8 @@ describe('the environment', () => {
       AWS_SECRET_ACCESS_KEY: 'four-four',
       HOME: '/root',
       X_PASSWD: 'abc',
+      AZURE_TOKEN_CREDENTIALS: 'prod',
+      AWS_WEB_IDENTITY_TOKEN_FILE: '/var/run/token',
       USE_TOKEN: 'true',
     })
     expect(found).toEqual(['one-one', 'two-two', 'three', 'four-four'])
@@ -167,5 +169,39 @@ it('redacts strings of a value and nothing else of it', () => {
   ).toEqual({
     a: [REDACTED, 1, null, true],
     hunter22: { b: `x ${REDACTED}` },
+  })
+})
+
+describe('names and advised commands', () => {
+  const names = ['Payments-EU-West-1', 'az://company-backups/kafka/prod', '/etc/kdr/Prod2024.yaml']
+  const commands = [
+    `kdr recover topic orders --cluster ${names[0]} --store ${names[1]} --config ${names[2]}`,
+    'kdr recover multi-broker --accept-loss tokens:0,1 --accept-loss api-keys:2-5 --bootstrap secrets.lan:9092',
+    'kubectl -n streaming delete secret kafka-0',
+  ].join('\n')
+
+  it('stay the same, whatever part of a word an unrelated variable has', () => {
+    const words = [...names, ...commands.split(/[\s:,]/)]
+    const part = fc
+      .tuple(fc.constantFrom(...words), fc.nat(6), fc.nat(40))
+      .map(([word, from, length]) => word.slice(from, from + length))
+    const variable = fc.stringMatching(/^[A-Z]{1,6}_(TOKEN|SECRET|PASSWORD|CREDENTIALS)$/)
+    fc.assert(
+      fc.property(fc.dictionary(variable, fc.oneof(part, fc.uuid())), (environment) => {
+        expect(createRedactor([], { guesses: findEnvSecrets(environment), names })(commands)).toBe(commands)
+      }),
+    )
+  })
+
+  it('stay the same if the password is a word of a name, which is still hidden as a password', () => {
+    const redact = createRedactor(['kafka'], { names })
+    expect(redact(commands)).toBe(commands)
+    expect(redact(`password=kafka password:1234 ${btoa('kafka')}`)).not.toMatch(/kafka|1234|a2Fma2/)
+  })
+
+  it('do not shelter other secrets, nor any guess in a log', () => {
+    const redact = createRedactor(['swordfish'], { guesses: ['orders', 'x7Kq2p'], names })
+    expect(redact('swordfish x7Kq2p orders')).toBe(`${REDACTED} ${REDACTED} orders`)
+    expect(redact('login with orders', { isLog: true })).toBe(`login with ${REDACTED}`)
   })
 })

@@ -295,7 +295,7 @@ const publishMetrics = async (invocation: InvocationOf<typeof spec>): Promise<Ex
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
       const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged, groups }))
-      return `${lines.map(terminal.redact).join('\n')}\n`
+      return `${lines.map((line) => terminal.redact(line)).join('\n')}\n`
     })
   if (port !== undefined) return serveMetrics(invocation, (await openLocalState(env)).clock, port, text)
   if (file === undefined) terminal.out((await text()).trimEnd())

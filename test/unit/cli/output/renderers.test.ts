@@ -40,6 +40,7 @@ const screen = (given: Partial<Terminal> = {}): TestTerminal => {
       footer = pinned
       return { refresh: () => {}, close: () => {} }
     },
+    file: () => {},
     redraw: () => {},
     json: () => {},
     redact: (line) => line,

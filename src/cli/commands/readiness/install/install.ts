@@ -215,11 +215,11 @@ const printHostSchedule = async (
   for (const file of clientInputs?.inCurrentFolder ?? [])
     printWrapped(terminal, `warning: the jobs run in another folder: give ${commandConfig} the full path of ${file}`)
   if (protect !== null)
-    terminal.out(
+    terminal.file(
       ...formatProtectServiceScript(plan, protect, user),
       ...(jobs.length === 0 ? [] : formatSystemdScript(plan, user)),
     )
-  else terminal.out(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, user) : formatCrontab(plan)))
+  else terminal.file(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, user) : formatCrontab(plan)))
   const note = formatEnvironmentNote(plan)
   if (note !== null) printWrapped(terminal, `warning: ${note}`)
 }
@@ -272,7 +272,7 @@ const printSchedule = async (
       ...(needsKdrMetrics(scope) ? buildMetricsManifests(setting, hasOperator) : []),
       ...(scheduleOnly ? [] : buildMonitoringManifests(scope, hasOperator)),
     ]
-    terminal.out(...notes, ...splitLines(formatYamlDocuments(all)))
+    terminal.file(...notes, ...splitLines(formatYamlDocuments(all)))
     if (needsKdrMetrics(scope) && !hasOperator) printWrapped(terminal, SCRAPE_ANNOTATION_NOTE)
     return
   }
@@ -288,10 +288,11 @@ export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
     throw usageError(`there is no part ${args[0]}`, `the parts are ${INSTALL_PARTS.join(', ')}`)
   const chosen = await resolveChosenCluster(invocation)
   const scope = await buildAlertScope(invocation, chosen)
-  const printYaml = (documents: readonly unknown[]): void => terminal.out(...splitLines(formatYamlDocuments(documents)))
+  const printYaml = (documents: readonly unknown[]): void =>
+    terminal.file(...splitLines(formatYamlDocuments(documents)))
   if (part === 'alerts')
     printYaml([invocation.options.prometheusOperator ? buildPrometheusRule(scope) : buildAlertGroups(scope)])
-  else if (part === 'dashboard') terminal.out(...splitLines(JSON.stringify(buildGrafanaDashboard(scope), null, 2)))
+  else if (part === 'dashboard') terminal.file(...splitLines(JSON.stringify(buildGrafanaDashboard(scope), null, 2)))
   else if (part === 'workers') {
     const [name, namespace] = [BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)]
     const login = await buildLoginRbac(invocation, chosen, { name, namespace })

@@ -84,12 +84,20 @@ const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): Chec
   )
 }
 
-export const describeRecordCheck = ({ decoded, undecoded, undecodable, unread, skipped }: RecordSchemaCheck): string =>
+export const describeRecordCheck = ({
+  decoded,
+  undecoded,
+  undecodable,
+  unread,
+  skipped,
+  byHeader,
+}: RecordSchemaCheck): string =>
   compact([
     ...undecodable,
     ...unread,
     decoded.length === 0 ? 'kdr decoded no record' : `sampled records of ${plural(decoded.length, 'topic')} decode`,
     undecoded.length > 0 && `NOT decoded, only their schema ids were checked: ${joinTruncated(undecoded)}`,
+    byHeader && `NOT checked, because a header names the schema: records of ${joinTruncated(byHeader)}`,
     skipped.length > 0 && `not read: ${joinTruncated(skipped)}`,
   ]).join('; ')
 

@@ -207,6 +207,8 @@ export interface RecordSchemaCheck {
   readonly unread: readonly string[]
   /** Topics without a subject that kdr could not read. */
   readonly skipped: readonly string[]
+  /** Topics with records that name their schema in a header. kdr does not check those records. */
+  readonly byHeader?: readonly string[]
 }
 
 /** The results of kdr's test of a registry. */

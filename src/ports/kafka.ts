@@ -91,6 +91,8 @@ export interface RecordInput {
 export interface KafkaRecord extends RecordInput {
   readonly offset: bigint
   readonly timestamp: number
+  /** Left out: it has none. */
+  readonly headers?: readonly { readonly key: Buffer; readonly value: Buffer | null }[]
 }
 
 export interface QuorumState {

@@ -1,5 +1,6 @@
 // Finds the schema ids that records have, in the oldest and newest keys and values of every topic.
-// Confluent's wire format is a zero byte, the schema id in four bytes, then the data.
+// Confluent's wire format is a zero byte, the schema id in four bytes, then the data. From Confluent 8 on, a header may
+// name the schema instead. Then the data has no prefix, and its first bytes mean nothing.
 import { groupBy } from '../collections.ts'
 import { errorMessage, unlessAborted } from '../errors.ts'
 import { isMirrorStateTopic } from '../model/pair/mirror.ts'
@@ -49,12 +50,16 @@ const sampleTopic = async (
 const looksLikeLong = (bytes: Buffer): boolean =>
   bytes.length === 8 && !(bytes[HEADER_BYTES] === 4 && /^\w\w$/.test(bytes.toString('latin1', HEADER_BYTES + 1)))
 
+const hasSchemaHeader = ({ headers = [] }: KafkaRecord, of: SchemaUse['of']): boolean =>
+  headers.some(({ key, value }) => value !== null && String(key) === `__${of}_schema_id`)
+
 /**
  * Other binary data may begin with a zero byte too. So unless a subject is named after the topic, all such data of the
  * sample must have an id that this registry can have given, and must not be numbers, lengths or a counter.
  */
 const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubject: boolean, highestId: number) => {
-  const candidates = records.flatMap(({ [of]: bytes, timestamp }) =>
+  const prefixed = records.filter((record) => !hasSchemaHeader(record, of))
+  const candidates = prefixed.flatMap(({ [of]: bytes, timestamp }) =>
     bytes?.[0] === 0 ? [{ bytes, timestamp, id: bytes.length < HEADER_BYTES ? 0 : bytes.readInt32BE(1) }] : [],
   )
   const framed = candidates.filter(({ id }) => id > 0 && id <= highestId + RESERVED_IDS * (hasSubject ? 1000 : 3))
@@ -83,6 +88,7 @@ export const sampleSchemaUse = async (
   )
   const limit = Math.max(SAMPLED_PARTITIONS.minPerTopic, Math.floor(SAMPLED_PARTITIONS.all / topics.length))
   const unread: { topic: string; hasSubject: boolean; why: string }[] = []
+  const byHeader: string[] = []
   let done = 0
   const uses = await mapConcurrently(topics, 8, async ({ name: topic, partitions }): Promise<readonly SchemaUse[]> => {
     if (isLate()) return []
@@ -93,12 +99,14 @@ export const sampleSchemaUse = async (
       detail: 'reading schema ids',
       measure: { done: ++done, total: topics.length, unit: 'topics' },
     })
-    if (typeof records !== 'string')
-      return sides
-        .flatMap(({ of, hasSubject }) => findUses(records, of, hasSubject, highestId))
-        .map((use) => ({ topic, ...use }))
-    unread.push({ topic, hasSubject: sides.some(({ hasSubject }) => hasSubject), why: records })
-    return []
+    if (typeof records === 'string') {
+      unread.push({ topic, hasSubject: sides.some(({ hasSubject }) => hasSubject), why: records })
+      return []
+    }
+    if (records.some((record) => sides.some(({ of }) => hasSchemaHeader(record, of)))) byHeader.push(topic)
+    return sides
+      .flatMap(({ of, hasSubject }) => findUses(records, of, hasSubject, highestId))
+      .map((use) => ({ topic, ...use }))
   })
-  return { uses: uses.flat(), unread, topics, isCutShort: done < topics.length }
+  return { uses: uses.flat(), unread, byHeader: byHeader.sort(), topics, isCutShort: done < topics.length }
 }

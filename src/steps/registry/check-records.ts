@@ -29,9 +29,13 @@ import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { SavedSchemasLoader } from './replay.ts'
 
+/** Such rules, as for the encryption of a whole payload, change the bytes after Avro has written them. */
+const hasEncodingRules = ({ ruleSet }: SchemaVersion): boolean =>
+  Boolean((ruleSet as { readonly encodingRules?: readonly unknown[] } | null | undefined)?.encodingRules?.length)
+
 /** `undecoded`: kdr cannot decode this schema. `versions`: by `toVersionKey`, for references. */
 const decode = async (schema: SchemaVersion, versions: ReadonlyMap<string, SchemaVersion>, { of, data }: SchemaUse) => {
-  if (schema.type !== 'AVRO') return 'undecoded'
+  if (schema.type !== 'AVRO' || hasEncodingRules(schema)) return 'undecoded'
   // biome-ignore lint/correctness/noUnresolvedImports: its main is a folder, which Node resolves and Biome does not.
   const { default: avro } = await import('avsc')
   const [registry, seen] = [{}, new Set<SchemaVersion>()]
@@ -91,7 +95,7 @@ export const checkRecordSchemas = async (
   { urls, versions, saved, topics }: RecordCheckRequest,
   signal: AbortSignal,
 ): Promise<RecordSchemaCheck> => {
-  const { uses, unread } = await sampleSchemaUse(world, [...versions, ...saved], topics, signal)
+  const { uses, unread, byHeader } = await sampleSchemaUse(world, [...versions, ...saved], topics, signal)
   const [findLive, findSaved] = [createSchemaFinder(versions), createSchemaFinder(saved)]
   const byVersion = new Map(versions.map((each) => [toVersionKey(each), each]))
   const isServed = createIdChecker(world, urls, signal)
@@ -121,6 +125,7 @@ export const checkRecordSchemas = async (
     ],
     unread: unread.flatMap(({ topic, hasSubject, why }) => (hasSubject ? [`kdr could not read ${topic}: ${why}`] : [])),
     skipped: unread.flatMap(({ topic, hasSubject }) => (hasSubject ? [] : [topic])),
+    ...(byHeader.length > 0 && { byHeader }),
   }
 }
 

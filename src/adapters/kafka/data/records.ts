@@ -26,11 +26,12 @@ function* walkVerifiedBatches(bytes: Buffer): Generator<BatchView> {
   }
 }
 
-const toKafkaRecord = ({ offset, timestamp, key, value }: DecodedRecord): KafkaRecord => ({
+const toKafkaRecord = ({ offset, timestamp, key, value, headers }: DecodedRecord): KafkaRecord => ({
   offset,
   timestamp: Number(timestamp),
   key,
   value,
+  ...(headers.length > 0 && { headers }),
 })
 
 let decompressions = 0

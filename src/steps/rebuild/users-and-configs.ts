@@ -111,11 +111,12 @@ export const listUnrestoredUsers = (
   return unique(missing.map(({ user }) => user)).map((user) => ({ what: `user ${user}`, why }))
 }
 
-/** The new deployment sets the listeners. A throttle belongs to an old reassignment. */
+/** The new deployment sets the listeners. A throttle belongs to an old reassignment, a cordon to an old disk. */
 const SKIPPED_SETTING_PATTERNS: readonly RegExp[] = [
   /^(?:advertised\.)?listeners$/,
   /^listener\.security\.protocol\.map$/,
   /throttled\.rate$/,
+  /^cordoned\.log\.dirs$/,
   /^replica\.alter\.log\.dirs\.io\.max/,
 ]
 

@@ -61,14 +61,26 @@ export const touchPodSet = (client: KubeClient, podSet: StrimziPodSet, signal: A
   annotateStrimziResource(client, podSet, { 'kdr.dev/touched-at': new Date().toISOString() }, signal)
 
 /** The operator adds its other labels and annotations at its next turn. */
-const buildClaim = (name: string, { labels }: StrimziNode, volume: StrimziVolume) => ({
+const buildClaim = (name: string, { labels, pool, kafka }: StrimziNode, volume: StrimziVolume) => ({
   apiVersion: 'v1',
   kind: 'PersistentVolumeClaim',
-  metadata: { name, labels: pick(labels, ['strimzi.io/kind', 'strimzi.io/name', STRIMZI_CLUSTER_LABEL, POOL_LABEL]) },
+  metadata: {
+    name,
+    labels: pick(labels, ['strimzi.io/kind', 'strimzi.io/name', STRIMZI_CLUSTER_LABEL, POOL_LABEL]),
+    // A provisioner reads these only when it creates the volume.
+    annotations: {
+      ...(pool?.spec?.template?.persistentVolumeClaim ?? kafka?.spec?.kafka?.template?.persistentVolumeClaim)?.metadata
+        ?.annotations,
+    },
+  },
   spec: {
     accessModes: ['ReadWriteOnce'],
     resources: { requests: { storage: volume.size } },
-    ...omitUndefined({ storageClassName: volume.class, selector: volume.selector && { matchLabels: volume.selector } }),
+    ...omitUndefined({
+      storageClassName: volume.class,
+      volumeAttributesClassName: volume.volumeAttributesClass,
+      selector: volume.selector && { matchLabels: volume.selector },
+    }),
   },
 })
 

@@ -20,6 +20,7 @@ export interface StrimziVolume {
   readonly type?: string
   readonly size?: string
   readonly class?: string
+  readonly volumeAttributesClass?: string
   readonly selector?: Readonly<Record<string, string>>
   readonly kraftMetadata?: string
 }
@@ -30,6 +31,7 @@ interface StrimziStorage extends StrimziVolume {
 
 interface StrimziTemplate {
   readonly pod?: Partial<V1PodSpec>
+  readonly persistentVolumeClaim?: { readonly metadata?: { readonly annotations?: Readonly<Record<string, string>> } }
   readonly kafkaContainer?: Partial<V1Container>
 }
 

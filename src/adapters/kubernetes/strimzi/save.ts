@@ -97,6 +97,20 @@ const listReferences = (value: unknown, field = ''): readonly StrimziObject[] =>
   return Object.entries(value).flatMap(([inner, each]) => listReferences(each, inner))
 }
 
+/** A name in `templatedVolumes` stands for one object for each node of the pool, or of the whole cluster. */
+const listNodeReferences = (owner: StrimziObject, all: readonly StrimziObject[]): readonly StrimziObject[] => {
+  const nodes = all.flatMap((pool) => {
+    const cluster = pool.metadata.labels?.[STRIMZI_CLUSTER_LABEL]
+    const ids =
+      pool === owner || (owner.kind === 'Kafka' && cluster === owner.metadata.name) ? pool.status?.nodeIds : []
+    return (ids ?? []).map((id) => ({ id: `${id}`, pod: `${cluster}-${pool.metadata.name}-${id}` }))
+  })
+  return listReferences(owner.spec).flatMap(({ kind, metadata: { name } }) => {
+    const expanded = nodes.map(({ id, pod }) => name.replaceAll('{nodeId}', id).replaceAll('{nodePodName}', pod))
+    return (name.includes('{') ? expanded : [name]).map((each) => toCoreObject(kind, each))
+  })
+}
+
 const uniqueObjects = (objects: readonly StrimziObject[]): readonly StrimziObject[] => [
   ...new Map(objects.map((each) => [formatObjectName(each), each])).values(),
 ]
@@ -167,7 +181,7 @@ const listNamedObjects = (resources: readonly StrimziObject[], encrypted: boolea
       ? [...listCaSecrets(each.metadata.name, 'cluster'), ...listCaSecrets(each.metadata.name, 'clients')]
       : listUserSecrets(each),
   ),
-  referenced: uniqueObjects(resources.flatMap(({ spec }) => listReferences(spec))),
+  referenced: uniqueObjects(resources.flatMap((each) => listNodeReferences(each, resources))),
   isHeld: ({ kind }: StrimziObject) => kind === 'ConfigMap' || (kind === 'Secret' && encrypted),
 })
 

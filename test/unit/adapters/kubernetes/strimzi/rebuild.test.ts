@@ -140,6 +140,17 @@ describe('a backup', () => {
     expect(server.requests.filter((each) => /^GET Secret(?: unrelated)?$/.test(each))).toEqual([])
   })
 
+  it('reads the Secrets of templated volumes for each node', async () => {
+    const templatedVolumes = ['key-{nodeId}', '{nodePodName}-key'].map((secretName) => ({ secret: { secretName } }))
+    const pool = { spec: { template: { pod: { templatedVolumes } } }, status: { nodeIds: [9] } }
+    put('KafkaNodePool', 'more', { metadata: { labels: OF_CLUSTER }, ...pool })
+    await save()
+    expect(server.requests.filter((each) => /key/.test(each)).sort()).toEqual([
+      'GET Secret key-9',
+      'GET Secret main-more-9-key',
+    ])
+  })
+
   it('reads no Secret without encryption, and says what that means', async () => {
     const { lacks } = await save(false)
     expect(server.requests.join()).not.toContain('Secret')

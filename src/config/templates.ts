@@ -21,11 +21,11 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #     endpoint: https://minio.example:9000   # for servers other than Amazon S3
 #     region: eu-central-1
 #     pathStyle: true                        # most servers other than Amazon S3 need it
-#     storageClass: STANDARD_IA
+#     storageClass: STANDARD                 # colder classes bill the short-lived archives of kdr protect for 30 days
 #     sse: { kind: aws:kms, keyId: alias/backups }    # or { kind: AES256 }
 #     objectLock: { mode: GOVERNANCE, days: 30 }
-#   gcs: { endpoint: https://storage.europe-west3.rep.googleapis.com, storageClass: NEARLINE }
-#   azure: { account: kafkabackups, endpoint: https://kafkabackups.blob.core.windows.net, accessTier: Cool }
+#   gcs: { endpoint: https://storage.europe-west3.rep.googleapis.com, storageClass: STANDARD }
+#   azure: { account: kafkabackups, endpoint: https://kafkabackups.blob.core.windows.net, accessTier: Hot }
 #   # Encryption with age. Recipients are public keys; identity is the private key that reads the backups. Or use a passphrase.
 #   encryption:
 #     recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]

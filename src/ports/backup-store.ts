@@ -19,6 +19,15 @@ export interface StoredVersion extends StoredObject {
   readonly version: string
   /** When it was deleted or replaced. null: it is the current one. Azure does not tell the time. */
   readonly deleted: Instant | 'unknown' | null
+  /** Only of a soft-deleted version: it can be undeleted until then. */
+  readonly expires?: Instant
+}
+
+/** Google and Azure keep deleted objects for some days. kdr cannot read them before they are undeleted. */
+export interface StoreSoftDelete {
+  list(prefix: string, signal: AbortSignal): AsyncIterable<StoredVersion>
+  /** The shell command of the service that undeletes the backups that were deleted since then. */
+  formatUndeleteCommand(since: Instant): string
 }
 
 /** Bytes from `start` up to, not including, `end`. */
@@ -46,6 +55,9 @@ export interface BackupStoreReader {
   list(options: { readonly prefix?: string }, signal: AbortSignal): AsyncIterable<StoredObject>
   /** Like `list`, but in any order and with deleted objects. Omitted: the store keeps none. */
   readonly listVersions?: (prefix: string, signal: AbortSignal) => AsyncIterable<StoredVersion>
+  readonly softDelete?: StoreSoftDelete
+  /** Its versions never tell when they were deleted. */
+  readonly lacksDeletionTimes?: true
   /** null: there is no object with this name. */
   head(name: string, signal: AbortSignal): Promise<StoredObject | null>
   /**

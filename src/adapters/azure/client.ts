@@ -7,9 +7,11 @@ import {
   type RestError,
   StorageSharedKeyCredential,
 } from '@azure/storage-blob'
-import { usageError } from '../../errors.ts'
+import { errorMessage, usageError } from '../../errors.ts'
+import { formatInstant } from '../../units.ts'
 import { type BucketOptions, resolveBucketPrefix } from '../stores/bucket.ts'
 import { createRequestSender, type RequestFailure } from '../stores/requests.ts'
+import { listSystemAuthorities } from '../system/tls.ts'
 
 export interface AzureStoreOptions extends BucketOptions {
   /** Default: AZURE_STORAGE_ACCOUNT. */
@@ -20,6 +22,7 @@ export interface AzureStoreOptions extends BucketOptions {
 }
 
 const LOGIN_HINT = 'run az login, run with a workload or managed identity, or set AZURE_STORAGE_KEY'
+const TOKEN_OUTAGE_PATTERN = /network_error|endpoints_resolution_error|temporarily_unavailable/
 const LOCKED = { code: 'object-locked' as const, hint: 'prune it after that time' }
 const ARCHIVED = {
   code: 'object-archived' as const,
@@ -40,15 +43,48 @@ const FAILURES: Readonly<Record<string, Omit<RequestFailure, 'status'>>> = {
   },
 }
 
-const classify = (error: unknown, action: string): RequestFailure => {
+/** The library puts a heading first, then one line for each kind of login that it has tried. */
+const classifyLoginError = (error: unknown): RequestFailure => {
+  const lines = errorMessage(error)
+    .replace(/^ChainedTokenCredential authentication failed\.\n/, '')
+    .replaceAll(/\w+Error: | ?(?:To troubleshoot|See the troubleshooting).*/g, '')
+    // Redaction would hide the word after such a name.
+    .replaceAll(/(Credential\w*): ?/g, '$1 - ')
+    .split('\n')
+  const refusal = lines.find((line) => line.includes('AADSTS'))
+  if (refusal !== undefined)
+    return {
+      status: 0,
+      code: 'store-denied',
+      detail: refusal,
+      hint: 'Entra ID has refused the login: correct or renew it',
+    }
+  // Outside Azure, the service of managed identities is always unreachable.
+  const unreached = lines.find((line) => TOKEN_OUTAGE_PATTERN.test(line) && !line.includes('ManagedIdentity'))
+  if (unreached !== undefined)
+    return { status: 0, detail: `no login from Entra ID: ${unreached}`, hint: 'check the network and TLS to Entra ID' }
+  return { status: 0, code: 'store-denied', detail: lines.join(' ').replaceAll(/\s+/g, ' '), hint: LOGIN_HINT }
+}
+
+/** Azure refuses an expired SAS token in the same words as a wrong one. Its end is in its parameter `se`. */
+const explainDenial = (url: string): Pick<RequestFailure, 'detail' | 'hint'> => {
+  const end = Date.parse(new URL(url).searchParams.get('se') ?? '')
+  return end < Date.now()
+    ? { detail: `the SAS token expired at ${formatInstant(end)}`, hint: 'create a new SAS token' }
+    : { hint: 'check the key, token or login, and the network rules of the account' }
+}
+
+const classify = (error: unknown, action: string, url: string): RequestFailure => {
   const { name = '', statusCode: status = 0, code, response } = error as Partial<RestError>
-  if (/Credential|Authentication/.test(name)) return { status: 0, code: 'store-denied', hint: LOGIN_HINT }
+  if (/Credential|Authentication/.test(name)) return classifyLoginError(error)
   const known = FAILURES[response?.headers.get('x-ms-error-code') ?? code ?? '']
   // An immutable container refuses a second blob of one name in its own words.
   if (known === LOCKED && action.startsWith('write')) return { status, code: 'object-exists' }
   if (known !== undefined || (status !== 401 && status !== 403)) return { status, ...known }
-  return { status, code: 'store-denied', hint: 'check the key, token or login, and the network rules of the account' }
+  return { status, code: 'store-denied', ...explainDenial(url) }
 }
+
+const toBareUrl = (url: string): string => url.replace(/\/?(\?.*)?$/, '')
 
 const parseConnectionString = (text: string): BlobServiceClient => {
   try {
@@ -59,12 +95,25 @@ const parseConnectionString = (text: string): BlobServiceClient => {
   }
 }
 
+/** The login of a connection string at a configured endpoint. null: it is for another account, or cannot be read. */
+const moveToEndpoint = (text: string, endpoint: string, account: string | undefined) => {
+  try {
+    const { url, accountName, credential } = BlobServiceClient.fromConnectionString(text)
+    const isSame = account ? accountName === account : toBareUrl(url) === toBareUrl(endpoint)
+    return isSame ? { url: `${endpoint}${new URL(url).search}`, credential } : null
+  } catch {
+    return null
+  }
+}
+
 /** A connection string for another account than the configured one belongs to another program. */
 const chooseAccount = ({ account: configured, endpoint }: AzureStoreOptions, where: string) => {
   const { AZURE_STORAGE_CONNECTION_STRING: text, AZURE_STORAGE_KEY: key, AZURE_STORAGE_SAS_TOKEN: sas } = process.env
   const given = text && endpoint === undefined ? parseConnectionString(text) : null
   if (given !== null && (configured ?? given.accountName) === given.accountName) return given
   const account = configured ?? process.env['AZURE_STORAGE_ACCOUNT']
+  const moved = text && endpoint !== undefined && !key && !sas ? moveToEndpoint(text, endpoint, account) : null
+  if (moved !== null) return moved
   if (!account) {
     const hint = 'set backup.azure.account in the configuration, or AZURE_STORAGE_ACCOUNT'
     throw usageError(`kdr does not know the storage account of ${where}`, hint, 'bad-store')
@@ -74,7 +123,8 @@ const chooseAccount = ({ account: configured, endpoint }: AzureStoreOptions, whe
   const url = endpoint ?? `https://${account}.blob.core.windows.net`
   if (key) return { url, credential: new StorageSharedKeyCredential(account, key) }
   if (sas) return { url: `${url}?${sas.replace(/^\?/, '')}`, credential: undefined }
-  if (url.startsWith('https:')) return { url, credential: new DefaultAzureCredential() }
+  if (url.startsWith('https:'))
+    return { url, credential: new DefaultAzureCredential({ tlsOptions: { ca: listSystemAuthorities() } }) }
   throw usageError(`kdr sends no login token to ${url}`, 'use https, or set AZURE_STORAGE_KEY', 'bad-store')
 }
 
@@ -84,9 +134,9 @@ export type AzureConnection = ReturnType<typeof connectToAzure>
 export const connectToAzure = (options: AzureStoreOptions) => {
   const { where, root } = resolveBucketPrefix('az', options)
   const { url, credential } = chooseAccount(options, where)
-  const location = { where, server: `Azure Blob Storage at ${url.replace(/\/?(\?.*)?$/, '')}` }
+  const location = { where, server: `Azure Blob Storage at ${toBareUrl(url)}` }
   const sender = createRequestSender<{ readonly date?: Date | undefined }>(location, options, {
-    classify,
+    classify: (error, action) => classify(error, action, url),
     getDateHeader: ({ date }) => date?.toUTCString(),
   })
   let client: ContainerClient | undefined
@@ -97,5 +147,6 @@ export const connectToAzure = (options: AzureStoreOptions) => {
     return client
   }
   const blob = (name: string) => container().getBlockBlobClient(`${root}${name}`)
-  return { ...sender, options, location, root, container, blob }
+  const account = options.account ?? new BlobServiceClient(url).accountName
+  return { ...sender, account, options, location, root, container, blob }
 }

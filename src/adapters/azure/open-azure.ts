@@ -4,7 +4,9 @@ import type { Readable } from 'node:stream'
 import type { BlobItem, ContainerListBlobHierarchySegmentResponse } from '@azure/storage-blob'
 import { omitUndefined } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { BackupStore, StoredObject, StoreSoftDelete } from '../../ports/backup-store.ts'
+import { days, formatInstant } from '../../units.ts'
 import { type Bucket, type PartUpload, toModifiedTime } from '../stores/bucket.ts'
 import { openBucketStore } from '../stores/open-bucket.ts'
 import { type AzureConnection, type AzureStoreOptions, connectToAzure } from './client.ts'
@@ -37,10 +39,13 @@ const buildWriteOptions = ({ options }: AzureConnection, mark: string | null, ab
 async function* listBlobs(
   { container, root, send }: AzureConnection,
   prefix: string,
-  { includeVersions = false, maxPageSize = 5000 }: { includeVersions?: boolean; maxPageSize?: number | undefined },
+  {
+    maxPageSize = 5000,
+    ...include
+  }: { includeVersions?: true; includeDeleted?: true; maxPageSize?: number | undefined },
   abortSignal: AbortSignal,
 ): AsyncGenerator<BlobItem> {
-  const query = { prefix: `${root}${prefix}`, includeVersions, abortSignal }
+  const query = { prefix: `${root}${prefix}`, ...include, abortSignal }
   for (let from = {}; ; ) {
     const readPage = async (): Promise<ContainerListBlobHierarchySegmentResponse> =>
       (
@@ -75,10 +80,33 @@ const openBlockUpload = (azure: AzureConnection, name: string, mark: string): Pa
   }
 }
 
+const openSoftDelete = (azure: AzureConnection): StoreSoftDelete => ({
+  async *list(prefix, signal) {
+    for await (const item of listBlobs(azure, prefix, { includeDeleted: true, includeVersions: true }, signal)) {
+      if (!item.deleted) continue
+      const { name, properties, versionId: version = '' } = item
+      // A version may have stopped being the current one long before its own deletion.
+      const deleted = version === '' ? toModifiedTime(properties.deletedOn) : 'unknown'
+      const expires = azure.now() + days(properties.remainingRetentionDays ?? 0)
+      yield { ...toStoredObject(name, properties), version, deleted, expires }
+    }
+  },
+  formatUndeleteCommand: (since) => {
+    const container = `--account-name ${azure.account || 'ACCOUNT'} -c ${azure.options.bucket}`
+    const filter = `deleted && contains(name,'_backup_') && properties.deletedTime>='${formatInstant(since).slice(0, 19)}'`
+    return (
+      `az storage blob list ${container} --prefix ${shellQuote(azure.root)} --include dv --num-results '*' ` +
+      `--query "[?${filter}].name" -o tsv | xargs -I{} az storage blob undelete ${container} -n {}`
+    )
+  },
+})
+
 const toBucket = (azure: AzureConnection): Bucket => {
   const { location, now, close, blob, send } = azure
   return {
     ...{ location, now, close },
+    softDelete: openSoftDelete(azure),
+    lacksDeletionTimes: true,
     async *list(prefix, signal, maxPageSize) {
       for await (const { name, properties } of listBlobs(azure, prefix, { maxPageSize }, signal))
         yield toStoredObject(name, properties)

@@ -66,6 +66,13 @@ export const connectToGcs = (options: GcsStoreOptions) => {
   // Objects need no project. Without one, the library would ask gcloud and the metadata server for it.
   const login = { scopes: SCOPE, projectId: 'unused', clientOptions: { transporterOptions: { agent } } }
   const credentials = endpoint === options.endpoint ? new auth.GoogleAuth(login) : null
+  const getLoginHeaders = async () => {
+    const client = await credentials?.getClient()
+    // The library does not hand its agent on to the token exchange of a federation.
+    const exchange = (client as { stsCredential?: { transporter: { defaults: object } } } | undefined)?.stsCredential
+    if (exchange !== undefined) Object.assign(exchange.transporter.defaults, { agent })
+    return client?.getRequestHeaders()
+  }
   return {
     ...{ options, location, root, rootUrl, now, close },
     objects: new storage_v1.Storage({}).objects,
@@ -79,7 +86,7 @@ export const connectToGcs = (options: GcsStoreOptions) => {
       headers: Readonly<Record<string, string>> = {},
     ): Promise<T> =>
       send(action, signal, async () => {
-        const token = Object.fromEntries((await credentials?.getRequestHeaders().catch(onLoginError)) ?? [])
+        const token = Object.fromEntries((await getLoginHeaders().catch(onLoginError)) ?? [])
         signal.throwIfAborted()
         return request({ rootUrl, agent, signal, retry: false, headers: { ...token, ...headers } })
       }),

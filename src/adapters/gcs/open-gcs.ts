@@ -3,12 +3,13 @@
 import { Readable } from 'node:stream'
 import type { MethodOptions, storage_v1 } from '@googleapis/storage'
 import { omitUndefined } from '../../collections.ts'
-import { KdrError, onCode } from '../../errors.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { crc32c } from '../../model/batches/batch.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { createSerialQueue } from '../../ports/async.ts'
-import type { BackupStore } from '../../ports/backup-store.ts'
-import { toInstantOrNull } from '../../units.ts'
-import { type Bucket, type PartUpload, toModifiedTime } from '../stores/bucket.ts'
+import type { BackupStore, StoreSoftDelete } from '../../ports/backup-store.ts'
+import { formatInstant, toInstantOrNull } from '../../units.ts'
+import { type Bucket, type PartUpload, StoreOutageError, toModifiedTime } from '../stores/bucket.ts'
 import { openBucketStore } from '../stores/open-bucket.ts'
 import { UPLOAD_PART_BYTES } from '../stores/upload.ts'
 import { connectToGcs, type GcsConnection, type GcsStoreOptions, getHeader } from './client.ts'
@@ -39,7 +40,7 @@ async function* listItems(
   more: storage_v1.Params$Resource$Objects$List,
   signal: AbortSignal,
 ): AsyncGenerator<storage_v1.Schema$Object> {
-  const fields = 'nextPageToken,items(name,size,generation,timeCreated,timeDeleted)'
+  const fields = 'nextPageToken,items(name,size,generation,timeCreated,timeDeleted,softDeleteTime,hardDeleteTime)'
   for (let from = {}; ; ) {
     const query = { bucket, prefix: `${root}${prefix}`, delimiter: '/', fields, ...more, ...from }
     const { data } = await send('list', signal, (settings) => objects.list(query, settings))
@@ -120,12 +121,31 @@ const beginResumableUpload = async (
   }
 }
 
+const openSoftDelete = (gcs: GcsConnection): StoreSoftDelete => ({
+  async *list(prefix, signal) {
+    try {
+      for await (const item of listItems(gcs, prefix, { softDeleted: true }, signal)) {
+        const expires = toInstantOrNull(item.hardDeleteTime)
+        const deleted = toModifiedTime(item.timeDeleted ?? item.softDeleteTime)
+        if (expires !== null) yield { ...toStoredObject(gcs, item), version: `${item.generation}`, deleted, expires }
+      }
+    } catch (error) {
+      // A bucket without soft delete refuses the request.
+      if (error instanceof StoreOutageError || !hasCode(error, 'store-failed', 'object-exists')) throw error
+    }
+  },
+  formatUndeleteCommand: (since) =>
+    `gcloud storage restore ${shellQuote(`${gcs.location.where}/**_backup_**`)} --async ` +
+    `--deleted-after-time=${formatInstant(since)}`,
+})
+
 const toBucket = (gcs: GcsConnection): Bucket => {
   const { options, location, now, close, objects, send } = gcs
   const { bucket } = options
   const at = (name: string) => ({ bucket, object: `${gcs.root}${name}` })
   return {
     ...{ location, now, close },
+    softDelete: openSoftDelete(gcs),
     async *list(prefix, signal, maxResults) {
       for await (const item of listItems(gcs, prefix, omitUndefined({ maxResults }), signal))
         yield toStoredObject(gcs, item)

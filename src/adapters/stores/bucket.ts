@@ -75,7 +75,7 @@ export interface LegacyLock {
 }
 
 /** Names are relative to the prefix. Methods retry, and throw the errors of a backup store or the signal's reason. */
-export interface Bucket extends Pick<BackupStore, 'retention' | 'close'> {
+export interface Bucket extends Pick<BackupStore, 'retention' | 'softDelete' | 'lacksDeletionTimes' | 'close'> {
   readonly location: BucketLocation
   /** By the server's clock, as its last answer showed it. */
   now(): Instant

@@ -1,5 +1,5 @@
 // A bucket of any service, or a prefix of it, as a backup store.
-import { inChunks } from '../../collections.ts'
+import { inChunks, omitUndefined } from '../../collections.ts'
 import { hasCode, onCode } from '../../errors.ts'
 import type { BackupStore, ByteRange, StoredObject, StoredVersion } from '../../ports/backup-store.ts'
 import { viewBucketAsOf } from './as-of.ts'
@@ -27,7 +27,7 @@ export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions
   const bucket = asOf === undefined ? current : viewBucketAsOf(current, asOf)
   const { where } = bucket.location
   const leases = createBucketLeases(bucket)
-  const { retention, removeUnfinished } = bucket
+  const { retention, removeUnfinished, softDelete, lacksDeletionTimes } = bucket
   const { retryOutage, close: endWaits } = openOutageRetries(bucket.location, outage)
   let isKnownToExist = false
 
@@ -86,6 +86,7 @@ export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions
     ...(asOf === undefined && {
       listVersions: (prefix, signal) => listValid(prefix, listVersions(prefix, signal)),
     }),
+    ...omitUndefined({ softDelete, lacksDeletionTimes }),
     head,
     read: async (name, range, signal, into) => {
       const memory = allocateRangeBuffer(range, into)

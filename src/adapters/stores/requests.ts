@@ -24,6 +24,7 @@ import {
 import { SHARED_READ_OPTIONS } from './receive.ts'
 
 const SOCKET_TIMEOUT_MS: Millis = seconds(20)
+const MAX_DETAIL_CHARS = 1000
 
 /** An agent's own timeout only reports the silence: it does not end the request. */
 const endSilentRequests = (agent: HttpAgent, timeout: Millis): void => {
@@ -66,6 +67,8 @@ export interface RequestFailure {
   /** Left out: the status decides. */
   readonly code?: ErrorCode
   readonly hint?: string
+  /** Default: the first line of the error's message. */
+  readonly detail?: string
 }
 
 /** `beyond-end` never leaves the adapter. */
@@ -89,7 +92,9 @@ const isOutage = ({ status, code }: RequestFailure): boolean =>
 /** Has no cause, and no query of a URL: both may have a signature or a token. */
 const toStoreError = (error: unknown, failure: RequestFailure, { where, server }: BucketLocation, action: string) => {
   const { status, code = CODES_BY_STATUS[status] ?? 'store-failed' } = failure
-  const detail = (errorMessage(error).split('\n')[0] ?? '').replaceAll(/\?\S+/g, '').slice(0, 400)
+  const detail = (failure.detail ?? errorMessage(error).split('\n')[0] ?? '')
+    .replaceAll(/\?\S+/g, '')
+    .slice(0, MAX_DETAIL_CHARS)
   const silence = code === 'store-denied' ? 'needs a login' : 'did not answer'
   const outcome = `${status === 0 ? silence : `answered ${status}`}${detail === '' ? '' : ` (${detail})`}`
   const usualHint = status === 0 ? UNREACHABLE_STORE_HINT : undefined

@@ -40,7 +40,7 @@ const readOrNothing = (read: () => readonly string[]): readonly string[] => {
 }
 
 /** Node by itself trusts only the authorities that it ships with, and none that a company has installed. */
-const listSystemAuthorities = (): string[] => {
+export const listSystemAuthorities = (): string[] => {
   const { SSL_CERT_FILE, SSL_CERT_DIR, NODE_EXTRA_CA_CERTS } = process.env
   const inFolders = (SSL_CERT_DIR?.split(delimiter) ?? []).flatMap((folder) =>
     readOrNothing(() => readdirSync(folder).map((name) => join(folder, name))),

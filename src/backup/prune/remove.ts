@@ -5,6 +5,7 @@ import { errorMessage, hasCode, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { recordPrunedBackup } from '../read/deleted-backups.ts'
 import { linkBackups } from '../read/links.ts'
 import { hasObject, putSmallObject, readSmallObject } from '../small-objects.ts'
 import type { BackupRemoval } from './inventory.ts'
@@ -65,7 +66,7 @@ const restoreManifestFile = async (
  * Deletes one backup. Returns the reason if it is locked, else null. An interruption does not stop a deletion that has
  * begun.
  */
-const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemoval): Promise<string | null> => {
+const removeBackup = async (store: BackupStore, { name, objects, parts }: BackupRemoval): Promise<string | null> => {
   const { signal } = new AbortController()
   const content =
     objects.length > parts
@@ -73,6 +74,7 @@ const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemova
       : null
   try {
     await store.remove(objects, signal)
+    await recordPrunedBackup(store, name, signal)
     return null
   } catch (error) {
     const locked = hasCode(error, 'object-locked')
@@ -130,5 +132,6 @@ export const removeReplacedArchives = async (
     signal,
     how,
   )
+  for (const { name } of removals) await recordPrunedBackup(store, name, signal)
   return { removed: removals, locked: [], stopped: false }
 }

@@ -1,10 +1,14 @@
-// Finds backups that were deleted by mistake, in a bucket that keeps versions. kdr's own deletions leave versions, too,
-// but kdr deletes a full backup only when a newer one exists.
+// Finds backups that were deleted by mistake, in a bucket with versions or soft delete. kdr's own deletions leave such
+// objects, too, but kdr deletes a full backup only when a newer one exists.
 import { groupBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
-import type { BackupStoreReader, StoredVersion } from '../../ports/backup-store.ts'
-import { formatInstant, type Instant, plural } from '../../units.ts'
+import type { BackupStore, BackupStoreReader, StoredVersion } from '../../ports/backup-store.ts'
+import { days, formatInstant, type Instant, plural } from '../../units.ts'
 import { parseManifestFileName } from '../format/backup-manifest.ts'
+import { putIfAbsent } from '../small-objects.ts'
+
+const FULL_PREFIX = 'full_backup_'
+const PRUNED_FOLDER = 'pruned/'
 
 interface DeletedBackups {
   /** The full backup that was deleted without a successor. */
@@ -14,6 +18,8 @@ interface DeletedBackups {
   readonly asOf: Instant
   /** The backups of the store at that time. */
   readonly count: number
+  /** Only if they are soft-deleted: the last day to undelete them (`2026-11-30`, in UTC), and the command. */
+  readonly undelete?: { readonly lastDay: string; readonly command: string }
 }
 
 interface BackupLifetime {
@@ -22,6 +28,8 @@ interface BackupLifetime {
   /** When it lost its first file; infinite if it has all, or if the store does not tell. */
   readonly until: Instant
   readonly isWhole: boolean
+  /** When its first soft-deleted file is gone for good; infinite if it has none. */
+  readonly expires: Instant
 }
 
 const getEnd = ({ deleted }: StoredVersion): Instant =>
@@ -34,8 +42,9 @@ const listLifetimes = async (
   signal: AbortSignal,
 ): Promise<readonly BackupLifetime[]> => {
   const versions: StoredVersion[] = []
-  for await (const one of store.listVersions?.(prefix, signal) ?? [])
-    if (/\.(tar\.gz|manifest\.json)$/.test(one.name)) versions.push(one)
+  for (const list of [store.listVersions, store.softDelete?.list])
+    for await (const one of list?.(prefix, signal) ?? [])
+      if (/\.(tar\.gz|manifest\.json)$/.test(one.name)) versions.push(one)
   versions.sort((one, other) => one.modified - other.modified)
   const lifetimes = [...groupBy(versions, ({ name }) => name.slice(0, name.indexOf('.')))].flatMap(([name, all]) => {
     const written = all.find((one) => parseManifestFileName(one.name) === name)?.modified
@@ -45,9 +54,29 @@ const listLifetimes = async (
     const lost = [...files.values()].filter(
       (file) => !all.some((one) => one.name === file.name && one.deleted === null && one.bytes === file.bytes),
     )
-    return [{ name, written, until: Math.min(...lost.map(getEnd)), isWhole: lost.length === 0 }]
+    const expires = Math.min(...lost.flatMap((file) => file.expires ?? []))
+    return [{ name, written, expires, until: Math.min(...lost.map(getEnd)), isWhole: lost.length === 0 }]
   })
   return lifetimes.sort((one, other) => one.written - other.written)
+}
+
+/**
+ * Records that kdr itself has deleted a full backup, where the time of the deletion cannot show that. The marker is
+ * deleted at once: its version then stays at least as long as those of the backup. Ignores the store's errors.
+ */
+export const recordPrunedBackup = async (store: BackupStore, name: string, signal: AbortSignal): Promise<void> => {
+  if (!store.lacksDeletionTimes || !name.startsWith(FULL_PREFIX)) return
+  const marker = `${PRUNED_FOLDER}${name}`
+  await putIfAbsent(store, marker, '\n', signal)
+    .then(() => store.remove([marker], signal))
+    .catch(onKdrError(signal, () => {}))
+}
+
+const wasPruned = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<boolean> => {
+  const marker = `${PRUNED_FOLDER}${name}`
+  for (const list of [store.listVersions, store.softDelete?.list])
+    for await (const one of list?.(marker, signal) ?? []) if (one.name === marker) return true
+  return false
 }
 
 /** null: there are none. Throws the store's errors. */
@@ -55,23 +84,33 @@ export const findDeletedBackups = async (
   store: BackupStoreReader,
   signal: AbortSignal,
 ): Promise<DeletedBackups | null> => {
-  const fulls = await listLifetimes(store, 'full_backup_', signal)
+  const fulls = await listLifetimes(store, FULL_PREFIX, signal)
   const lost = fulls.findLast(({ isWhole }) => !isWhole)
   if (lost === undefined) return null
-  if (fulls.some(({ isWhole, written }) => isWhole && written >= lost.written && written < lost.until)) return null
+  const next = fulls.find(({ isWhole, written }) => isWhole && written >= lost.written && written < lost.until)
+  const needsRecord = store.lacksDeletionTimes && !Number.isFinite(lost.until)
+  if (next !== undefined && (!needsRecord || (await wasPruned(store, lost.name, signal)))) return null
+  const end = next === undefined ? lost.until : next.written - 1
   const all = [...fulls, ...(await listLifetimes(store, 'incremental_backup_', signal))]
-  const newest = all.reduce(
-    (last, one) => (one.written >= last.written && one.written <= lost.until ? one : last),
-    lost,
-  )
-  const { length } = all.filter(({ written, until }) => written <= newest.written && until >= newest.written)
-  return { full: lost.name, newest: newest.name, asOf: newest.written, count: length }
+  const newest = all.reduce((last, one) => (one.written >= last.written && one.written <= end ? one : last), lost)
+  const existing = all.filter(({ written, until }) => written <= newest.written && until >= newest.written)
+  const found = { full: lost.name, newest: newest.name, asOf: newest.written, count: existing.length }
+  const expires = Math.min(lost.expires, newest.expires)
+  if (store.softDelete === undefined || !Number.isFinite(expires)) return found
+  const command = store.softDelete.formatUndeleteCommand(newest.written)
+  // The last whole day: the objects go at the hour of their deletion.
+  const lastDay = formatInstant(Math.max(expires - days(1), store.now?.() ?? 0)).slice(0, 10)
+  return { ...found, undelete: { lastDay, command } }
 }
 
 /** The same; null also where kdr may not list versions, or the server cannot. */
 export const lookForDeletedBackups = (store: BackupStoreReader, signal: AbortSignal): Promise<DeletedBackups | null> =>
   findDeletedBackups(store, signal).catch(onKdrError(signal, () => null))
 
-export const describeDeletedBackups = ({ full, newest, asOf, count }: DeletedBackups): string =>
-  `${full} was deleted, but the bucket keeps hidden versions of ${plural(count, 'backup')}` +
-  `${newest === full ? '' : `, up to ${newest}`}; to list or restore them, add --store-as-of ${formatInstant(asOf)}`
+/** Without `undelete.command`, which must not be wrapped. */
+export const describeDeletedBackups = ({ full, newest, asOf, count, undelete }: DeletedBackups): string => {
+  const backups = `${plural(count, 'backup')}${newest === full ? '' : `, up to ${newest}`}`
+  const keeps = `${full} was deleted, but the bucket keeps`
+  if (undelete !== undefined) return `${keeps} soft-deleted copies of ${backups}; undelete them by ${undelete.lastDay}`
+  return `${keeps} hidden versions of ${backups}; to list or restore them, add --store-as-of ${formatInstant(asOf)}`
+}

@@ -10,7 +10,7 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
-import { omitUndefined } from '../../collections.ts'
+import { compact, omitUndefined } from '../../collections.ts'
 import {
   addTimeToLocation,
   type BackupSecrets,
@@ -239,7 +239,10 @@ const onMissingBackup =
   async (error: unknown): Promise<never> => {
     if (!(error instanceof KdrError) || (error.code !== 'no-such-backup' && error.exit !== 'corrupt')) throw error
     const deleted = await findDeletedBackups(store, AbortSignal.timeout(DELETED_BACKUPS_TIMEOUT_MS)).catch(() => null)
-    throw deleted === null ? error : Object.assign(error, { hint: describeDeletedBackups(deleted) })
+    if (deleted === null) throw error
+    throw Object.assign(error, {
+      hint: compact([describeDeletedBackups(deleted), deleted.undelete?.command]).join(': '),
+    })
   }
 
 /** Opens a store that exists, and closes it after `use`. */

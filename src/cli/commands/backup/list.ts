@@ -97,6 +97,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns))
     const note = (text: string): void => printWrapped(terminal, `note: ${text}`)
     if (deleted !== null) note(describeDeletedBackups(deleted))
+    if (deleted?.undelete) terminal.err(deleted.undelete.command)
     for (const [name, why] of broken) note(`${name} cannot be used: ${why}`)
     for (const [name, why] of unchained) if (!broken.has(name)) note(`kdr cannot restore ${name}: ${why}`)
     for (const [kind, describe] of UNLISTED_NOTES) {

@@ -48,6 +48,8 @@ const checkOpenStore = async (
   const { location, retention } = store
   const isEmpty = (await listStoredNames(store, '', signal)).length === 0
   const deleted = await findDeletedBackups(store, signal).catch(onKdrError(signal, () => 'unknown' as const))
+  if (deleted !== 'unknown' && deleted?.undelete !== undefined)
+    return STORE.fail(describeDeletedBackups(deleted), deleted.undelete.command)
   const mayDelete = await probeStore(store, signal)
   const facts = compact([
     `${location} answers${isEmpty ? ' and is empty' : ''}`,

@@ -135,6 +135,7 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
       printCandidates(invocation, lost ? all : compact([selected]), selected, criteria)
       const deleted = await lookForDeletedBackups(store, signal)
       if (deleted !== null) printWrapped(invocation.terminal, `note: ${describeDeletedBackups(deleted)}`)
+      if (deleted?.undelete) invocation.terminal.err(deleted.undelete.command)
       if (selected === null) return NO_BACKUP
       const options: RestoreOptions = {
         ...flags,

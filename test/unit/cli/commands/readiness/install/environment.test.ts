@@ -9,7 +9,12 @@ import { createKdrRunner } from '../../../../../helpers/kdr.ts'
 
 const kdr = createKdrRunner()
 afterAll(() => kdr.remove())
-const sasl = { mechanism: 'oauthbearer', tokenUrl: 'https://login.invalid/token', clientId: 'kdr', clientSecret: { env: 'LOGIN' } }
+const sasl = {
+  mechanism: 'oauthbearer',
+  tokenUrl: 'https://login.invalid/token',
+  clientId: 'kdr',
+  clientSecret: { env: 'LOGIN' },
+}
 writeFileSync(
   join(kdr.home, 'kdr.yaml'),
   JSON.stringify({
@@ -20,7 +25,10 @@ writeFileSync(
 const FOR_KUBERNETES = '--run-as 10001 --cpu-limit 1 --mesh skip'
 
 const install = async (flags: string, env = {}): Promise<string> => {
-  const { code, out, err } = await kdr(['readiness', 'install', 'protect', ...flags.split(' ')], { LOGIN: 'x7Kq2p', ...env })
+  const { code, out, err } = await kdr(['readiness', 'install', 'protect', ...flags.split(' ')], {
+    LOGIN: 'x7Kq2p',
+    ...env,
+  })
   expect(code, err).toBe(0)
   expect(out).not.toMatch(/redacted|x7Kq2p/)
   return out

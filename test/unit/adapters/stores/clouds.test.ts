@@ -1,0 +1,112 @@
+// What the emulators of Azure and Google lack, from servers that answer as the services document it: soft delete,
+// versions on Azure, and the reasons of a failed login.
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { openAzureStore } from '../../../../src/adapters/azure/open-azure.ts'
+import { openGcsStore } from '../../../../src/adapters/gcs/open-gcs.ts'
+import type { BackupRemoval } from '../../../../src/backup/prune/inventory.ts'
+import { removeReplacedArchives } from '../../../../src/backup/prune/remove.ts'
+import { findDeletedBackups } from '../../../../src/backup/read/deleted-backups.ts'
+import { listStoredNames } from '../../../../src/backup/small-objects.ts'
+
+const { signal } = new AbortController()
+const [OLD, NEW] = ['full_backup_20261121_031500', 'full_backup_20261123_031500']
+const [WRITTEN, DELETED, NOW] = ['2026-11-21T03:15:00Z', '2026-11-22T12:00:00Z', '2026-11-23T09:00:00Z']
+afterEach(() => void vi.unstubAllEnvs())
+
+type Handler = (url: URL, method: string) => readonly [status: number, body?: string]
+
+const serve = async (type: string, handle: Handler): Promise<string> => {
+  const server = createServer(({ url = '', method = '' }, response) => {
+    const [status, body] = handle(new URL(url, 'http://store'), method)
+    response.writeHead(status, { 'content-type': type, date: new Date(NOW).toUTCString() }).end(body)
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => server.close().closeAllConnections())
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+describe('Azure', () => {
+  const open = async (handle: Handler, account = 'acme', sas = 'sig=right') => {
+    const text = `BlobEndpoint=https://acme.blob.invalid;SharedAccessSignature=${sas}`
+    vi.stubEnv('AZURE_STORAGE_CONNECTION_STRING', text)
+      .stubEnv('AZURE_STORAGE_KEY', '')
+      .stubEnv('AZURE_STORAGE_SAS_TOKEN', '')
+    return openAzureStore({ bucket: 'backups', account, endpoint: `${await serve('application/xml', handle)}/acme` })
+  }
+  const blob = (name: string, written: string, state: string, more = '') =>
+    `<Blob><Name>${name}</Name>${state}<Properties><Last-Modified>${written}</Last-Modified>${more}</Properties></Blob>`
+  const container =
+    (blobs: string[]): Handler =>
+    ({ pathname, searchParams: query }, method) => {
+      if (query.get('sig') !== 'right') return [403]
+      const name = decodeURIComponent(pathname).replace('/acme/backups/', '')
+      if (method === 'PUT') blobs.push(blob(name, NOW, '<VersionId>3</VersionId>'))
+      if (method !== 'GET') return [{ PUT: 201, DELETE: 202 }[method] ?? 404]
+      const rows = blobs
+        .filter((each) => each.includes(`<Name>${query.get('prefix') ?? ''}`))
+        .filter((each) => !each.includes('<Deleted>') || query.get('include')?.includes('deleted'))
+      return [200, `<EnumerationResults><Blobs>${rows.join('')}</Blobs><NextMarker/></EnumerationResults>`]
+    }
+
+  it('sends the login of a connection string to the configured endpoint, but only for its account', async () => {
+    expect(await listStoredNames(await open(container([blob('a', NOW, '')])), '', signal)).toEqual(['a'])
+    await expect(open(container([]), 'other')).rejects.toMatchObject({ code: 'bad-store' })
+  })
+
+  it('says that a SAS token has expired', async () => {
+    const store = await open(container([]), 'acme', 'se=2020-01-01T00%3A00%3A00Z&sig=old')
+    await expect(listStoredNames(store, '', signal)).rejects.toThrow('the SAS token expired at 2020-01-01')
+  })
+
+  it('names soft-deleted backups with their last whole day', async () => {
+    const retention = `<DeletedTime>${DELETED}</DeletedTime><RemainingRetentionDays>6</RemainingRetentionDays>`
+    const store = await open(container([blob(`${OLD}.manifest.json`, WRITTEN, '<Deleted>true</Deleted>', retention)]))
+    expect((await findDeletedBackups(store, signal))?.undelete).toEqual({
+      lastDay: '2026-11-28',
+      command: expect.stringContaining('az storage blob undelete --account-name acme -c backups'),
+    })
+  })
+
+  it('names a deleted backup beside a newer one, unless kdr has deleted it', async () => {
+    const file = `${OLD}.manifest.json`
+    const store = await open(
+      container([blob(file, WRITTEN, '<VersionId>1</VersionId>'), blob(`${NEW}.manifest.json`, NOW, '')]),
+    )
+    expect(await findDeletedBackups(store, signal)).toEqual({
+      full: OLD,
+      newest: OLD,
+      asOf: Date.parse(WRITTEN),
+      count: 1,
+    })
+    const objects: readonly string[] = [file, `${OLD}.tar.gz`]
+    await removeReplacedArchives(store, [{ name: OLD, objects, parts: 1 } as BackupRemoval], signal)
+    expect(await findDeletedBackups(store, signal)).toBeNull()
+  })
+})
+
+describe('Google', () => {
+  const find = async (softDeleted: ReturnType<Handler>) => {
+    const handle: Handler = ({ searchParams: query }) =>
+      query.has('softDeleted') && query.get('prefix') === 'full_backup_' ? softDeleted : [200, '{}']
+    vi.stubEnv('STORAGE_EMULATOR_HOST', await serve('application/json', handle))
+    return findDeletedBackups(openGcsStore({ bucket: 'backups' }), signal)
+  }
+
+  it('names soft-deleted backups with their last whole day', async () => {
+    const times = { timeCreated: WRITTEN, softDeleteTime: DELETED, hardDeleteTime: '2026-11-29T12:00:00Z' }
+    const found = await find([200, JSON.stringify({ items: [{ name: `${OLD}.manifest.json`, ...times }] })])
+    expect(found?.undelete).toEqual({
+      lastDay: '2026-11-28',
+      command: expect.stringMatching(
+        /^gcloud storage restore 'gs:\/\/backups\/.* --deleted-after-time=2026-11-21T03:15/,
+      ),
+    })
+  })
+
+  it('finds none in a bucket without soft delete', async () => {
+    expect(await find([400, '{}'])).toBeNull()
+  })
+})

@@ -1,10 +1,11 @@
 // Builds dist: kdr with the packages that it uses, in few files. A short command spends most of its time on finding,
 // opening and linking files. Packages under `dependencies` have binaries, so npm installs those; all others become part
 // of dist.
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { builtinModules } from 'node:module'
 import path from 'node:path'
 import { build } from 'esbuild'
+import { getLicence, renderLicences } from './build-licences.mjs'
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'))
 const dependencies = { ...manifest.dependencies, ...manifest.optionalDependencies }
@@ -147,7 +148,7 @@ const toComponent = (type, { name, version, license }) => ({
   name,
   version,
   purl: `pkg:npm/${name.replace('@', '%40')}@${version}`,
-  ...(typeof license === 'string' && { licenses: [{ expression: license }] }),
+  ...(typeof license === 'string' && { licenses: [{ expression: getLicence({ name, license }) }] }),
 })
 
 /** CycloneDX: scanners cannot see bundled packages otherwise. */
@@ -159,16 +160,6 @@ const renderSbom = (packages) => {
     null,
     2,
   )
-}
-
-const renderLicences = (packages) => {
-  const texts = packages.map(({ name, version, license, author, repository, folder }) => {
-    const found = readdirSync(folder).filter((file) => /^(licen[cs]e|copying|notice)/i.test(file))
-    const said = found.map((file) => readFileSync(path.join(folder, file), 'utf8').trim())
-    const by = `By ${author?.name ?? author}: ${repository?.url ?? repository}`
-    return `${name} ${version} (${license})\n\n${said.length === 0 ? by : said.join('\n\n')}\n`
-  })
-  return `dist contains code of these packages.\n\n${texts.join(`\n${'-'.repeat(80)}\n\n`)}`
 }
 
 /**

@@ -1,4 +1,4 @@
-// The list of bundled packages, for scanners.
+// The list of bundled packages, for scanners, and their licences.
 import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 
@@ -11,4 +11,14 @@ it('has bundled packages in their locked versions, each once, and no tool of the
     expect(purls).toContain(`pkg:npm/${name.replace('@', '%40')}@${packages[`node_modules/${name}`].version}`)
   expect(new Set(purls).size).toBe(purls.length)
   expect(purls.filter((purl) => /\/(vitest|esbuild)@/.test(purl))).toEqual([])
+})
+
+it('passes on the permission notice of every package under MIT or ISC, and takes none under the GPL', () => {
+  const notices = readFileSync(new URL('../../dist/THIRD-PARTY.txt', import.meta.url), 'utf8').split(
+    /^(?=\S+ \d\S+ \(.+\)$)/m,
+  )
+  const permissive = notices.filter((text) => /^.*\((MIT|ISC)\)\n/.test(text))
+  expect(permissive.length).toBeGreaterThan(100)
+  expect(permissive.filter((text) => !/permission\s+notice/.test(text))).toEqual([])
+  expect(JSON.stringify(readJson('dist/sbom.cdx.json'))).not.toMatch(/GPL|"BSD"/)
 })

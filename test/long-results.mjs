@@ -5,7 +5,7 @@ import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 
 const TABLE = 'test/long-results.tsv'
-const COLUMNS = ['file', 'commit', 'result', 'seconds', 'at']
+const COLUMNS = ['file', 'commit', 'result', 'seconds', 'at', 'skipped']
 
 /** The last commit that changed more than documents and results; with `+` if there are uncommitted changes. */
 const readCommit = (root) => {
@@ -44,9 +44,16 @@ export const openLongResults = (root, files) => {
           files: queue.filter((entry) => entry.tier === tier).map(({ file }) => file),
         }))
     },
-    record: (file, hasPassed, seconds, at = new Date()) => {
+    record: (file, { hasPassed, seconds, skipped }, at = new Date()) => {
       const result = hasPassed ? 'passed' : 'failed'
-      const rows = read().set(file, { file, commit, result, seconds: Math.round(seconds), at: at.toISOString() })
+      const rows = read().set(file, {
+        file,
+        commit,
+        result,
+        seconds: Math.round(seconds),
+        at: at.toISOString(),
+        skipped,
+      })
       const toCells = (name) => COLUMNS.map((column) => (rows.get(name) ?? { file: name, result: 'not run' })[column])
       const lines = [COLUMNS, ...files.toSorted().map(toCells)].map((cells) =>
         cells.map((cell) => cell ?? '-').join('\t'),

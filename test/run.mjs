@@ -97,7 +97,7 @@ const runFiles = async (
   )
   if (buffered) console.log(`\n== ${name}, its output\n${output}`)
   const seconds = (performance.now() - start) / 1000
-  return { hasPassed: addTierReport(name, report, status, seconds), seconds }
+  return { ...addTierReport(name, report, status, seconds), seconds }
 }
 
 const longTiers = [...new Set(planTests(['long']).stages.flat(2))]
@@ -114,11 +114,8 @@ const runLongFiles = async ({ files, cleanUp }, options) => {
     if (startedFiles.has(file)) continue
     startedFiles.add(file)
     // After a failure the lab is broken, and every later test would wait for its timeout.
-    const { hasPassed, seconds } = await runFiles(
-      { name: file, files: [file], workers: 1, flags: ['--bail=1'] },
-      options,
-    )
-    longResults.record(file, hasPassed, seconds)
+    const outcome = await runFiles({ name: file, files: [file], workers: 1, flags: ['--bail=1'] }, options)
+    longResults.record(file, outcome)
     if (file !== files.at(-1)) await cleanUp?.()
   }
 }

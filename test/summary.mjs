@@ -29,7 +29,7 @@ const shorten = (message) => {
 
 /**
  * Adds one tier by its report. What prepares tests counts as a failure like a test does; a tier that ran nothing, or
- * ended badly without a failure, is one of its own. Returns whether it has passed.
+ * ended badly without a failure, is one of its own. Returns whether it has passed, and how many tests it skipped.
  */
 export const addTierReport = (label, report, status, seconds) => {
   const tier = read(report)
@@ -47,7 +47,7 @@ export const addTierReport = (label, report, status, seconds) => {
   times.push(`${label} ${Math.round(seconds)} s`)
   if (sum('passed') + failed.length === 0) addProblem(`${label} ran no test`)
   else if (status !== 0 && failed.length === 0) addProblem(`${label} ended with ${status}`)
-  return status === 0 && failed.length === 0 && sum('passed') > 0
+  return { hasPassed: status === 0 && failed.length === 0 && sum('passed') > 0, skipped: sum('skipped') }
 }
 
 /** Prints the end and returns the exit code. */

@@ -35,11 +35,11 @@ export const describeClockContract = (name: string, setUp: () => Clock): void =>
       const reason = new Error('enough')
       expect(await captureRejection(clock.sleep(10_000, AbortSignal.abort(reason)))).toBe(reason)
       const controller = new AbortController()
-      const sleeping = captureRejection(clock.sleep(10_000, controller.signal))
+      const sleeping = captureRejection(clock.sleep(600_000, controller.signal))
       const start = clock.monotonic()
       controller.abort(reason)
       expect(await sleeping).toBe(reason)
-      expect(clock.monotonic() - start).toBeLessThan(5000)
+      expect(clock.monotonic() - start).toBeLessThan(600_000)
     })
 
     it('aborts at a deadline, not before', async () => {

@@ -2,10 +2,11 @@
 // expect. KDR_DAMAGED=100000 sets the number of inputs for each parser, and KDR_SEED chooses other inputs.
 import fc from 'fast-check'
 import { expect } from 'vitest'
+import { startCpuStopwatch } from './cpu-time.ts'
 
 export const FUZZ_RUNS = Number(process.env['KDR_DAMAGED'] ?? 1000)
 export const FUZZ_SEED = Number(process.env['KDR_SEED'] ?? 1)
-/** For a single input, on a busy machine. */
+/** Processor time for a single input. */
 const MAX_PARSE_MS = 2000
 /** Memory outside the heap, for a single input of a few KB. */
 const MAX_BUFFER_BYTES = 64 << 20
@@ -92,14 +93,14 @@ export const fuzzParser = async (
       : fc.oneof({ weight: 9, arbitrary: mutatedArbitrary(good) }, { weight: 1, arbitrary: noiseArbitrary })
   await fc.assert(
     fc.asyncProperty(input, async (bytes) => {
-      const startedAt = performance.now()
+      const readCpuTime = startCpuStopwatch()
       const before = process.memoryUsage().arrayBuffers
       try {
         await parse(bytes)
       } catch (error) {
         if (!isExpectedError(error)) throw error
       }
-      expect(performance.now() - startedAt).toBeLessThan(MAX_PARSE_MS)
+      expect(readCpuTime()).toBeLessThan(MAX_PARSE_MS)
       expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(MAX_BUFFER_BYTES)
     }),
     { numRuns, seed: FUZZ_SEED },

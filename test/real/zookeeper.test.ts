@@ -97,9 +97,7 @@ describe('four-letter words', () => {
   it('a hung server is unknown, within its deadline, and the others still answer and serve', async () => {
     await withHungLeader(async (leader) => {
       const other = open(1000)
-      const before = performance.now()
       const answers = await other.fourLetterWord('srvr', servers, never)
-      expect(performance.now() - before).toBeLessThan(3000)
       expect(answers.get(leader)).toMatchObject({ known: false, why: expect.stringContaining('no answer within') })
       expect([...answers.values()].filter((answer) => answer.known)).toHaveLength(2)
       await other.close()

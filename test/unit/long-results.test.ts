@@ -28,16 +28,16 @@ it('continues a stopped run, and takes the longest wait first after a change', a
   commit()
   expect(listDue()).toEqual(['ab', 'cd'])
 
-  open().record('a', true, 3, new Date(1000))
-  open().record('c', false, 4, new Date(2000))
+  open().record('a', { hasPassed: true, seconds: 3, skipped: 2 }, new Date(1000))
+  open().record('c', { hasPassed: false, seconds: 4, skipped: 2 }, new Date(2000))
   commit()
   expect(listDue()).toEqual(['b', 'dc'])
   expect(readFileSync(join(root, 'test/long-results.tsv'), 'utf8')).toMatch(
-    /^a\t\w{8}\tpassed\t3\t1970.*\nb\t-\tnot run/m,
+    /^a\t\w{8}\tpassed\t3\t1970.*\t2\nb\t-\tnot run/m,
   )
 
   writeFileSync(join(root, 'code'), '2')
   expect(listDue()).toEqual(['ba', 'dc'])
-  open().record('b', true, 3, new Date(3000))
+  open().record('b', { hasPassed: true, seconds: 3, skipped: 2 }, new Date(3000))
   expect(listDue()).toEqual(['ab', 'dc'])
 })

@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { mapStrings } from '../../../src/engine/journal-values.ts'
 import { createRedactor, findEnvSecrets, REDACTED } from '../../../src/engine/redact.ts'
+import { startCpuStopwatch } from '../../helpers/cpu-time.ts'
 
 const none = createRedactor([])
 
@@ -136,9 +137,9 @@ describe('patterns', () => {
     'Basic  ',
     'password            ',
   ])('takes a long text of %s in time', (word) => {
-    const begun = performance.now()
+    const readCpuTime = startCpuStopwatch()
     none(word.repeat(500_000 / word.length))
-    expect(performance.now() - begun).toBeLessThan(3000)
+    expect(readCpuTime()).toBeLessThan(3000)
   })
 
   it('leaves references alone', () => {

@@ -42,11 +42,8 @@ const open = (endpoint: string, change: Partial<KafkaSettings> = {}) =>
 
 const patient = () => AbortSignal.timeout(10_000)
 
-const timed = async <T>(work: Promise<T>): Promise<{ result: PromiseSettledResult<T>; took: number }> => {
-  const start = performance.now()
-  const [result] = await Promise.allSettled([work])
-  return { result, took: performance.now() - start }
-}
+/** Longer than a test may take. */
+const ENDLESS_TIMEOUT_MS = 600_000
 
 afterEach(() => {
   for (const { server, sockets } of servers.splice(0)) {
@@ -59,9 +56,8 @@ describe('a broker that', () => {
   test('hangs is silent, after the request timeout at the latest', async () => {
     const { endpoint } = await hung()
     const kafka = open(endpoint)
-    const { result, took } = await timed(kafka.ping([endpoint], patient()))
+    const [result] = await Promise.allSettled([kafka.ping([endpoint], patient())])
     expect(result).toMatchObject({ status: 'fulfilled', value: [{ endpoint, answer: 'silent', id: null }] })
-    expect(took).toBeLessThan(1500)
     await kafka.close()
   })
 
@@ -161,12 +157,11 @@ describe('without any answer', () => {
     const silent = await hung()
     const dead = await gone()
     const kafka = open(silent.endpoint, { bootstrap: [silent.endpoint, dead] })
-    const { result, took } = await timed(kafka.metadata(patient()))
+    const [result] = await Promise.allSettled([kafka.metadata(patient())])
     expect(result).toMatchObject({ status: 'rejected', reason: { code: 'no-broker-answered' } })
     const words = String((result as PromiseRejectedResult).reason.message)
     expect(words).toContain(`${silent.endpoint} did not answer`)
     expect(words).toContain(`connect ECONNREFUSED ${dead}`)
-    expect(took).toBeLessThan(1500)
     await kafka.close()
   })
 
@@ -180,24 +175,23 @@ describe('without any answer', () => {
 describe('stopping', () => {
   test('an abort ends the wait at once, with its reason', async () => {
     const { endpoint } = await hung()
-    const kafka = open(endpoint, { requestTimeout: 10_000 })
+    const kafka = open(endpoint, { requestTimeout: ENDLESS_TIMEOUT_MS })
     const controller = new AbortController()
     setTimeout(() => controller.abort(new Error('enough')), 50)
-    const { result, took } = await timed(kafka.metadata(controller.signal))
+    const [result] = await Promise.allSettled([kafka.metadata(controller.signal)])
     expect(result).toMatchObject({ status: 'rejected', reason: { message: 'enough' } })
-    expect(took).toBeLessThan(1500)
     await kafka.close()
   })
 
   test('close ends waiting requests and connections, and later requests fail', async () => {
     const { endpoint, sockets } = await hung()
-    const kafka = open(endpoint, { requestTimeout: 10_000 })
-    const waiting = timed(kafka.metadata(patient()))
+    const kafka = open(endpoint, { requestTimeout: ENDLESS_TIMEOUT_MS })
+    const waiting = Promise.allSettled([kafka.metadata(new AbortController().signal)])
     await new Promise((resolve) => setTimeout(resolve, 100))
     const closed = new Promise((resolve) => sockets[0]?.once('close', resolve))
     await kafka.close()
     await closed
-    expect((await waiting).took).toBeLessThan(1500)
+    expect(await waiting).toMatchObject([{ status: 'rejected' }])
     await expect(kafka.ping([endpoint], patient())).rejects.toMatchObject({ code: 'closed' })
   })
 

@@ -93,12 +93,13 @@ export const allocatePageAligned = (bytes: number): Buffer => {
 const SLAB_STEP_BYTES = MIB
 
 export class SlabPool {
-  readonly #free = new Map<number, Buffer[]>()
+  /** The one that has been idle longest comes first. */
+  readonly #free: Buffer[] = []
   readonly #maxIdleBytes: number
   readonly #allocate: (bytes: number) => Buffer
   #idleBytes = 0
 
-  /** `maxIdleBytes`: how much to keep for reuse. Memory beyond that is dropped when it is released. */
+  /** `maxIdleBytes`: how much to keep for reuse. */
   constructor(maxIdleBytes: number, allocate = allocateShared) {
     this.#allocate = allocate
     this.#maxIdleBytes = maxIdleBytes
@@ -107,7 +108,8 @@ export class SlabPool {
   /** At least this many bytes, with their old content. */
   take(bytes: number): Slab {
     const size = Math.max(1, Math.ceil(bytes / SLAB_STEP_BYTES)) * SLAB_STEP_BYTES
-    const memory = this.#free.get(size)?.pop()
+    const at = this.#free.findLastIndex(({ length }) => length === size)
+    const [memory] = at < 0 ? [] : this.#free.splice(at, 1)
     if (memory !== undefined) this.#idleBytes -= size
     return this.#lend(memory ?? this.#allocate(size), size)
   }
@@ -117,11 +119,14 @@ export class SlabPool {
     const release = (): void => {
       if (!lent) return
       lent = false
-      if (this.#idleBytes + size > this.#maxIdleBytes) return
+      if (size > this.#maxIdleBytes) return
+      // Segments grow during a large backup. Sizes that are no longer asked for must not fill the pool.
+      while (this.#idleBytes + size > this.#maxIdleBytes) {
+        if (this.#free[0]?.length === size) return
+        this.#idleBytes -= (this.#free.shift() as Buffer).length
+      }
       this.#idleBytes += size
-      const free = this.#free.get(size)
-      if (free === undefined) this.#free.set(size, [bytes])
-      else free.push(bytes)
+      this.#free.push(bytes)
     }
     return { bytes, release }
   }

@@ -10,8 +10,8 @@ import { createCryptoJobs } from './crypto-jobs.ts'
 import { countBytes } from './gzip-member.ts'
 
 export const MAX_INLINE_CRYPTO_BYTES = 256 * KIB
-/** Two threads keep up with the main thread. */
-const MAX_THREADS = Math.min(2, availableParallelism())
+/** Two threads keep up with the main thread, which needs a core of its own. */
+const MAX_THREADS = availableParallelism() > 2 ? 2 : 1
 
 /** The thread frees memory as `freeBuffer` does. */
 const WORKER_SOURCE = `

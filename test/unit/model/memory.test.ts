@@ -26,6 +26,14 @@ test('no more is kept than was said', () => {
   expect(slabs.take(1).bytes === two.bytes).toBe(false)
 })
 
+test('a full pool drops its oldest memory for a new size', () => {
+  const slabs = new SlabPool(3 * MIB)
+  const lent = [1, 1, 1, 2].map((size) => slabs.take(size * MIB))
+  for (const slab of lent) slab.release()
+  const again = [2, 1, 1].map((size) => slabs.take(size * MIB).bytes)
+  expect(again.map((memory) => lent.findIndex(({ bytes }) => bytes === memory))).toEqual([3, 2, -1])
+})
+
 test('frees a large Buffer at once, and leaves small ones alone, which share their memory', () => {
   const [small, large] = [Buffer.from('small'), Buffer.alloc(MIB)]
   freeBuffer(small)

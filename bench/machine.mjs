@@ -55,7 +55,7 @@ export const openMachine = () => {
     const command = args.slice(0, ['backup', 'lab', 'runs', 'config'].includes(args[0]) ? 2 : 1).join(' ')
     if (command !== 'lab up') peaks.set(command, Math.max(used.rss, peaks.get(command) ?? 0))
     console.error(
-      `  kdr ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s, ${Math.round(used.rss)} MiB`,
+      `  kdr ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s (main thread ${used.main.toFixed(2)} s), ${Math.round(used.rss)} MiB`,
     )
     return used
   }

@@ -11,9 +11,13 @@ pid = os.fork()
 if pid == 0:
   try: os.execvp(sys.argv[1], sys.argv[1:])
   except OSError as thrown: sys.exit(f"{sys.argv[1]}: {thrown.strerror}")
+main = None
+if os.path.exists("/proc/self/schedstat"):
+  os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+  main = int(open(f"/proc/{pid}/task/{pid}/schedstat").read().split()[0]) / 1e9
 _, status, used = os.wait4(pid, 0)
 wall = time.monotonic() - start
-os.write(3, json.dumps({"code": os.waitstatus_to_exitcode(status), "wall": wall, "cpu": used.ru_utime + used.ru_stime, "rss": used.ru_maxrss / 1024}).encode())
+os.write(3, json.dumps({"code": os.waitstatus_to_exitcode(status), "wall": wall, "main": main, "cpu": used.ru_utime + used.ru_stime, "rss": used.ru_maxrss / 1024}).encode())
 `
 
 const stopping = new AbortController()
@@ -30,6 +34,7 @@ const textOf = (stream) => {
 
 /**
  * `wall` and `cpu` in seconds, `rss` in MiB, `out` what it printed. Rejects where the command fails.
+ * `main` is the CPU time of the main thread, which only Linux shows.
  * With `signal: null` it runs to its end even when the bench is stopped.
  */
 export const measure = async (argv, { env, cwd, signal = stopped } = {}) => {
@@ -50,7 +55,7 @@ export const measure = async (argv, { env, cwd, signal = stopped } = {}) => {
   }).finally(() => signal?.removeEventListener('abort', kill))
   signal?.throwIfAborted()
   const used = JSON.parse(account() || '{"code":"no result"}')
-  if (used.code === 0) return { ...used, out: out() }
+  if (used.code === 0) return { ...used, main: used.main ?? Number.NaN, out: out() }
   throw new Error(`${argv.join(' ').slice(0, 300)} ended with ${used.code}: ${(err() || out()).trim().slice(-1000)}`)
 }
 
@@ -59,15 +64,21 @@ export const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(v
 const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, map(value)]))
 
 /**
- * The median time by the clock of what runs in turn, under the same names: `runs` has functions that resolve to a
+ * The median figures of what runs in turn, under the same names: `runs` has functions that resolve to a
  * measurement, given the number of the round. `warm`: how many rounds before the first do not count.
  */
-export const inTurn = async (rounds, runs, { warm = 1 } = {}) => {
+export const measureInTurn = async (rounds, runs, warm = 0) => {
   const measured = mapValues(runs, () => [])
   for (let round = 1 - warm; round <= rounds; round += 1)
     for (const [name, run] of Object.entries(runs)) {
       const used = await run(round)
       if (round > 0) measured[name].push(used)
     }
-  return mapValues(measured, (all) => median(all.map(({ wall }) => wall)))
+  return mapValues(measured, (all) =>
+    Object.fromEntries(['wall', 'cpu', 'main', 'rss'].map((name) => [name, median(all.map((used) => used[name]))])),
+  )
 }
+
+/** The same with only the time by the clock. */
+export const inTurn = async (rounds, runs, { warm = 1 } = {}) =>
+  mapValues(await measureInTurn(rounds, runs, warm), ({ wall }) => wall)

@@ -5,14 +5,17 @@
 // It prints a row for each target. Exit 0: all were measured and met. Never a test in CI: other work on the machine
 // slows both sides.
 
+import { existsSync } from 'node:fs'
 import { availableParallelism, loadavg, totalmem } from 'node:os'
+import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { openLab } from './lab.mjs'
 import { openMachine } from './machine.mjs'
 import { stopped } from './measure.mjs'
-import { backup } from './parts/backup.mjs'
+import { backup, keyBackup } from './parts/backup.mjs'
 import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
+import { keyCpu, keyScale } from './parts/encrypted.mjs'
 import { failover } from './parts/failover.mjs'
 import { growth } from './parts/growth.mjs'
 import { limits } from './parts/limits.mjs'
@@ -35,6 +38,9 @@ const PARTS = {
   failover: () => failover,
   restore,
   backup,
+  'key-cpu': keyCpu,
+  'key-backup': keyBackup,
+  'key-scale': keyScale,
   limits,
   delay,
   'restore-memory': () => restoreMemory,
@@ -49,9 +55,22 @@ const CODECS = ['none', 'lz4', 'zstd']
 
 const usage = (words) => {
   console.error(
-    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100] [--minutes 60]`,
+    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100] [--minutes 60] [--rounds 3] [--scale 10] [--baseline FOLDER]`,
   )
   process.exit(2)
+}
+
+const readKeyOptions = (values) => {
+  const readCount = (name, least) => {
+    const count = Number(values[name])
+    if (Number.isInteger(count) && count >= least) return count
+    throw new Error(`--${name} ${values[name]}: write a whole number, at least ${least}`)
+  }
+  const { baseline: folder } = values
+  if (folder !== undefined && !existsSync(path.join(folder, 'dist', 'cli', 'main.js')))
+    throw new Error(`--baseline ${folder}: name a clone of kdr after npm ci`)
+  const baseline = folder && path.resolve(folder, 'bin', 'kdr.js')
+  return { rounds: readCount('rounds', 1), scale: readCount('scale', 2), baseline }
 }
 
 const read = () => {
@@ -60,6 +79,9 @@ const read = () => {
     codecs: { type: 'string', default: 'lz4' },
     terabytes: { type: 'string', default: '2' },
     minutes: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '3' },
+    scale: { type: 'string', default: '10' },
+    baseline: { type: 'string' },
   }
   const { values, positionals } = parseArgs({ options, allowPositionals: true })
   const parts = positionals.length > 0 ? positionals : Object.keys(PARTS)
@@ -74,7 +96,10 @@ const read = () => {
     throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)
   const minutes = Number(values.minutes)
   if (!(minutes >= 1)) throw new Error(`--minutes ${values.minutes}: write a number, at least 1`)
-  return { sizes, rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes, minutes })) }
+  return {
+    sizes,
+    rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes, minutes, ...readKeyOptions(values) })),
+  }
 }
 
 const measureRows = async (machine, { sizes, rows }) => {

@@ -1,5 +1,5 @@
 // The S3 server of the tests behind one proxy for each given delay, which holds every answer back for so many
-// milliseconds. It prints the environment for each, and runs until its input ends.
+// milliseconds. It prints the environment for each, then that without a proxy, and runs until its input ends.
 // node --import ./test/helpers/typescript.mjs bench/store.mjs 0 30
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'
@@ -22,7 +22,8 @@ const startProxy = async (delay) => {
   return { ...S3_ENVIRONMENT, AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${proxy.address().port}` }
 }
 
-console.log(JSON.stringify(await Promise.all(process.argv.slice(2).map(Number).map(startProxy))))
+const proxied = await Promise.all(process.argv.slice(2).map(Number).map(startProxy))
+console.log(JSON.stringify([...proxied, { ...S3_ENVIRONMENT, AWS_ENDPOINT_URL_S3: server.endpoint }]))
 await once(process.stdin.resume(), 'end')
 await server.stop()
 process.exit()

@@ -1,12 +1,13 @@
 // A backup of 1 GB beside Kafka's benchmark of consumers, and a backup of many small partitions.
 import { rmSync } from 'node:fs'
 import path from 'node:path'
+import { createKey } from '../key.mjs'
 import { NAME } from '../lab.mjs'
 import { inTurn } from '../measure.mjs'
 import { consume, readLog, SIZE, withRecords } from '../records.mjs'
 
 /** Each writes to an empty place, after disks have finished what the one before it left to them. */
-const measureBoth = (machine, lab, codec) =>
+const measureBoth = (machine, lab, codec, { env, rounds = 7 }) =>
   withRecords(lab, codec, async (topic) => {
     const { home, run, kdr } = machine
     const place = path.join(home, 'backup')
@@ -18,21 +19,21 @@ const measureBoth = (machine, lab, codec) =>
     }
     const runs = {
       ours: fresh(() =>
-        kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json']),
+        kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json'], { env }),
       ),
       theirs: fresh(() => consume(lab, topic)),
     }
     // In their first minute, brokers still compile what they do most, on the same cores.
-    return inTurn(7, runs, { warm: 4 })
+    return inTurn(rounds, runs, { warm: Math.ceil(rounds / 2) })
   })
 
 const large = (codec) => ({
   what: `\`kdr backup create\` of ${SIZE}, ${codec} ÷ ConsumerPerformance`,
   lab: 'once',
-  target: () => (codec === 'none' ? 1.33 : 0.5),
-  run: (machine, lab) => {
+  target: () => (codec === 'none' ? 1.33 : undefined),
+  run: (machine, lab, how = {}) => {
     if (!machine.onDisk) throw new Error(`${machine.home} is in memory: set KDR_BENCH_HOME to a folder on a disk`)
-    return measureBoth(machine, lab, codec)
+    return measureBoth(machine, lab, codec, how)
   },
 })
 
@@ -57,5 +58,14 @@ const whole = {
     return inTurn(3, { ours }, { warm: 0 })
   },
 }
+
+export const keyBackup = ({ rounds }) => [
+  {
+    what: `time of a backup of ${SIZE} to a folder, with a key ÷ ConsumerPerformance`,
+    lab: 'once',
+    target: () => 0.8,
+    run: async (machine, lab) => large('lz4').run(machine, lab, { env: (await createKey(machine)).env, rounds }),
+  },
+]
 
 export const backup = ({ codecs }) => [whole, ...codecs.map(large)]

@@ -26,6 +26,7 @@ import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
 import { restoreMemory } from './parts/restore-memory.mjs'
 import { start } from './parts/start.mjs'
+import { traffic } from './parts/traffic.mjs'
 import { week } from './parts/week.mjs'
 import { workers } from './parts/workers.mjs'
 import { exitOf, print } from './table.mjs'
@@ -47,6 +48,7 @@ const PARTS = {
   workers,
   protect,
   requests,
+  traffic,
   memory: () => memory,
   manifest,
   week: () => week,

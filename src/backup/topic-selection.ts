@@ -1,6 +1,6 @@
 // Selects the topics of a backup, and the topics to restore with their new names. Both leave out Kafka's internal
 // topics: a restore of them would bring back groups and producers of the old cluster.
-import { KdrError } from '../errors.ts'
+import { KdrError, usageError } from '../errors.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { isMirrorStateTopic } from '../model/pair/mirror.ts'
@@ -8,10 +8,13 @@ import { isProbeTopic } from '../model/partitions.ts'
 import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
 import type { TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ArchiveManifest, TopicBackup } from './format/manifest.ts'
+import { EXCLUDED_REASON } from './format/stored-reasons.ts'
 import type { NotRestoredItem, RestoreOptions } from './restore/options.ts'
 
 export interface BackupTopicSelection {
   readonly kept: readonly TopicMetadata[]
+  /** Those of `leftOut` whose settings the backup keeps. */
+  readonly excluded: readonly TopicMetadata[]
   readonly leftOut: ArchiveManifest['left_out']
 }
 
@@ -54,12 +57,14 @@ const compareNames = (a: string, b: string): number => {
 
 /**
  * The topics to keep: `schemasTopic` first, then by name. Throws `no-such-topic` (exit usage) if a pattern matches
- * nothing, so that a typing error does not cause an empty backup.
+ * nothing, so that a typing error does not cause an empty backup. `excludeGlobs` spare the schemas and a topic that
+ * `globs` name exactly.
  */
 export const selectTopicsToBackUp = (
   topics: readonly TopicMetadata[],
   globs: readonly string[],
   schemasTopic: string,
+  excludeGlobs: readonly string[] = [],
 ): BackupTopicSelection => {
   const patterns = globs.map(topicGlobToRegExp)
   const unmatched = globs.filter((_, at) => !topics.some(({ name }) => patterns[at]?.test(name) === true))
@@ -70,14 +75,24 @@ export const selectTopicsToBackUp = (
       hint: `kdr sees only topics that its principal may describe; ${kdr('doctor')} checks the permissions`,
     })
   const findExclusionReason = createExclusionCheck(globs)
-  const kept: TopicMetadata[] = []
+  const excludePatterns = excludeGlobs.map(topicGlobToRegExp)
+  const isExcluded = (name: string): boolean =>
+    excludePatterns.some((pattern) => pattern.test(name)) && name !== schemasTopic && !globs.includes(name)
+  const [kept, excluded]: [TopicMetadata[], TopicMetadata[]] = [[], []]
   const leftOut: { readonly topic: string; readonly why: string }[] = []
   for (const topic of topics) {
-    const why = findExclusionReason(topic.name)
+    const why = findExclusionReason(topic.name) ?? (isExcluded(topic.name) ? EXCLUDED_REASON : null)
+    if (why === EXCLUDED_REASON) excluded.push(topic)
     const { name, id, partitions } = topic
     if (why === null) kept.push(name === schemasTopic ? { name, id, internal: true, partitions } : topic)
     else leftOut.push({ topic: topic.name, why })
   }
+  if (globs.length > 0 && kept.length === 0 && excluded.length > 0)
+    throw usageError(
+      `the records of every topic that matches ${globs.join(', ')} are excluded`,
+      'name a topic exactly to back it up, or change --exclude-topic or backup.excludeTopics',
+      'no-such-topic',
+    )
   if (globs.length > 0 && kept.length === 0)
     throw new KdrError(`only internal topics match ${globs.join(', ')}, and kdr does not back them up`, {
       code: 'no-such-topic',
@@ -87,6 +102,7 @@ export const selectTopicsToBackUp = (
   const rank = ({ name }: TopicMetadata): number => (name === schemasTopic ? 0 : 1)
   return {
     kept: kept.sort((a, b) => rank(a) - rank(b) || compareNames(a.name, b.name)),
+    excluded: excluded.sort((a, b) => compareNames(a.name, b.name)),
     leftOut: leftOut.sort((a, b) => compareNames(a.topic, b.topic)),
   }
 }
@@ -98,7 +114,7 @@ export const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topi
   return (name) => globs.length === 0 || names.has(name) || patterns.some((pattern) => pattern.test(name))
 }
 
-type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix'>
+type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix' | 'excludeTopics'>
 
 const toTargetName = ({ topicPrefix }: RestoreTopicOptions, name: string): string => `${topicPrefix ?? ''}${name}`
 
@@ -113,6 +129,8 @@ export interface TopicToRestore {
 
 interface RestoreTopicSelection {
   readonly topics: readonly TopicToRestore[]
+  /** Wanted topics whose records --exclude-topic leaves for a later restore. Never that of the schemas. */
+  readonly deferred: readonly TopicToRestore[]
   readonly notRestored: readonly NotRestoredItem[]
   /** Globs that match no topic of the backup. The operator must see a typing error, or topics would be left out. */
   readonly unmatchedGlobs: readonly string[]
@@ -122,7 +140,7 @@ export const selectTopicsToRestore = (
   topics: readonly TopicBackup[],
   options: RestoreTopicOptions,
 ): RestoreTopicSelection => {
-  const { topics: globs } = options
+  const { topics: globs, excludeTopics = [] } = options
   const isRequested = createTopicMatcher(options)
   const chosen = topics.filter(({ name }) => isRequested(name))
   // A drill names its own ledger topic, to restore it.
@@ -135,25 +153,34 @@ export const selectTopicsToRestore = (
     const pattern = topicGlobToRegExp(glob)
     return isLiteralTopicName(glob) ? !existing.has(glob) : !topics.some(({ name }) => pattern.test(name))
   }
+  const wanted = chosen
+    .filter((topic) => !isInternal(topic))
+    .map((source) => ({ source, name: toTargetName(options, source.name) }))
+  const isExcluded = createTopicMatcher({ topics: excludeTopics })
+  const isDeferred = ({ source }: TopicToRestore) =>
+    excludeTopics.length > 0 && !source.internal && isExcluded(source.name)
   return {
-    topics: chosen
-      .filter((topic) => !isInternal(topic))
-      .map((source) => ({ source, name: toTargetName(options, source.name) })),
+    topics: wanted.filter((topic) => !isDeferred(topic)),
+    deferred: wanted.filter(isDeferred),
     notRestored: chosen.filter(isInternal).map(({ name }) => ({
       what: `topic ${name}`,
       why: isMirrorStateTopic(name)
         ? `${MIRROR_STATE_REASON}; name the topic to restore it`
         : 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator',
     })),
-    unmatchedGlobs: globs.filter(isUnmatched),
+    unmatchedGlobs: [...globs, ...excludeTopics].filter(isUnmatched),
   }
 }
 
+/** The topics of which a backup has only the settings. It is no copy of them, but still one of the whole cluster. */
+export const listExcludedTopics = ({ left_out }: Pick<ArchiveManifest, 'left_out'>): readonly string[] =>
+  left_out.flatMap(({ topic, why }) => (why === EXCLUDED_REASON ? [topic] : []))
+
 /**
- * The topics that the operator excluded from a backup: no restore of it brings them back. Does not count the internal
+ * The topics that --topic has left out of a backup: no restore of it brings them back. Does not count the internal
  * topics of Kafka, kdr and Kubernetes operators: no restore brings those back anyway.
  */
 export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'left_out'>): readonly string[] =>
   left_out
-    .map(({ topic }) => topic)
+    .flatMap(({ topic, why }) => (why === EXCLUDED_REASON ? [] : [topic]))
     .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))

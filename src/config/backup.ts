@@ -113,6 +113,7 @@ export interface BackupSettings {
   readonly recipients: readonly string[]
   readonly hasPassphrase: boolean
   readonly keep: { readonly days: number | null; readonly full: number | null }
+  readonly excludeTopics?: readonly string[] | undefined
   readonly protect: NonNullable<BackupSection['protect']>
   readonly retryTimeout?: Millis | undefined
   readonly shareRuns: boolean
@@ -148,6 +149,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     azure = {},
     encryption = {},
     keep = {},
+    excludeTopics,
     protect = {},
     retryTimeout,
     shareRuns = true,
@@ -167,6 +169,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     recipients: encryption.recipients ?? [],
     hasPassphrase: encryption.passphrase !== undefined,
     keep: { days: keep.days ?? null, full: keep.full ?? null },
+    excludeTopics,
     protect,
     retryTimeout,
     shareRuns,

@@ -141,6 +141,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   'backup.keep': 'What kdr backup prune and kdr protect keep.',
   'keep.days': 'Keep the backups of this many days.',
   full: 'Keep the newest N backup chains of every topic.',
+  excludeTopics: 'Backups keep only the settings of these topics, as clicks*. --exclude-topic replaces the list.',
   protect: 'The settings of kdr protect.',
   'protect.every': 'How often it makes a backup. Default: 10s.',
   maxAge: 'An older restorable moment is unhealthy. Default: 30s, or three times every.',

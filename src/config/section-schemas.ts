@@ -158,6 +158,7 @@ export const backupSectionSchema = strictObjectSchema({
   keep: v.optional(
     strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),
   ),
+  excludeTopics: v.optional(commaListSchema(textSchema('a topic, or a glob'), 'expected a list of topics or globs')),
   protect: v.optional(protectSchema),
   retryTimeout: v.optional(durationSchema),
   shareRuns: v.optional(booleanSchema),

@@ -16,6 +16,7 @@ import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/re
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../steps/restore/schemas.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
+import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore/topics-without-records.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
 import { reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
@@ -79,6 +80,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
             deleteReplacedTopics(from),
             createRestoredTopics(from),
             batches.enterLoadMode(),
+            createTopicsWithoutRecords(from),
             restoreAcls(from),
             restoreQuotas(from),
             restoreClientSettings(from),
@@ -89,6 +91,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
         phase(
           'verify',
           'Verify',
+          noteDeferredTopics(from),
           waitForOperators(from),
           verifyRestoredTopics(from),
           ...restoreSchemas(from),

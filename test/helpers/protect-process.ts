@@ -64,6 +64,7 @@ export class ProtectProcess {
   skew = 0
   readonly clock = { ...systemClock, now: () => this.now + this.skew }
   keys: Keys = { encryption: null, keyring: null }
+  excludeTopics: readonly string[] = []
   readonly policy: PrunePolicy
   readonly log: string[] = []
   onBackup: (name: string) => void = () => {}
@@ -82,6 +83,7 @@ export class ProtectProcess {
       options: {
         ...reading,
         type: 'auto',
+        excludeTopics: this.excludeTopics,
         compression: 'none',
         encryption: keys.encryption,
         kdrVersion: '0',

@@ -82,11 +82,13 @@ export const backUpSimulation = async (
   topics: readonly string[] = [],
   encryption: ArchiveEncrypter | null = null,
   schemas: SchemaManifest | null = null,
+  excludeTopics: readonly string[] = [],
 ): Promise<string> => {
   const { name } = await createBackup(
     {
       type,
       topics,
+      excludeTopics,
       schemasTopic: '_schemas',
       compression: 'none',
       encryption,

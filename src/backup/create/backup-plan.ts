@@ -66,12 +66,17 @@ const MAX_PLAN_ATTEMPTS = 3
 const inspectCluster = async (options: CreateBackupOptions, ports: CreateBackupPorts, signal: AbortSignal) => {
   const incomplete: string[] = []
   const cluster = await ports.backup.topics(null, signal)
-  const { kept, leftOut } = selectTopicsToBackUp(cluster.topics, options.topics, options.schemasTopic)
+  const { kept, excluded, leftOut } = selectTopicsToBackUp(
+    cluster.topics,
+    options.topics,
+    options.schemasTopic,
+    options.excludeTopics,
+  )
   const named = options.topics.length > 0 && options.topics.every(isLiteralTopicName)
   if (!cluster.complete.known && !named) incomplete.push(`kdr may not see all topics: ${cluster.complete.why}`)
   for (const { topic, error } of cluster.missing)
     if (isSelectedForBackup(topic, options.topics)) incomplete.push(`kdr could not describe ${topic}: ${error}`)
-  const metadata = await captureClusterMetadata(ports, kept, incomplete, signal)
+  const metadata = await captureClusterMetadata(ports, kept, incomplete, signal, excluded)
   const cut = await findBackupCut(ports, { cluster, kept }, incomplete, signal)
   const cutTime = formatInstant(ports.clock.now())
   const added = await findNewTopics(options, ports, { cluster, cut }, signal)

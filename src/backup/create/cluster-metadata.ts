@@ -121,11 +121,12 @@ export const captureClusterMetadata = async (
   topics: readonly TopicMetadata[],
   incomplete: string[],
   signal: AbortSignal,
+  excluded: readonly TopicMetadata[] = [],
 ) => {
   const { backup } = ports
   const asUnknown = (by: string) => unlessAborted(signal, (error) => unknown(errorMessage(error), by))
   const [overrides, acls, quotas, users, settings, schemas, shareGroups, clientSettings, tokens] = await Promise.all([
-    readTopicOverrides(ports, topics, signal),
+    readTopicOverrides(ports, [...topics, ...excluded], signal),
     backup.acls(signal).catch(asUnknown('DescribeAcls')),
     backup.quotas(signal).catch(asUnknown('DescribeClientQuotas')),
     backup.scramUsers(signal).catch(asUnknown('DescribeUserScramCredentials')),
@@ -139,7 +140,8 @@ export const captureClusterMetadata = async (
     if (!read.known) incomplete.push(`kdr could not read ${what}: ${read.why}`)
     return valueOr(read, [])
   }
-  const described = topics.map((topic) => toTopicBackup(topic, overrides.get(topic.name), incomplete))
+  const describe = (topic: TopicMetadata) => toTopicBackup(topic, overrides.get(topic.name), incomplete)
+  const [described, excludedTopics] = [topics.map(describe), excluded.map(describe)]
   return {
     topics: described,
     acls: omitFenceAcls(valuesOrReport('ACLs', acls)),
@@ -148,10 +150,13 @@ export const captureClusterMetadata = async (
     brokerSettings: valuesOrReport('the settings of the brokers', settings),
     schemas,
     ...omitUndefined({
-      inheritedSettings: unlessEmpty(await readInheritedSettings(ports, described, incomplete, signal)),
+      inheritedSettings: unlessEmpty(
+        await readInheritedSettings(ports, [...described, ...excludedTopics], incomplete, signal),
+      ),
       shareGroups: unlessEmpty(shareGroups),
       clientSettings: unlessEmpty(valuesOrReport('the settings of groups and client metrics', clientSettings)),
       delegationTokens: unlessEmpty(valuesOrReport('delegation tokens', tokens)),
+      excludedTopics: unlessEmpty(excludedTopics),
       deployment: (await ports.deployment?.(signal)) ?? undefined,
     }),
   }

@@ -28,6 +28,8 @@ export interface CreateBackupOptions {
   readonly startAt?: (at: TopicPartition) => bigint
   /** Patterns with `*` and `?`; empty for every topic. */
   readonly topics: readonly string[]
+  /** Patterns of topics of which the backup keeps only the settings. */
+  readonly excludeTopics?: readonly string[]
   /** The topic of the Schema Registry: kdr reads it first and marks it as internal. */
   readonly schemasTopic: string
   readonly compression: ArchiveCompression | 'auto'

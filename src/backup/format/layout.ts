@@ -37,6 +37,7 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   shareGroups: 'metadata/share-groups.json',
   clientSettings: 'metadata/client-settings.json',
   delegationTokens: 'metadata/delegation-tokens.json',
+  excludedTopics: 'metadata/excluded-topics.json',
   deployment: 'metadata/deployment.json',
 }
 

@@ -156,18 +156,20 @@ const groupSchema = v.strictObject({
   protocolType: v.string(),
   offsets: v.array(v.unknown()),
 })
+const topicsSchema = v.array(
+  v.strictObject({
+    name: topicNameSchema,
+    id: v.nullable(v.string()),
+    internal: v.boolean(),
+    partitions: countSchema,
+    replicationFactor: countSchema,
+    configs: v.nullable(v.record(v.string(), v.nullable(v.string()))),
+  }),
+)
 /** The metadata without the groups, which are checked one by one. */
 const metadataSchema = v.strictObject({
-  topics: v.array(
-    v.strictObject({
-      name: topicNameSchema,
-      id: v.nullable(v.string()),
-      internal: v.boolean(),
-      partitions: countSchema,
-      replicationFactor: countSchema,
-      configs: v.nullable(v.record(v.string(), v.nullable(v.string()))),
-    }),
-  ),
+  topics: topicsSchema,
+  excludedTopics: v.exactOptional(topicsSchema),
   acls: v.array(aclSchema),
   quotas: v.array(
     v.strictObject({

@@ -167,6 +167,8 @@ export interface BackupMetadata {
   readonly shareGroups?: readonly ShareGroupBackup[]
   readonly clientSettings?: readonly ClientSettings[]
   readonly delegationTokens?: readonly DelegationToken[]
+  /** Topics whose records are left out on purpose. Apart from `topics`, so that no kdr takes the backup for a copy. */
+  readonly excludedTopics?: readonly TopicBackup[]
   /** Has secrets if the archive is encrypted. */
   readonly deployment?: SavedDeployment
 }

@@ -16,6 +16,9 @@ export const POSTPONED_REASON = '; the next backup reads what came after '
 
 export const LOADING_REASON = 'a restore has not finished loading the topic'
 
+/** Of a topic in `left_out` whose partitions and settings are in the metadata. */
+export const EXCLUDED_REASON = 'its records are excluded; only its settings are kept'
+
 interface StoredReason {
   readonly why: string
 }

@@ -2,7 +2,7 @@
 // only the moment of its last member. A byte is written again at most once for each tier, so the store grows linearly
 // even if nothing is deleted.
 import { groupBy, sumBy } from '../../collections.ts'
-import { days, GIB, hours, type Instant, type Millis, minutes, parseInstant } from '../../units.ts'
+import { days, GIB, hours, type Instant, MIB, type Millis, minutes, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { ArchiveOutline } from '../read/catalog.ts'
 
@@ -35,6 +35,17 @@ const MAX_MERGE_BYTES = 64 * GIB
 /** Merging an archive of this size again would cost much, and make no restore faster. */
 const LARGE_ARCHIVE_BYTES = 4 * GIB
 
+/** An increment of this size is never written again: on a busy cluster, merges would triple the traffic. */
+const LARGE_INCREMENT_BYTES = 48 * MIB
+/** Unless its segments are so small that the manifest, which a merge keeps only once, has this share of it. */
+const MAX_MANIFEST_SHARE = 0.05
+
+const isLargeIncrement = ({ type, merged, bytes, manifest }: BackupManifest): boolean =>
+  type === 'incremental' &&
+  merged === undefined &&
+  bytes >= LARGE_INCREMENT_BYTES &&
+  manifest.bytes < bytes * MAX_MANIFEST_SHARE
+
 const getTime = ({ backupManifest }: MergeCandidate): Instant => parseInstant(backupManifest.date)
 const sumBytes = (archives: readonly MergeCandidate[]): number => sumBy(archives, (one) => one.backupManifest.bytes)
 
@@ -51,8 +62,8 @@ const findWindow = (archive: MergeCandidate, now: Instant): string | null => {
 const isLastBackupOfTopic = (before: ArchiveOutline, next: ArchiveOutline): boolean =>
   next.restartsTopics || (before.topics !== next.topics && [...before.topics].some((topic) => !next.topics.has(topic)))
 
-const isMergeable = ({ backupManifest: { type, merged, bytes } }: MergeCandidate): boolean =>
-  type === 'incremental' && (merged === undefined || bytes < LARGE_ARCHIVE_BYTES)
+const isMergeable = ({ backupManifest: archive }: MergeCandidate): boolean =>
+  archive.type === 'incremental' && archive.bytes < LARGE_ARCHIVE_BYTES && !isLargeIncrement(archive)
 
 type ChildrenByName = ReadonlyMap<string | null, readonly MergeCandidate[]>
 

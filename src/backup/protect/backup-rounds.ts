@@ -3,6 +3,8 @@
 // - while the cluster has lost its data (lost-cluster.ts)
 // - if it would be incomplete, for a minute: a broker may be restarting
 // - if it would be one more full backup in a row, for a time that grows
+
+import { joinTruncated } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
@@ -15,6 +17,7 @@ import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { canDecrypt } from '../read/try-keys.ts'
+import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
 import {
@@ -76,6 +79,8 @@ export class BackupRounds {
   /** The last round has seen the cluster with its data. */
   #watched = false
   #incompleteSince: Instant | null = null
+  /** The excluded topics, as the log has named them. */
+  #excluded: string | null = null
   /** What the last backup lacks for a rebuild: the log says each once. */
   #lacks: readonly string[] = []
   #fulls = { count: 0, at: 0 }
@@ -237,6 +242,13 @@ export class BackupRounds {
     const [restart] = restarts
     if (restart !== undefined)
       this.#status.log('info', `${plural(restarts.length, 'topic')} began again in ${name}: ${restart.why}`)
+    const excluded = joinTruncated(listExcludedTopics(manifest), 20)
+    if (excluded !== this.#excluded && (this.#setup.options.excludeTopics ?? []).length > 0)
+      this.#status.log(
+        'info',
+        excluded ? `backups leave out the records of ${excluded}` : 'no topic matches the excluded ones',
+      )
+    this.#excluded = excluded
     this.#last = { name, at: parseInstant(date), fingerprint, flaw: this.#findFlaw(manifest) }
     return this.#last
   }
@@ -281,7 +293,7 @@ export class BackupRounds {
     const brokers = plan.brokers.map(({ endpoint }) => endpoint)
     const last = await this.#view.findLastWhole({ id: plan.clusterId, formerId: this.#clusterId, brokers }, signal)
     if (last !== null && last.cluster_id !== plan.clusterId) this.#formerClusterId = last.cluster_id
-    const now = measureCluster(plan.clusterId, plan.chosen.plans)
+    const now = measureCluster(plan.clusterId, plan.chosen.plans, plan.metadata.excludedTopics)
     if (this.#pause?.backup.date !== last?.date) this.#pause = null
     if (last !== null) this.#pause ??= await this.#findLoss(last, now, watched, signal)
     const pause = this.#pause

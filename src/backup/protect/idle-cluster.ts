@@ -88,7 +88,12 @@ export const isClusterUnchanged = async (
   signal: AbortSignal,
 ): Promise<boolean> => {
   const cluster = await ports.backup.topics(null, signal)
-  const { kept } = selectTopicsToBackUp(cluster.topics, options.topics, options.schemasTopic)
+  const { kept, excluded } = selectTopicsToBackUp(
+    cluster.topics,
+    options.topics,
+    options.schemasTopic,
+    options.excludeTopics,
+  )
   const [logs, request] = [createLogsDigest(cluster.clusterId), createLeaderOffsetReader(ports.kafka, signal)]
   for (const rows of inChunks(listPartitions(kept), LIST_OFFSETS_CHUNK_SIZE)) {
     const answers = await request('high-watermark', rows)
@@ -102,7 +107,7 @@ export const isClusterUnchanged = async (
   }
   if (logs.end() !== before.logs) return false
   const unseen = cluster.complete.known && cluster.missing.length === 0 ? [] : ['topics']
-  const metadata = await captureClusterMetadata(ports, kept, unseen, signal)
+  const metadata = await captureClusterMetadata(ports, kept, unseen, signal, excluded)
   const groups = await readGroupsForBackup(ports, unseen, signal)
   return (unseen.length === 0) === complete && digestContents({ metadata, groups }) === before.contents
 }

@@ -5,7 +5,7 @@ import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { plural } from '../../units.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
-import { type ArchiveManifest, createNextStartFinder } from '../format/manifest.ts'
+import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
 
 /** A topic with the sum of its end offsets; null if a partition has not answered. */
 type TopicExtents = ReadonlyMap<string, { readonly id: string | null; readonly end: number | null }>
@@ -23,14 +23,19 @@ type PartitionEnd = Pick<PartitionReadPlan, 'topic' | 'topicId'> & {
 export const isRestoredTopic = (topic: string): boolean =>
   !STRIMZI_OPERATOR_TOPICS.has(topic) && !isMirrorStateTopic(topic)
 
-/** From the partitions of a manifest, or from the plans of a backup. */
-export const measureCluster = (clusterId: string | null, partitions: Iterable<PartitionEnd>): ClusterExtent => {
+/** From the partitions of a manifest, or from the plans of a backup. An `excluded` topic lacks no records. */
+export const measureCluster = (
+  clusterId: string | null,
+  partitions: Iterable<PartitionEnd>,
+  excluded: readonly TopicBackup[] = [],
+): ClusterExtent => {
   const topics = new Map<string, { readonly id: string | null; readonly end: number | null }>()
   for (const { topic, topicId, end, problem = null } of partitions) {
     const before = topics.has(topic) ? (topics.get(topic)?.end ?? null) : 0
     if (isRestoredTopic(topic))
       topics.set(topic, { id: topicId, end: before === null || problem !== null ? null : before + Number(end) })
   }
+  for (const { name, id } of excluded) topics.set(name, { id, end: Number.POSITIVE_INFINITY })
   return { clusterId, topics }
 }
 

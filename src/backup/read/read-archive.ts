@@ -168,6 +168,7 @@ const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set([
   'shareGroups',
   'clientSettings',
   'delegationTokens',
+  'excludedTopics',
   'deployment',
 ])
 

@@ -13,6 +13,7 @@ import { loadManifestPair } from '../read/read-archive.ts'
 import type { ReadLease } from '../read/read-leases.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
+import { listExcludedTopics } from '../topic-selection.ts'
 
 export interface OpenedStore {
   readonly store: BackupStoreReader
@@ -76,12 +77,14 @@ export const createKeyLookup = (
   topics: ReadonlySet<string>,
   onDamage: (backup: BackupManifest, why: string) => void,
   signal: AbortSignal,
+  onExcluded: (backup: BackupManifest) => void,
 ): TopicKeyLookup => {
   const cache = new Map<string, ReadonlyMap<string, string>>()
   const read = async (backup: BackupManifest): Promise<ReadonlyMap<string, string>> => {
     const keys = new Map<string, string>()
     try {
       const { manifest } = await loadManifestPair(store, backup.name, signal)
+      if (listExcludedTopics(manifest).some((topic) => topics.has(topic))) onExcluded(backup)
       const rows = manifest.partitions.filter(({ topic }) => topics.has(topic))
       for (const { topic, topicId } of rows) keys.set(topic, topicId ?? `${NO_ID_PREFIX}${backup.name}`)
       // The backup before has more of a topic that was deleted while a full backup read it.

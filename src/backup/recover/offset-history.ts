@@ -13,7 +13,7 @@ import { isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { readCutTime } from '../restore/point-in-time.ts'
 import { listSavedSurveys, parseSurveyName, readSavedSurvey } from '../saved-surveys.ts'
-import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { listUsableBackups, type OpenedStore } from './incarnations.ts'
 
 export interface PastOffset extends TopicPartition {
@@ -83,7 +83,7 @@ const readOffsets = async (
     topicId: ids.get(topic) ?? null,
     isShareGroup: found?.protocolType === SHARE_GROUP_PROTOCOL,
   }))
-  return { offsets, leftOut: listTopicsLeftOutOfBackup(archive.manifest) }
+  return { offsets, leftOut: [...listTopicsLeftOutOfBackup(archive.manifest), ...listExcludedTopics(archive.manifest)] }
 }
 
 /** Every one of the newest snapshots is read; after them, the steps grow. */

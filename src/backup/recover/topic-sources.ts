@@ -1,5 +1,7 @@
 // Chooses the incarnations and the backups that a recovered topic is made of: those of one incident, those from a named
 // backup on, or those up to a time.
+
+import { compact } from '../../collections.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
@@ -79,7 +81,11 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
   const { topic, live, now, toTime } = search
   const { backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
   const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
-  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal)
+  /** Of the backups that kdr has opened, those with only the settings of the topic. It still existed then. */
+  const excluding = new Set<BackupManifest>()
+  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
+  const findExcluding = (since: Instant, until = Infinity) =>
+    [...excluding].find(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
   const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
     const stored = await openStoredTopic(opened, last.name, topic, signal)
     const configs = (await stored.archive.metadata(signal)).topics.find(({ name }) => name === topic)?.configs ?? {}
@@ -118,7 +124,10 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
         (other.chain.id === last.chain.id || getGeneration(other) > 0) &&
         isReadable(other),
     )
-    return Math.min(next === undefined ? now : parseInstant(next.date), toTime ?? now)
+    return Math.min(
+      next === undefined || findExcluding(at) !== undefined ? now : parseInstant(next.date),
+      toTime ?? now,
+    )
   }
   const toPart = (
     { key, last, interrupted }: Pick<Candidate, 'key' | 'last' | 'interrupted'>,
@@ -129,12 +138,16 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     deletedBy: last !== null && isLast ? findDeletionTime(last) : null,
     interrupted,
   })
-  /** Damaged backups of this period may have more of the topic. */
-  const listDamage = (since: Instant, until = Infinity): readonly string[] =>
-    unusable
+  /** Damaged backups of this period may have more of the topic, and those that exclude it have nothing. */
+  const listDamage = (since: Instant, until = Infinity): readonly string[] => [
+    ...compact([findExcluding(since, until)]).map(
+      ({ name }) => `${name} leaves out the records of ${topic} on purpose`,
+    ),
+    ...unusable
       .filter(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
       .slice(0, 3)
-      .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`)
+      .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`),
+  ]
   /**
    * Whether a recovery has saved it at its end. A scheduled backup may have come between that copy and the deletion.
    */

@@ -54,6 +54,7 @@ import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.
 import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
 import { expireOldRecords } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
+import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
 import { reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
@@ -164,6 +165,7 @@ export const buildCompleteLossSteps = ({
         from.plan.step,
         checkRestorePermissions(from),
         restoreScramUsers(from, passwordOf),
+        createTopicsWithoutRecords(from),
         restoreAcls(from),
         restoreQuotas(from),
         restoreBrokerSettings(from),
@@ -187,6 +189,7 @@ export const buildCompleteLossSteps = ({
         ...batches.restoreWrittenTopics(),
         ...batches.finishWithClients(live),
         ...manageTopics(result, { isRebuilt: true }),
+        noteDeferredTopics(from),
         waitForOperators(result),
         verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
         reportRestore(result, batches.groups, (saved, now) => [

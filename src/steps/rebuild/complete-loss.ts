@@ -4,7 +4,7 @@
 import { describeForecast } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
+import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -27,6 +27,7 @@ import { formatInstant, hours, type Instant, minutes, parseInstant, plural, seco
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
+import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import { type OldDiskInputs, resolveOldDisks, resolveServingCluster } from './old-disks.ts'
 
 interface CompleteLoss {
@@ -182,6 +183,9 @@ export const createPriorRestoreCheck =
     if (!('target' in planned)) return false
     const { topics, partitions, records } = planned.target
     const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
+    const signal = world.clock.deadline(hours(12))
+    const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
+    for (const { name } of metadata ? selectTopicsWithoutRecords(metadata, options) : []) restored.add(name)
     const others = [...now.contents.value.topics.keys()].filter(
       (name) => !isInfrastructureTopic(name) && !restored.has(name),
     )
@@ -203,6 +207,8 @@ interface RebuildCoverage extends Pick<RestorePlan, 'forecast' | 'diskWarning'> 
   readonly whole: boolean
   /** Topics of the lost cluster that the backup left out on purpose. */
   readonly leftOut: readonly string[]
+  /** Topics that come back empty, because backups exclude their records. */
+  readonly emptied: readonly string[]
 }
 
 /** The future cluster: without topics, and with as many brokers as the backup needs. */
@@ -251,10 +257,11 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
           forecast,
           diskWarning,
           leftOut,
+          emptied: backup === undefined ? [] : listExcludedTopics(backup),
         },
       }
     },
-    migrate: (journalled) => ({ forecast: null, diskWarning: null, ...journalled }),
+    migrate: (journalled) => ({ forecast: null, diskWarning: null, emptied: [], ...journalled }),
     preview: (coverage) => `restore ${describeCoverage(coverage)}`,
     summary: (coverage) => [describeCoverage(coverage), ...describeOutlook(coverage)].join('; '),
   })
@@ -287,7 +294,11 @@ const describeWrongDate = ({ from, to }: AcceptedLossWindow, backup: string): st
 const formatWindowLength = (window: AcceptedLossWindow): string =>
   isDatedAhead(window) ? 'unknown' : `${Math.ceil(computeWindowLength(window) / minutes(1))} min`
 
-const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonly string[] => {
+const describeWindowLoss = (
+  window: AcceptedLossWindow,
+  backup: string,
+  emptied: readonly string[],
+): readonly string[] => {
   const { from, to, topics, leftOut, lossy } = window
   const partitions = plural(countPartitions(topics), 'partition')
   const length = formatWindowLength(window)
@@ -296,6 +307,7 @@ const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonl
     isDatedAhead(window)
       ? `Records of an unknown period are lost in ${partitions}. ${describeWrongDate(window, backup)}`
       : `Records written from ${from} to ${to} are lost in ${partitions}: at most ${length}`,
+    emptied.length > 0 && `These topics come back empty, because backups exclude their records: ${emptied.join(', ')}`,
     leftOut.length > 0 &&
       `All records of ${plural(leftOut.length, 'topic')} that the backup leaves out are lost: ${leftOut.join(', ')}`,
   ])
@@ -327,7 +339,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     losses: (target) => ({
       partitions: listLostPartitions(target),
       allPartitions: true,
-      statement: describeWindowLoss(target, chosen.value().name),
+      statement: describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
       challenge: formatWindowLength(target),
     }),
     resolve: async () => {

@@ -11,7 +11,7 @@ import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../
 import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
-import { listRestoreTargetNames } from '../../backup/topic-selection.ts'
+import { listExcludedTopics, listRestoreTargetNames } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -100,7 +100,10 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
       const last = chain.archives.at(-1)
       // Also the topics of a topic operator, which would undo the restore.
       if (last !== undefined && chain.lossy === null)
-        topicNames ??= [...listRestoreTargetNames(last.manifest.topics, options), ...STRIMZI_OPERATOR_TOPICS]
+        topicNames ??= [
+          ...listRestoreTargetNames([...last.manifest.topics, ...listExcludedTopics(last.manifest)], options),
+          ...STRIMZI_OPERATOR_TOPICS,
+        ]
       return chain
     },
     topics: (plan: RestorePlan | null): readonly string[] | null =>

@@ -52,6 +52,7 @@ import {
 import { describeTargetLimits, fitToTarget } from './fit-target.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
+import { listExcludedRecords } from './topics-without-records.ts'
 import type { TargetTrial } from './trial.ts'
 
 const formatShowCommand = ({ name, store }: RestoreOptions): string =>
@@ -324,12 +325,18 @@ export const resolveRestorePlan = async (
   // An archive of the old script also lists consumer offsets of topics that it did not keep.
   if (chain.lossy === null)
     for (const problem of findMetadataProblems(last.manifest, metadata)) throw corruptArchiveError(problem)
-  const { topics: chosen, notRestored, unmatchedGlobs } = selectTopicsToRestore(metadata.topics, options)
+  const { topics: chosen, deferred, notRestored, unmatchedGlobs } = selectTopicsToRestore(metadata.topics, options)
+  const excluded = listExcludedRecords(metadata, options, contents)
   if (unmatchedGlobs.length > 0)
     return {
-      blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
+      blocked: compact([
+        `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
+        metadata.excludedTopics &&
+          `it leaves out the records of ${joinTruncated(metadata.excludedTopics.map(({ name }) => name))} on purpose`,
+      ]).join('; '),
       hint: `${formatShowCommand(options)}; for a deleted topic: ${kdr('recover', 'topic', 'NAME')}`,
     }
+  if (deferred.length > 0 && chosen.length === 0) return { blocked: '--exclude-topic leaves no topic to restore' }
   if (options.topics.length > 0 && chosen.length === 0)
     return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
   const unreadable = describeUnreadableTopic(contents, chosen)
@@ -403,6 +410,7 @@ export const resolveRestorePlan = async (
   const { earlierTopics = [], otherBackups = [] } = options
   const notes = compact([
     ...consistency.notRestored.map(({ what, why }) => `not restored: ${what}: ${why}`),
+    excluded.length > 0 && `left out on purpose: ${joinTruncated(excluded.map(({ what }) => what))}`,
     ...listTopicOperatorWarnings(now, backedUpTopics),
     ...findRestartsInChain(chain.archives, listSources(selected)).map(
       ({ topic, why, archive }) =>
@@ -422,7 +430,7 @@ export const resolveRestorePlan = async (
     chain.deleted && describeDeletedRecords(chain.deleted, options),
     restoresData({ options }) && describeZstdFallback([...stored.values()]),
   ])
-  return { target: { ...planned.plan, notRestored: [...notRestored, ...planned.plan.notRestored], notes } }
+  return { target: { ...planned.plan, notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored], notes } }
 }
 
 export const checkRestoreTarget = (

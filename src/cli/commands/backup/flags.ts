@@ -41,6 +41,10 @@ export const WORKERS_FLAG = {
 } as const
 
 export const READ_RECORDS_FLAGS = {
+  '--exclude-topic <glob>': {
+    help: 'keep only the settings of these topics, no records (repeatable; else backup.excludeTopics)',
+    parse: collectRepeated,
+  },
   '--compression <how>': {
     help: 'compression of records that the producers did not compress',
     choices: ['auto', 'none', 'gzip', 'zstd'],

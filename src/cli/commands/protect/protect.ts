@@ -83,6 +83,7 @@ export const spec = defineCommand({
     'kdr protect --store /var/kafka-backups',
     'kdr protect --store /var/kafka-backups --keep-days 30 --allow delete --confirm /var/kafka-backups',
     'kdr protect --cluster prod --every 30s --listen 0.0.0.0:9465 --output ndjson',
+    "kdr protect --cluster prod --exclude-topic 'clicks*'",
     'kdr protect --cluster east      # of a pair, without a store: only bookmarks',
     'kdr readiness install protect | kubectl apply -f -',
   ],
@@ -153,7 +154,7 @@ const logStart = (status: ProtectStatus, { cluster, deletions, schedule, ports }
     )
 }
 
-const STORE_ONLY_OPTIONS = ['every', 'keepDays', 'keepFull', 'forgetTopic', 'allow', 'confirm'] as const
+const STORE_ONLY_OPTIONS = ['every', 'keepDays', 'keepFull', 'forgetTopic', 'excludeTopic', 'allow', 'confirm'] as const
 
 /** Opens each pair when its first round needs it: a standby that is away must not keep backups from starting. */
 const protectPairs = async (

@@ -94,11 +94,12 @@ export class BackupWorkersProgress {
 type BackupResultJson = Omit<CreateBackupResult, 'chain'> & { readonly seconds: number; readonly store: string }
 
 const buildWorkerArgs = ({ options }: ShardedCreateInvocation, workers: number): readonly string[] => {
-  const { incremental, topic = [], compression, rate, rack, parallel, schemas } = options
+  const { incremental, topic = [], excludeTopic = [], compression, rate, rack, parallel, schemas } = options
   return compact([
     ...['backup', 'create', '--workers', String(workers)],
     incremental && '--incremental',
     ...topic.flatMap((glob) => ['--topic', glob]),
+    ...excludeTopic.flatMap((glob) => ['--exclude-topic', glob]),
     ...Object.entries({ compression, rate, rack, parallel }).flatMap(([name, value]) =>
       value === undefined ? [] : [`--${name}`, String(value)],
     ),

@@ -9,7 +9,8 @@ import type {
   CreateBackupResult,
 } from '../../../../backup/create/options.ts'
 import { formatBackupGap } from '../../../../backup/format/gaps.ts'
-import { compact, omitUndefined, pick } from '../../../../collections.ts'
+import { listExcludedTopics } from '../../../../backup/topic-selection.ts'
+import { compact, joinTruncated, omitUndefined, pick } from '../../../../collections.ts'
 import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
 import type { SavedDeployment } from '../../../../model/rebuild.ts'
@@ -40,6 +41,7 @@ import {
 interface BackupSetupOptions extends CommonOptions {
   readonly incremental?: boolean
   readonly topic?: readonly string[]
+  readonly excludeTopic?: readonly string[]
   readonly compression: CreateBackupOptions['compression']
   readonly rate?: number
   readonly rack?: string
@@ -115,6 +117,7 @@ export const buildCreateOptions = async (
 ): Promise<CreateBackupOptions> => ({
   type: options.incremental ? 'incremental' : 'full',
   topics: options.topic ?? [],
+  excludeTopics: options.excludeTopic ?? chosen.settings.excludeTopics ?? [],
   schemasTopic: world.settings.schemaRegistry.topic,
   compression: options.compression,
   encryption: await loadEncryptionKeys(chosen),
@@ -196,6 +199,7 @@ export const formatBackupResult = (
   columns: number,
 ): readonly string[] => {
   const { topics, partitions, records, groups, bytes, stored, parent, gaps, incomplete, openTransactions } = result
+  const excluded = listExcludedTopics({ left_out: result.leftOut })
   const speed = formatBackupSpeed(bytes, took)
   return [
     formatBackupHeadline(result),
@@ -209,6 +213,7 @@ export const formatBackupResult = (
         ],
         groups !== undefined && (['groups', `offsets of ${plural(groups, 'consumer group')}`] as const),
         result.deployment !== undefined && (['resources', formatDeploymentObjects(result.deployment)] as const),
+        excluded.length > 0 && (['excluded', `the records of ${joinTruncated(excluded, 10)}`] as const),
         ['stored', `${formatBytes(stored)}${speed}`],
         parent !== null && (['after', parent] as const),
         ['gaps', formatGapCount(result)],

@@ -32,6 +32,7 @@ const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
 /** The options that change what is loaded, with their flags. */
 const LOAD_OPTION_FLAGS = {
   topics: '--topic',
+  excludeTopics: '--exclude-topic',
   topicPrefix: '--topic-prefix',
   toTime: '--to-time',
   retainedOnly: '--retained-only',

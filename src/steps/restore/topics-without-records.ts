@@ -1,0 +1,155 @@
+// Topics that a restore brings back without records: the backup has none on purpose (backup.excludeTopics), or
+// --exclude-topic leaves them for later. They are in no plan, so a restore never deletes, loads or changes them. It
+// only names them, and creates the missing ones with their settings.
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
+import type { NotRestoredItem, RestoreOptions } from '../../backup/restore/options.ts'
+import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
+import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
+import { compact, joinTruncated } from '../../collections.ts'
+import { decide, perform, type Step } from '../../engine/step.ts'
+import type { ClusterContents } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { valueOr } from '../../model/known.ts'
+import { shortfall } from '../../model/verdict.ts'
+import type { NewTopic } from '../../ports/kafka-backup.ts'
+import { formatInstant, minutes, plural, seconds } from '../../units.ts'
+import {
+  type RestoreContext,
+  readChosenMetadata,
+  restoresData,
+  restoresMetadata,
+  TOPICS_UNREADABLE,
+} from './context.ts'
+
+type ChosenRestore = Pick<RestoreContext, 'options' | 'open' | 'chosen'>
+
+/** The topics of this restore that are in no plan. */
+export const selectTopicsWithoutRecords = (
+  { topics, excludedTopics = [] }: BackupMetadata,
+  options: RestoreOptions,
+): readonly TopicToRestore[] => [
+  ...selectTopicsToRestore(excludedTopics, { ...options, excludeTopics: [] }).topics,
+  ...(options.excludeTopics === undefined ? [] : selectTopicsToRestore(topics, options).deferred),
+]
+
+/** For the plan and the report. */
+export const listExcludedRecords = (
+  metadata: BackupMetadata,
+  options: RestoreOptions,
+  contents: ClusterContents,
+): readonly NotRestoredItem[] =>
+  selectTopicsWithoutRecords(metadata, options).flatMap(({ name, source }) => {
+    const partitions = contents.topics.get(name)?.partitions.length ?? source.partitions
+    return compact([
+      {
+        what: `records of ${name}`,
+        why: metadata.excludedTopics?.includes(source)
+          ? 'the backup leaves them out on purpose, with the offsets of their groups'
+          : '--exclude-topic leaves them for a later restore, with the offsets of their groups',
+      },
+      partitions < source.partitions && {
+        what: `topic ${name}: ${source.partitions} partitions`,
+        why: `it exists with ${partitions}, and kdr leaves it as it is`,
+      },
+    ])
+  })
+
+const planMissingTopics = (metadata: BackupMetadata, options: RestoreOptions, contents: ClusterContents) => {
+  const defaults = valueOr(contents.defaults, null)
+  const countReplicas = ({ source }: TopicToRestore): number =>
+    Math.min(options.replicationFactor ?? source.replicationFactor, Math.max(1, contents.brokers))
+  const missing = selectTopicsWithoutRecords(metadata, options).filter(({ name }) => !contents.topics.has(name))
+  const inherited = metadata.inheritedSettings ?? {}
+  return applyInheritedConfigs(missing, { inherited, defaults, countReplicas }).topics.map((topic): NewTopic => {
+    const [{ name, source }, replicationFactor] = [topic, countReplicas(topic)]
+    const { configs } = buildFinalTopicConfigs(name, source.configs ?? {}, replicationFactor, defaults)
+    return { name, partitions: source.partitions, replicationFactor, configs }
+  })
+}
+
+/**
+ * Belongs before the ACLs, which may let a client create such a topic with other partitions. A refusal is only a
+ * shortfall: these topics must not hold up those with records.
+ */
+export const createTopicsWithoutRecords = (restore: ChosenRestore): Step => {
+  let refusals: readonly string[] = []
+  return perform<{ readonly topics: readonly NewTopic[] }, readonly string[]>({
+    id: 'create-empty-topics',
+    title: 'Create the topics whose records are left out',
+    why: 'The backup or --exclude-topic leaves out their records. Their clients still need the partitions and the settings.',
+    effect: 'change',
+    aspects: ['contents'],
+    guards: [],
+    budget: { expected: seconds(5), deadline: minutes(30) },
+    resolve: async (world) => {
+      if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
+      const metadata = await readChosenMetadata(restore, world)
+      if (selectTopicsWithoutRecords(metadata, restore.options).length === 0)
+        return { nothing: 'there is no such topic' }
+      const { contents } = await world.survey(['contents'])
+      if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}` }
+      const topics = planMissingTopics(metadata, restore.options, contents.value)
+      return topics.length === 0 ? { nothing: 'they already exist' } : { target: { topics } }
+    },
+    preview: ({ topics }) =>
+      `create ${plural(topics.length, 'empty topic')}: ${joinTruncated(topics.map(({ name }) => name))}`,
+    act: async (world, { topics }, signal) =>
+      Array.from(await world.change.restore.createTopics(topics, signal), ([topic, why]) => `topic ${topic}: ${why}`),
+    summary: (receipt, { topics }) => {
+      refusals = receipt
+      return [`${plural(topics.length - receipt.length, 'topic')} created`, ...receipt].join('; ')
+    },
+    shortfalls: () =>
+      refusals
+        .filter((why) => !why.includes('TOPIC_ALREADY_EXISTS'))
+        .map((why) => shortfall('not-restored', `not restored: ${why}`)),
+  })
+}
+
+/** The same restore for only these topics. A restore of some topics has left out their ACLs, too. */
+const formatLaterRestore = (options: RestoreOptions, topics: readonly string[]): string => {
+  const { name, store, what, topicPrefix, toTime, offsets, excludeTopics = [] } = options
+  const [scope, globs] = options.topics.length === 0 ? ['data', excludeTopics] : [what, topics]
+  const flags = compact([
+    ...globs.map((glob) => ['--topic', glob]),
+    topicPrefix !== null && ['--topic-prefix', topicPrefix],
+    toTime !== null && ['--to-time', formatInstant(toTime)],
+    offsets !== 'auto' && ['--offsets', offsets],
+    options.retainedOnly && ['--retained-only'],
+    options.acceptLossy && ['--lossy'],
+    !options.groups && ['--no-groups'],
+  ])
+  return kdr('backup', 'restore', name, scope, ...flags.flat(), '--store', store)
+}
+
+export const noteDeferredTopics = (restore: ChosenRestore): Step => {
+  const { options } = restore
+  const describe = (topics: readonly string[]) => `the records of ${joinTruncated(topics)}`
+  return decide<{ readonly topics: readonly string[] }>({
+    id: 'note-excluded-topics',
+    title: 'Note the records that are left for later',
+    why: 'The end of the run names the command that restores them.',
+    budget: { expected: seconds(1), deadline: minutes(10) },
+    resolve: async (world) => {
+      if (options.excludeTopics === undefined || !restoresData(restore)) return { nothing: 'no records are left out' }
+      const { deferred } = selectTopicsToRestore((await readChosenMetadata(restore, world)).topics, options)
+      const topics = deferred.map(({ source }) => source.name)
+      return topics.length === 0 ? { nothing: 'no records are left out' } : { target: { topics } }
+    },
+    preview: ({ topics }) => `leave out ${describe(topics)}`,
+    summary: ({ topics }) => describe(topics),
+    shortfalls: (_, { topics }) => [
+      shortfall('not-restored', `left for later: ${describe(topics)}`, { accepted: true }),
+    ],
+    followUps: ({ topics }) =>
+      compact([
+        { text: `restore ${describe(topics)}`, command: formatLaterRestore(options, topics) },
+        options.topicPrefix === null &&
+          options.toTime === null && {
+            text: 'instead, for each of these topics that clients have written to by then',
+            command: kdr('recover', 'topic', topics[0] ?? 'NAME', '--backup', options.name, '--store', options.store),
+          },
+      ]),
+  }).step
+}

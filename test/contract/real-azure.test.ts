@@ -4,6 +4,7 @@ import { ContainerSASPermissions } from '@azure/storage-blob'
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import type { AzureStoreOptions } from '../../src/adapters/azure/client.ts'
 import { openAzureStore } from '../../src/adapters/azure/open-azure.ts'
+import { findDeletedBackups, recordPrunedBackup } from '../../src/backup/read/deleted-backups.ts'
 import { listStoredObjects } from '../../src/backup/small-objects.ts'
 import { startAzurite } from '../lab/store-servers.ts'
 import { listObjectNames, readObject, toSource } from './backup-store.contract.ts'
@@ -34,6 +35,13 @@ it('says which blobs are archived', async () => {
   expect((await listStoredObjects(store, '', signal)).map((one) => one.archived)).toEqual([archived, undefined])
   expect(await store.head('a', signal)).toMatchObject({ archived })
   expect(await captureErrorCode(readObject(store, 'a'))).toBe('object-archived')
+})
+
+it('looks for soft-deleted backups, and leaves no marker of a prune behind', async () => {
+  const store = open({ prefix: 'deleted' })
+  await recordPrunedBackup(store, 'full_backup_20261121_031500', signal)
+  expect(await listObjectNames(store, 'pruned/')).toEqual([])
+  expect(await findDeletedBackups(store, signal)).toBeNull()
 })
 
 it('is denied with a wrong key', async () => {

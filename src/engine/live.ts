@@ -186,9 +186,9 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
     return
   }
   if (past !== undefined || context.open.has(key)) registerUndo(context, step)
-  if (context.closed.has(key)) return
   if (step.receipt !== undefined && step.effect !== 'probe' && step.recheckOnResume === undefined)
     step.receipt.value ??= context.past.steps.get(key)?.receipt
+  if (context.closed.has(key)) return
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
   if (past === undefined || step.effect === 'probe') return attemptStep(context, step, key)

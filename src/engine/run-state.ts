@@ -20,7 +20,7 @@ export interface PastStep {
   readonly effect: Effect
   /** For an intent: a description of the planned action, for a kdr that no longer has the step. */
   readonly preview?: StepPreview
-  /** For an intent: what its act has returned, see `perform`. */
+  /** What its act has returned, see `perform`. */
   readonly receipt?: unknown
   /** The journal lines that settled the step: the first, and the latest, from which these values are. */
   readonly settledAt?: { readonly first: number; readonly last: number }
@@ -181,6 +181,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         status: 'settled',
         target: decodeJournalValue(line.target),
         effect: line.effect,
+        receipt: past?.receipt,
         settledAt: { first: past?.settledAt?.first ?? line.seq, last: line.seq },
       })
       return

@@ -136,7 +136,7 @@ it.each(['load-data', 'commit-groups'])(
     const first = await loss.run({ client: onceAt(step, () => setBilling(loss.simulation, true)) })
     expect(first, first.why).toMatchObject({
       exit: 'stopped',
-      why: expect.stringContaining('billing started without its offsets'),
+      why: expect.stringContaining('billing started without their offsets'),
       opened: ['empty,orders,people'],
     })
     setBilling(loss.simulation, false)
@@ -149,6 +149,67 @@ it.each(['load-data', 'commit-groups'])(
     expect(await loss.readOffsets()).toEqual([55n, 56n, 57n])
   },
 )
+
+describe('after a kill', () => {
+  const killAt = async (
+    loss: Awaited<ReturnType<typeof openLiveLoss>>,
+    step: string,
+    other: ReturnType<typeof onceAt>,
+    moment = 'survey',
+  ) => {
+    const kill = onceAt(step, () => loss.simulation.kill(), moment)
+    await expect(loss.run({ client: (...now) => Promise.all([other(...now), kill(...now)]) })).rejects.toThrow('killed')
+    loss.simulation = loss.simulation.reboot()
+    return loss.simulation.store.list()[0] ?? ''
+  }
+
+  it('the load goes on beside a topic that a client has created with fewer partitions', async () => {
+    const loss = await openLiveLoss()
+    const resume = await killAt(
+      loss,
+      'load-data',
+      onceAt('check-target', () => loss.write('empty')),
+      'write',
+    )
+    const { exit, why } = await loss.run({ resume })
+    expect(exit, why).toBe('ok')
+    await loss.expectAllRecords()
+  })
+
+  it('kdr still knows a group whose offsets Kafka has refused', async () => {
+    const loss = await openLiveLoss()
+    const resume = await killAt(
+      loss,
+      'verify-topics',
+      onceAt('commit-groups', () => setBilling(loss.simulation, true)),
+    )
+    setBilling(loss.simulation, false)
+    const ends = [100n, 120n, 140n].map((offset, partition) => ({
+      topic: 'orders',
+      partition,
+      offset,
+      leaderEpoch: -1,
+      metadata: '',
+    }))
+    await loss.simulation.write.restore.commitOffsets('billing', ends, signal)
+    expect((await loss.run({ resume })).exit).toBe('backupIncomplete')
+    expect(await loss.readOffsets()).toEqual([55n, 56n, 57n])
+  })
+
+  it('a new run knows the cluster by its fence, and lifts it', async () => {
+    const acls = [parseAcl('ALLOW User:app ALL TOPIC *')]
+    const loss = await openLiveLoss({ rights: { acls } })
+    const takeOver = await killAt(
+      loss,
+      'check-target',
+      onceAt('plan-fence', () => loss.write('orders')),
+    )
+    const { exit, why } = await loss.run({ takeOver, approver: createDrillApprover(true) })
+    expect(exit, why).toBe('ok')
+    await loss.expectAllRecords()
+    expect([...(loss.simulation.state.security.acls?.values() ?? [])]).toEqual(acls)
+  })
+})
 
 describe('--first', () => {
   it('opens the schemas and its topic, and starts the registry, before it loads the rest', async () => {

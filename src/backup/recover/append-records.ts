@@ -1,10 +1,11 @@
 // Appends the records of a topic's later incarnations to those of the original, and finds where each group continues.
 
+import { groupBy, pushToGroup } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
 import type { Instant } from '../../units.ts'
-import { type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
+import { type BackupMetadata, type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { CombinedPartition } from './combined-manifest.ts'
 import { findLoadedRecords } from './compare-records.ts'
@@ -36,10 +37,17 @@ interface AppendedReads {
   readonly read: Map<number, { all: number; leading: number }>
 }
 
+/** The groups of each topic, with their offsets in that topic only. */
+export const indexGroupsByTopic = (metadata: BackupMetadata): ReadonlyMap<string, readonly GroupBackup[]> => {
+  const byTopic = new Map<string, GroupBackup[]>()
+  for (const group of listGroupsWithOffsets(metadata))
+    for (const [topic, offsets] of groupBy(group.offsets, (at) => at.topic))
+      pushToGroup(byTopic, topic, { ...group, offsets })
+  return byTopic
+}
+
 export const listTopicGroups = async (stored: StoredTopic | null, topic: string, signal: AbortSignal) =>
-  (stored === null ? [] : listGroupsWithOffsets(await stored.archive.metadata(signal)))
-    .map((group) => ({ ...group, offsets: group.offsets.filter((offset) => offset.topic === topic) }))
-    .filter(({ offsets }) => offsets.length > 0)
+  (stored && indexGroupsByTopic(await stored.archive.metadata(signal)).get(topic)) ?? []
 
 export interface LaterTopic {
   readonly part: Pick<TopicPart, 'interrupted'>
@@ -70,7 +78,7 @@ const createPartitionChooser = async (
     'would, so a key may now be in two partitions'
   return ({ key }, from) => {
     if (key === null) return from % count
-    if (found === 'none' && !warnings.includes(doubt)) warnings.push(doubt)
+    if (typeof found === 'string' && count > 1 && !warnings.includes(doubt)) warnings.push(doubt)
     return partitioner(key, count)
   }
 }

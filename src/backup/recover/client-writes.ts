@@ -16,7 +16,7 @@ import { SAVED_COPY_CHAIN_PREFIX } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import type { RestoreArchive, RestoreChain } from '../restore/options.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
-import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
+import { appendLaterTopics, type CombineContext, indexGroupsByTopic, type LaterTopic } from './append-records.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
 import { type OpenedStore, openStoredTopic } from './incarnations.ts'
 import { createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
@@ -43,11 +43,13 @@ export const listSavedEnds = (manifest: ArchiveManifest, rows: readonly Partitio
 export const findTopicCopies = async (
   store: BackupStoreReader,
   chain: RestoreChain,
-  clusterId: string | null,
+  { clusterId, since }: { readonly clusterId: string | null; readonly since: Instant },
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, readonly TopicCopy[]>> => {
   const prefix = getCopyChainPrefix(chain)
-  const saved = (await scanBackupStore(store, signal)).backups.filter((backup) => backup.chain.id.startsWith(prefix))
+  const saved = (await scanBackupStore(store, signal)).backups.filter(
+    (backup) => backup.chain.id.startsWith(prefix) && parseInstant(backup.date) >= since,
+  )
   const copies = new Map<string, readonly TopicCopy[]>()
   for (const { name } of saved.toSorted((a, b) => parseInstant(a.date) - parseInstant(b.date))) {
     const { manifest } = await loadManifestPair(store, name, signal)
@@ -90,6 +92,21 @@ const listOldPartitions = async (
   return combined
 }
 
+/** One copy may have thousands of topics. */
+const cacheCopyOpener = (opened: OpenedStore, topics: readonly string[], signal: AbortSignal) => {
+  const open = async (backup: string) => {
+    const stored = await openStoredTopic(opened, backup, topics[0] ?? '', signal)
+    const partitions = groupBy(listStoredPartitions(stored.chain, topics), ({ topic }) => topic)
+    return { stored, partitions, groups: indexGroupsByTopic(await stored.archive.metadata(signal)) }
+  }
+  const copies = new Map<string, ReturnType<typeof open>>()
+  return (backup: string) => {
+    const copy = copies.get(backup) ?? open(backup)
+    copies.set(backup, copy)
+    return copy
+  }
+}
+
 /**
  * Reads every record of the copies. `segments` are those of the result, for a caller that has to read all of them.
  * Throws `archive-corrupt`, `wrong-key` and the errors of the store.
@@ -105,19 +122,21 @@ export const appendClientWrites = async (
   const shapes = described.topics.filter(({ name }) => copiesByTopic.has(name))
   const old = groupBy(listStoredPartitions(chain.archives, [...copiesByTopic.keys()]), ({ topic }) => topic)
   const shared = { rewrite: createSegmentRewriter(), warnings: [] as string[], signal }
+  const openCopy = cacheCopyOpener(opened, [...copiesByTopic.keys()], signal)
+  const oldGroups = indexGroupsByTopic(described)
   const results = []
   for (const { name: topic, partitions } of shapes) {
     const context = { ...shared, request: { topic, toTime: null, laterOffsets: [] } }
     const combined = await listOldPartitions(context, partitions, old.get(topic) ?? [], toTime)
     const later: LaterTopic[] = []
     for (const { backup } of copiesByTopic.get(topic) ?? []) {
-      const stored = await openStoredTopic(opened, backup, topic, signal)
+      const copy = await openCopy(backup)
+      const stored = { ...copy.stored, partitions: copy.partitions.get(topic) ?? [] }
       // A consumer that outlived the cluster commits its old position, or jumps to the end: it may not have read anything.
-      const groups = (await listTopicGroups(stored, topic, signal)).map((group) => ({ ...group, offsets: [] }))
+      const groups = (copy.groups.get(topic) ?? []).map((group) => ({ ...group, offsets: [] }))
       later.push({ part: { interrupted: true }, stored, groups })
     }
-    const oldGroups = await listTopicGroups({ archive, chain: chain.archives, partitions: [] }, topic, signal)
-    results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups)) })
+    results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups.get(topic) ?? [])) })
   }
   const placed = results.flatMap((result) => result.placed.map((each) => each.placed))
   const groups = Array.from(groupBy(placed, ({ group }) => group).values(), (same) => ({

@@ -3,8 +3,9 @@
 // have it.
 import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
-import { hasLoadModeConfigs, isInfrastructureTopic } from '../../model/contents.ts'
+import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { isFenceMarker } from '../../model/fence-acls.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
@@ -124,6 +125,8 @@ const findRebuildSign = (now: Survey): string | null => {
   const topics = now.contents.known ? [...now.contents.value.topics] : []
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))
   if (loading !== undefined) return `topic ${loading[0]} has the settings of a running restore`
+  const acls = now.rights.known ? [...valueOr(now.rights.value.acls, [])] : []
+  if (acls.map(parseAclKey).some(isFenceMarker)) return 'it has the DENY ACLs of a running restore'
   const names = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
   if (names?.every(isInfrastructureTopic) === true) return 'it has no topics yet'
   const unwritten = new Set(
@@ -140,7 +143,8 @@ const findRebuildSign = (now: Survey): string | null => {
 /** kdr does not delete topics that clients have created since. */
 const adviseIfNotLost = (): string =>
   `${kdr('diagnose')} shows what is wrong with it. If the cluster came back empty and applications have created these ` +
-  `topics since, stop them, then run ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')}`
+  `topics since, stop them, then run ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')}, ` +
+  `which deletes their new records. ${kdr('recover', 'topic', 'TOPIC', '--backup', 'NAME')} keeps them`
 
 const checkRunningCluster = (now: Survey, count: number, metadata: CompleteLossVerdict | null): CompleteLossVerdict => {
   const mismatch = findClusterMismatch(now, null)

@@ -56,6 +56,7 @@ import { expireOldRecords } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
 import { reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { parseInstant } from '../../units.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
@@ -128,7 +129,11 @@ export const buildCompleteLossSteps = ({
     // Applications that kdr cannot stop reconnect by themselves. They are named, and do not hold up the recovery.
     const clients = findRunningClients(from)
     const fence = fenceUnrestoredTopics(from, coverage)
-    const live = { fence, openStore, hasEarlierRun: () => lost.value().how === 'built' }
+    const live = {
+      fence,
+      openStore,
+      lostAt: () => (lost.value().how === 'built' ? null : parseInstant(lost.value().before)),
+    }
     const startRegistry = () => startApplications('schema-registry', applications, health)
     const batches = new RestoreSequence({ restore: from, clients, live, afterSchemas: () => [startRegistry()] })
     const { main, result } = batches

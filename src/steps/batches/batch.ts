@@ -1,6 +1,6 @@
 // A batch is the topics that a restore takes through its steps together: load, settings, group offsets, verification.
 
-import { joinTruncated } from '../../collections.ts'
+import { joinTruncated, unique } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
 import type { Survey } from '../../model/survey.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
@@ -15,7 +15,7 @@ import {
   isRunningIn,
   translateGroupOffsets,
 } from '../restore/consumer-groups.ts'
-import { getAccessPart, indexTopicPlans, type RestoreContext } from '../restore/context.ts'
+import { indexTopicPlans, type RestoreContext, VERIFY_STEP_ID } from '../restore/context.ts'
 import { loadRecords, preserveOffsets } from '../restore/load.ts'
 import { restoreTopicConfigs } from '../restore/topic-configs.ts'
 import { checkRestoredTopics, compareRestoredRecords } from '../restore/verify.ts'
@@ -26,6 +26,8 @@ export interface VerifiedBatch {
   readonly topics: readonly string[]
   /** Groups that were running, with the offsets that they still need. */
   readonly waiting: GroupOffsetsToRestore
+  /** An older kdr began the run, and has verified the whole restore. */
+  readonly wasVerified: boolean
 }
 
 export interface BatchSetup {
@@ -68,7 +70,7 @@ export const waitForEmptyGroups = (world: ReadWorld, groups: readonly string[]):
     every: seconds(2),
     timeout: GROUP_EXPIRY_TIMEOUT_MS,
     onWait: firstTimeOnly((now: Survey) =>
-      world.reportProgress({ detail: `waiting until ${joinTruncated(listRunning(now))} has no consumer` }),
+      world.reportProgress({ detail: `waiting for the consumers of ${joinTruncated(listRunning(now))} to leave` }),
     ),
   })
 }
@@ -96,7 +98,7 @@ const planBatchGroups = ({ order, clients }: BatchSetup, restore: RestoreContext
 const verifyBatch = (
   restore: RestoreContext,
   groups: Decision<GroupRestorePlan>,
-  refused: ReadonlySet<string>,
+  listRefused: () => readonly string[],
 ): Decision<VerifiedBatch> =>
   decide<VerifiedBatch>({
     id: 'verify-topics',
@@ -106,23 +108,15 @@ const verifyBatch = (
     aspects: ['contents', 'declarations'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
-      const { groups: planned, running, shareGroups } = groups.value()
+      const { groups: planned, running } = groups.value()
       const topics = [...indexTopicPlans(restore.plan.value()).keys()]
-      if (planned.length === 0 || restore.watch === undefined) return { target: { topics, waiting: running } }
-      const existing = getAccessPart(await world.survey(['rights']), 'groups')
-      if (!existing.known) return { unknown: `consumer groups could not be read: ${existing.why}` }
-      const unset = planned.filter(
-        ({ group, offsets }) =>
-          refused.has(group) ||
-          (!shareGroups.includes(group) &&
-            offsets.some((at) => existing.value.get(group)?.offsets.get(at) === undefined)),
-      )
-      return { target: { topics, waiting: [...running, ...unset] } }
+      const waiting = [...running, ...planned.filter(({ group }) => listRefused().includes(group))]
+      return { target: { topics, waiting, wasVerified: world.hasSettled?.(VERIFY_STEP_ID) === true } }
     },
     isRoutine: () => true,
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics.length, 'topic')}`,
-    done: (now, { topics }) =>
-      checkRestoredTopics(restore, now, { topics: topics.length, wasLoaded: true, wasVerified: () => false }),
+    done: (now, { topics, wasVerified }) =>
+      checkRestoredTopics(restore, now, { topics: topics.length, wasLoaded: true, wasVerified: () => wasVerified }),
   })
 
 const KEEPS_OLD_RECORDS =
@@ -135,13 +129,19 @@ export const buildBatch = (setup: BatchSetup) => {
   const watched = setup.isBlocked && watchClientWrites(setup.restore, setup.isBlocked)
   const { restore } = watched ?? setup
   const groups = planBatchGroups(setup, restore)
-  const refused = new Set<string>()
+  // The journal keeps the groups that Kafka has refused: their offsets no longer show it once they have committed.
+  const receipt: { value: readonly string[] | undefined } = { value: undefined }
+  const listRefused = () => receipt.value ?? []
+  const onRefused = (group: string) => {
+    receipt.value = unique([...listRefused(), group])
+  }
+  const commit = { ...commitGroupOffsets(groups, onRefused), receipt }
   const load = [preserveOffsets(restore), loadRecords(restore)] as const
   const { recheckOnResume: _, ...preserveOnce } = load[0] as Step & WriteStep<unknown>
   return {
     restore,
     groups,
-    verified: verifyBatch(restore, groups, refused),
+    verified: verifyBatch(restore, groups, listRefused),
     /** The topics that clients have used too early; null until kdr has looked. */
     listWritten: () => watched?.written.valueOrNull()?.topics ?? null,
     // A resume may delete filler again only when it knows which topics were replaced since.
@@ -158,9 +158,7 @@ export const buildBatch = (setup: BatchSetup) => {
     finish: [
       restoreTopicConfigs(restore, watched === null ? undefined : KEEPS_OLD_RECORDS),
       groups.step,
-      watched === null
-        ? commitGroupOffsets(groups)
-        : keepFirstTarget(commitGroupOffsets(groups, (group) => refused.add(group))),
+      watched === null ? commitGroupOffsets(groups) : keepFirstTarget(commit),
     ],
   }
 }

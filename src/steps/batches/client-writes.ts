@@ -26,6 +26,7 @@ import {
   openStoredPartitions,
   type RestoreContext,
   toTargetPartition,
+  VERIFY_STEP_ID,
 } from '../restore/context.ts'
 import { describeTopicMismatches } from '../restore/topics.ts'
 import { narrowPlan } from './plans.ts'
@@ -154,6 +155,8 @@ export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacl
       retryWhileUnknown<{ readonly topics: readonly string[] }>(
         world,
         async (now) => {
+          // An older kdr began the run, and the topics have been open since.
+          if (world.hasSettled?.(VERIFY_STEP_ID)) return { target: { topics: [] } }
           await check(now, world, world.clock.deadline(hours(12)))
           const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
           return unreadable === null ? { target: { topics: [...held] } } : { unknown: unreadable }

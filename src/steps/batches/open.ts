@@ -41,12 +41,14 @@ export const announceOpenNames = (listReady: () => OpenedNames): Step =>
 
 interface EarlyGroups {
   readonly list: () => GroupOffsetsToRestore
+  /** Whether to wait for consumers that were just stopped. A run that needs a resume anyway does not. */
+  readonly waits: () => boolean
   readonly listShareGroups: () => readonly string[]
   /** Gets the groups that have their offsets now. */
   readonly done: Set<string>
 }
 
-export const resetEarlyGroups = ({ list, listShareGroups, done }: EarlyGroups): Step => {
+export const resetEarlyGroups = ({ list, waits, listShareGroups, done }: EarlyGroups): Step => {
   let hasWaited = false
   return perform<{ readonly groups: readonly string[] }, readonly string[]>({
     id: 'reset-early-groups',
@@ -60,10 +62,12 @@ export const resetEarlyGroups = ({ list, listShareGroups, done }: EarlyGroups): 
       for (const group of world.listOpened?.().flatMap(({ groups }) => groups) ?? []) done.add(group)
       const left = list().flatMap(({ group }) => (done.has(group) ? [] : [group]))
       if (left.length === 0) return { nothing: 'no group waits for its offsets' }
-      const now = await waitForEmptyGroups(world, hasWaited ? [] : left)
+      const now = await waitForEmptyGroups(world, hasWaited || !waits() ? [] : left)
       hasWaited = true
       const groups = left.filter((group) => !isRunningIn(now, group))
-      return groups.length === 0 ? { nothing: `${joinTruncated(left)} still runs` } : { target: { groups } }
+      return groups.length === 0
+        ? { nothing: `the consumers of ${joinTruncated(left)} still run` }
+        : { target: { groups } }
     },
     preview: ({ groups }) => ({
       sentence: `commit offsets of ${plural(groups.length, 'group')}: ${joinTruncated(groups, 10)}`,
@@ -154,7 +158,7 @@ export const requireTopicsOpen = (
         reason: [`all topics are restored except ${joinTruncated(reasons, MAX_NAMED_TOPICS)}`, ...readers].join('; '),
         action:
           `Stop the producers of ${topics.length === 1 ? 'this topic' : 'these topics'}${readers.length === 0 ? '' : ', and these consumers'}. ` +
-          'A resume confirms that they are stopped, and puts the new records after the old ones',
+          'By resuming, you confirm that they are stopped. kdr then puts the new records after the old ones',
       }
     },
   )
@@ -172,7 +176,7 @@ export const requireGroupsOpen = (listWaiting: () => readonly string[]): Step =>
       const readers = await describeReaders(world, await world.survey(['rights']), { topics: [], groups })
       return {
         reason: [
-          `all records are restored, but ${joinTruncated(groups, MAX_NAMED_TOPICS)} started without its offsets, and may have skipped records`,
+          `all records are restored, but the consumers of ${joinTruncated(groups, MAX_NAMED_TOPICS)} started without their offsets, and may have skipped records`,
           ...readers,
         ].join('; '),
         action: 'Stop these consumers. A resume then sets their offsets',

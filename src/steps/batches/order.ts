@@ -12,7 +12,7 @@ import type { Survey } from '../../model/survey.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { hours, seconds } from '../../units.ts'
+import { hours, type Instant, parseInstant, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
 import {
   indexTopicPlans,
@@ -37,8 +37,21 @@ export interface RestoreOrder extends TopicOrder {
 export interface LiveClients {
   readonly fence: ReturnType<typeof createClientFence>
   readonly openStore: RecoveryStoreOpener
-  /** The cluster was there when the run began, so an earlier run may have saved topics. */
-  readonly hasEarlierRun: () => boolean
+  /** When the run found the cluster lost; null: it was rebuilt already, so an earlier run may have saved topics. */
+  readonly lostAt: () => Instant | null
+}
+
+/** Older copies belong to an earlier loss of a cluster with the same id. Their records would come after newer ones. */
+export const readTopicCopies = async (
+  restore: RestoreContext,
+  live: LiveClients,
+  world: ReadWorld,
+  signal: AbortSignal,
+) => {
+  const { clusterId } = await world.backup.topics([], signal)
+  const since = live.lostAt() ?? parseInstant(restore.chosen.value().date)
+  const chain = await openChosenChain(restore, world, signal)
+  return findTopicCopies((await live.openStore()).store, chain, { clusterId, since }, signal)
 }
 
 /** `coverage`: the topics that the restore has to write, as it was known before the cluster was built. */
@@ -103,10 +116,8 @@ const findSavedTopics = async (
   now: Survey,
   signal: AbortSignal,
 ) => {
-  if (!live.hasEarlierRun() || isProjected(now)) return []
-  const { clusterId } = await world.backup.topics([], signal)
-  const chain = await openChosenChain(restore, world, signal)
-  const copies = await findTopicCopies((await live.openStore()).store, chain, clusterId, signal)
+  if (live.lostAt() !== null || isProjected(now)) return []
+  const copies = await readTopicCopies(restore, live, world, signal)
   return [...copies].flatMap(([topic, all]) => (all.some(({ ends }) => ends.some((end) => end > 0n)) ? [topic] : []))
 }
 

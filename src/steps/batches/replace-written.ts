@@ -2,12 +2,7 @@
 // read everything, replace them, and load the old records before the new ones. A topic that gets another record
 // meanwhile drops out of the attempt, and keeps that record.
 
-import {
-  appendClientWrites,
-  findTopicCopies,
-  getCopyChainPrefix,
-  type TopicCopy,
-} from '../../backup/recover/client-writes.ts'
+import { appendClientWrites, getCopyChainPrefix, type TopicCopy } from '../../backup/recover/client-writes.ts'
 import { readAllSegments } from '../../backup/recover/combined-archive.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
@@ -15,6 +10,7 @@ import { compact, joinTruncated } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -25,11 +21,11 @@ import { countOffsets, findLiveTopic } from '../data/find-topic.ts'
 import {
   isRecreatedByKdr,
   LIVE_TOPIC_ASPECTS,
+  projectDeletion,
   type ReplacedTopic,
   replaceTopic,
   saveCopy,
-  withoutOffsets,
-  withoutTopic,
+  withoutTopics,
 } from '../data/replace-topic.ts'
 import { retryWhileUnknown } from '../polling.ts'
 import { openChosenChain, type RestoreContext, requireReadableChain, TOPICS_UNREADABLE } from '../restore/context.ts'
@@ -39,6 +35,7 @@ import { createReadReporter } from '../restore/precheck.ts'
 import { withTopicOverrides } from '../restore/topics.ts'
 import { type BatchSetup, buildBatch } from './batch.ts'
 import type { LiveClients } from './order.ts'
+import { readTopicCopies } from './order.ts'
 import { deriveDecision, narrowPlan } from './plans.ts'
 
 /** Long enough for a producer that writes once a second, and for a broker to apply a new ACL. */
@@ -49,8 +46,8 @@ const BUDGET = { expected: minutes(1), deadline: hours(24) }
 export interface ReplacementSetup extends Pick<BatchSetup, 'restore' | 'order'> {
   readonly live: LiveClients
   readonly topics: readonly string[]
-  /** The topics that this process has tried, each with the reason that holds if it is still not restored. */
-  readonly tried: Map<string, string>
+  /** The topics that this process has tried, each with its first obstacle; null: it has lacked only a confirmation. */
+  readonly tried: Map<string, string | null>
 }
 
 interface TopicList {
@@ -61,7 +58,8 @@ const findObstacle = (before: Survey, now: Survey, topic: string): string | null
   const [first, second] = [findLiveTopic(before, topic), findLiveTopic(now, topic)]
   if (!('target' in first && 'target' in second)) return 'its offsets could not be read'
   if (second.target === null) return null
-  if (second.target.shape.id === null) return 'this Kafka has no topic ids, so kdr cannot replace it safely'
+  if (second.target.shape.id === null)
+    return `this Kafka has no topic ids: run ${kdr('recover', 'topic', 'NAME', '--backup', 'BACKUP')} for it, then a new run`
   return countOffsets(second.target.extents) === countOffsets(first.target?.extents ?? [])
     ? null
     : 'a producer still writes to it'
@@ -85,7 +83,7 @@ const chooseSilentTopics = ({ live, topics, tried }: ReplacementSetup): Decision
       const silent = topics.filter((topic) => !tried.has(topic))
       const fenced = silent.filter((topic) => live.fence.describe(now, topic).isFenced)
       const chosen = fenced.length > 0 ? fenced : silent
-      for (const topic of chosen) tried.set(topic, 'it is silent, but its producers may only pause')
+      for (const topic of chosen) tried.set(topic, null)
       return { target: { topics: chosen } }
     },
     summary: (silent) =>
@@ -122,7 +120,8 @@ const saveTopics = ({ restore, live, tried }: ReplacementSetup, silent: Decision
       } catch (error) {
         // A store that kdr may only read must not hold up the other topics.
         if (!(error instanceof KdrError) || signal.aborted || world.interruptSignal.aborted) throw error
-        for (const topic of topics) tried.set(topic, `kdr could not save it: ${error.message}`)
+        for (const topic of topics)
+          tried.set(topic, `repair the store first, because kdr could not save it: ${error.message}`)
         return `NOT SAVED: ${error.message}`
       }
     },
@@ -171,11 +170,10 @@ const listSavedTopics = async (
   names: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly CopiedTopic[]> => {
-  const { clusterId, topics: existing } = await world.backup.topics(names, signal)
-  const chain = await openChosenChain(restore, world, signal)
-  const all = await findTopicCopies((await live.openStore()).store, chain, clusterId, signal)
+  const ids = new Map((await world.backup.topics(names, signal)).topics.map(({ name, id }) => [name, id]))
+  const all = await readTopicCopies(restore, live, world, signal)
   return names.map((topic) => {
-    const [id, copies] = [existing.find(({ name }) => name === topic)?.id ?? null, all.get(topic) ?? []]
+    const [id, copies] = [ids.get(topic) ?? null, all.get(topic) ?? []]
     return { topic, id, ends: copies.find((copy) => copy.id === id)?.ends ?? [], copies }
   })
 }
@@ -197,7 +195,7 @@ const planReplacement = (
       const { archive, segments, appended, warnings } = await combine(world, topics, signal)
       await readAllSegments(segments, createReadReporter(world), signal)
       const open = async () => ({ archives: [archive], lossy: null })
-      const getContents = (now: Survey) => names.reduce(withoutTopic, now).contents
+      const getContents = (now: Survey) => withoutTopics(now, names).contents
       const planned = await resolveRestorePlan(
         world,
         { ...toReplacementOptions(setup.restore), topics: names },
@@ -267,21 +265,21 @@ const replaceTopics = (
       const chosen = replacement.value().topics.filter(({ topic }) => topics.includes(topic))
       let done = 0
       await mapConcurrently(chosen, PARALLEL_REPLACEMENTS, async (saved) => {
-        const wasTried = tried.has(saved.topic)
+        const hasNoReason = tried.get(saved.topic) === null
         try {
           await replaceTopic(world, restore, saved, signal)
           done += 1
-          if (wasTried) tried.set(saved.topic, 'a client wrote to it again during the load')
+          if (hasNoReason) tried.set(saved.topic, 'a client wrote to it again during the load')
         } catch (error) {
           if (!hasCode(error, 'records-unsaved', 'topic-not-created')) throw error
-          if (wasTried) tried.set(saved.topic, errorMessage(error))
+          if (hasNoReason) tried.set(saved.topic, errorMessage(error))
         }
         world.reportProgress({ detail: 'replacing', measure: { done, total: chosen.length, unit: 'topics' } })
       })
       return done
     },
     expect: (now, target) => {
-      const deleted = target.topics.reduce((survey, topic) => withoutOffsets(withoutTopic(survey, topic), topic), now)
+      const deleted = projectDeletion(now, target.topics)
       return withTopicOverrides(restore, deleted, target, ({ load }) => asProjected(new Map(Object.entries(load))))
     },
     summary: (done, { topics }) => `${done} of ${plural(topics.length, 'topic')} replaced`,

@@ -59,7 +59,7 @@ export class RestoreSequence {
   /** What each of these batches was planned to load. */
   readonly #planned = new Map<Batch, RestoreContext>()
   readonly #attempts = new Map<Batch, ReturnType<typeof buildReplacement>[]>()
-  readonly #tried = new Map<string, string>()
+  readonly #tried = new Map<string, string | null>()
   readonly #resetGroups = new Set<string>()
 
   constructor(setup: SequenceSetup) {
@@ -118,6 +118,13 @@ export class RestoreSequence {
 
   #listEarlyGroups(): GroupOffsetsToRestore {
     return joinGroupOffsets(this.#listVerified().flatMap(({ waiting }) => waiting))
+  }
+
+  /** A group that also reads a held topic gets all its offsets later, so that it opens once. */
+  #listResettableGroups(): GroupOffsetsToRestore {
+    const held = new Set(this.#listHeld())
+    const delayed = this.order.value().groups.filter(({ topics }) => topics.some((topic) => held.has(topic)))
+    return this.#listEarlyGroups().filter(({ group }) => !delayed.some((each) => each.group === group))
   }
 
   #listWaitingGroups(): readonly string[] {
@@ -234,7 +241,12 @@ export class RestoreSequence {
   /** After the last batch. The run ends here while a topic is not restored. */
   finishWithClients(live: LiveClients): readonly Step[] {
     const listHeld = () =>
-      new Map(this.#listHeld().map((topic) => [topic, this.#tried.get(topic) ?? 'a client has used it']))
+      new Map(
+        this.#listHeld().map((topic) => [
+          topic,
+          this.#tried.get(topic) ?? 'it is silent, but its producers may still be running',
+        ]),
+      )
     const listSeen = () => {
       const { fenced, groups } = this.order.value()
       const early = fenced.length > 0 ? groups : this.#listEarlyGroups()
@@ -242,16 +254,17 @@ export class RestoreSequence {
     }
     return [
       adviseClientRestarts(listSeen),
-      requireTopicsOpen(live, listHeld, () => this.#listWaitingGroups()),
       resetEarlyGroups({
-        list: () => this.#listEarlyGroups(),
+        list: () => this.#listResettableGroups(),
+        waits: () => this.#listHeld().length === 0,
         listShareGroups: () => this.groups.value().shareGroups,
         done: this.#resetGroups,
       }),
       ...withIdPrefix(
         'last',
-        this.open(() => this.order.value().all),
+        this.open(() => (this.#listHeld().length === 0 ? this.order.value().all : this.#listReady())),
       ),
+      requireTopicsOpen(live, listHeld, () => this.#listWaitingGroups()),
     ]
   }
 

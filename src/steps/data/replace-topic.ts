@@ -20,7 +20,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgemen
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import type { GroupContents } from '../../model/contents.ts'
 import { kdr, nameCommand } from '../../model/kdr-command.ts'
-import { mapKnown } from '../../model/known.ts'
+import { listKnownValues, mapKnown } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { isStillBeingDeleted } from '../../ports/kafka-backup.ts'
@@ -28,7 +28,6 @@ import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import { surveyUntil } from '../polling.ts'
 import { getAccessPart, type RestoreContext, requireReadableChain } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
@@ -48,7 +47,7 @@ import {
 export const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
 
 /** The offsets of the topic after the end of its copy. */
-const countUnsaved = ({ extents }: LiveTopic, ends: SavedCopy['ends']): number =>
+const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: SavedCopy['ends']): number =>
   sumBy(extents.entries(), ([at, { start, end }]) => Math.max(0, Number(end - maxOffset(start, ends[at] ?? 0n))))
 
 /** A scheduled backup may hold the lock of the store for long. */
@@ -125,14 +124,19 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
     summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
   })
 
-export const withoutTopic = (now: Survey, name: string): Survey =>
-  projectTopics(now, [{ name, partitions: 0, replicationFactor: 0 }], () => null)
+export const withoutTopics = (now: Survey, names: readonly string[]): Survey =>
+  projectTopics(
+    now,
+    names.map((name) => ({ name, partitions: 0, replicationFactor: 0 })),
+    () => null,
+  )
 
 /** Kafka deletes the offsets of groups with their topic. */
-export const withoutOffsets = (now: Survey, name: string): Survey => {
+export const projectDeletion = (now: Survey, names: readonly string[]): Survey => {
+  const deleted = new Set(names)
   const keepOthers = ({ offsets }: GroupContents) =>
-    new PartitionMap([...offsets].filter(([{ topic }]) => topic !== name))
-  return projectAccessAndGroups(now, (rights) => ({
+    new PartitionMap([...offsets].filter(([{ topic }]) => !deleted.has(topic)))
+  return projectAccessAndGroups(withoutTopics(now, names), (rights) => ({
     ...rights,
     groups: mapKnown(
       rights.groups,
@@ -154,7 +158,7 @@ export const planTopicRestore = (
     resolve: async (world) => {
       const { topic, live } = incident.value()
       const survey: ReadWorld['survey'] = async () =>
-        withoutTopic(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS]), topic)
+        withoutTopics(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS]), [topic])
       const planned = await resolveRestorePlan({ ...world, survey }, options, open, trial)
       if (!('target' in planned) || live === null) return planned
       const topics = planned.target.topics.map((each) => ({
@@ -179,13 +183,15 @@ const runAgainHint = (topic: string): string =>
   `stop the producers of ${topic} and end their transactions, ` +
   `then run the same ${nameCommand('recover')} topic again: it saves these records too`
 
+const describeUnsaved = (topic: string, count: number): string =>
+  `${topic} has ${plural(count, 'record')} that the saved copy lacks`
+
 const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): GuardRefusal | null => {
   const found = findLiveTopic(now, topic)
   if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
   const unsaved = found.target === null ? 0 : countUnsaved(found.target, found.target.shape.id === id ? ends : [])
   if (unsaved === 0) return null
-  const because = `${topic} has ${plural(unsaved, 'record')} that the saved copy lacks`
-  return buildRefusal('SAVED', because, [topic], runAgainHint(topic))
+  return buildRefusal('SAVED', describeUnsaved(topic, unsaved), [topic], runAgainHint(topic))
 }
 
 /** Kafka deletes offsets with their topic. A group that the copy could not read matters only if it has some there. */
@@ -232,6 +238,23 @@ const deleteTopicById = async (world: WriteWorld, { topic, id }: ReplacedTopic, 
   }
 }
 
+/**
+ * null: there is no such topic. The log end offsets are the last thing that kdr reads before a deletion, which a survey
+ * of many topics cannot promise. Throws `records-unsaved`.
+ */
+const readTopicExtents = async ({ backup, kafka }: WriteWorld, topic: string, signal: AbortSignal) => {
+  const [found] = (await backup.topics([topic], signal)).topics
+  if (found === undefined) return null
+  const partitions = found.partitions.map((_, partition) => ({ topic, partition }))
+  const read = async (kind: 'log-start' | 'high-watermark') => {
+    const offsets = listKnownValues((await kafka.offsets({ kind }, partitions, signal)).map(({ offset }) => offset))
+    if (offsets.length > 0 && offsets.length === partitions.length) return offsets
+    throw new KdrError(`the offsets of ${topic} could not be read`, { code: 'records-unsaved', hint: kdr('diagnose') })
+  }
+  const [starts, ends] = [await read('log-start'), await read('high-watermark')]
+  return { id: found.id, extents: ends.map((end, at) => ({ start: starts[at] ?? 0n, end })) }
+}
+
 /** How often kdr races a client that creates the topic, with auto.create.topics.enable. */
 const MAX_REPLACE_ATTEMPTS = 5
 
@@ -246,17 +269,17 @@ export const replaceTopic = async (
   let replaced = target
   for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS; attempt += 1) {
     // The survey of the guards has watched for producers, so it is more than a second old.
-    const now = await surveyUntil(world, (survey) => 'target' in findLiveTopic(survey, topic), {
-      aspects: LIVE_TOPIC_ASPECTS,
+    const live = await retry(world.clock, () => readTopicExtents(world, topic, signal), {
+      when: (error) => error instanceof KdrError,
+      every: seconds(1),
       timeout: seconds(20),
       signal,
     })
-    const refusal = checkRecordsSaved(now, replaced)
-    if (refusal !== null) throw new KdrError(refusal.because, { code: 'records-unsaved', hint: runAgainHint(topic) })
-    const found = findLiveTopic(now, topic)
-    const live = 'target' in found ? found.target : null
     if (live !== null) {
-      if (live.shape.id !== replaced.id) replaced = { topic, id: live.shape.id, ends: [] }
+      if (live.id !== replaced.id) replaced = { topic, id: live.id, ends: [] }
+      const unsaved = countUnsaved(live, replaced.ends)
+      if (unsaved > 0)
+        throw new KdrError(describeUnsaved(topic, unsaved), { code: 'records-unsaved', hint: runAgainHint(topic) })
       await deleteTopicById(world, replaced, signal)
     }
     const planned = toNewTopics(restore, getTopicPlans(restore, { topics: [topic] }))
@@ -340,6 +363,6 @@ export const replaceLiveTopic = (
     // Only a copy that kdr has read again counts.
     act: (world, target, signal) =>
       replaceTopic(world, restore, records.value().saved === null ? { ...target, ends: [] } : target, signal),
-    expect: (now, { topic }) => withoutOffsets(withoutTopic(now, topic), topic),
+    expect: (now, { topic }) => projectDeletion(now, [topic]),
     done: checkReplaced,
   })

@@ -387,6 +387,12 @@ export const withPlannedExtents = (
 export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[]): number =>
   sumBy(partitions, ({ gone }) => gone)
 
+/** A client may have created the topic with fewer partitions. A resume finds that out by resolving the step again. */
+export const toUnreadableProgress = ({ watch }: RestoreContext, detail: string): StepProgress => ({
+  state: watch === undefined ? 'unknown' : 'not-started',
+  detail,
+})
+
 /** Done when every partition ends at its planned offset. */
 export const checkLoadProgress = (
   restore: RestoreContext,
@@ -396,7 +402,7 @@ export const checkLoadProgress = (
   if (!now.contents.known) return { state: 'unknown', detail: `${TOPICS_UNREADABLE}: ${now.contents.why}` }
   const { partitions } = restore.plan.value()
   const unreadable = describeUnreadableOffsets(now, partitions)
-  if (unreadable !== null) return { state: 'unknown', detail: unreadable }
+  if (unreadable !== null) return toUnreadableProgress(restore, unreadable)
   const overfull = partitions.find((plan) => (findTargetExtent(now, plan)?.end ?? 0n) > getPlannedEndOffset(plan))
   if (overfull !== undefined && !mayHaveGrown) {
     const name = formatTargetPartition(overfull)
@@ -414,3 +420,4 @@ export const checkLoadProgress = (
 }
 
 export const LOAD_STEP_ID = 'load-data'
+export const VERIFY_STEP_ID = 'verify-restore'

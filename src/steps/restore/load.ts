@@ -35,6 +35,7 @@ import {
   sumPlannedRecords,
   sumUnloadedRecords,
   toTargetPartition,
+  toUnreadableProgress,
   withPlannedExtents,
 } from './context.ts'
 import {
@@ -156,7 +157,7 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
       ),
     done: (now) => {
       const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
-      if (unreadable !== null) return { state: 'unknown', detail: unreadable }
+      if (unreadable !== null) return toUnreadableProgress(restore, unreadable)
       const left = listPartitionsBeforeBaseOffset(restore, now).length
       return left === 0
         ? { state: 'done', detail: 'every partition begins at the offset of its first record' }

@@ -54,6 +54,7 @@ import {
   restoresData,
   restoresMetadata,
   toTargetPartition,
+  VERIFY_STEP_ID,
 } from './context.ts'
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
@@ -291,7 +292,7 @@ export const checkRestoredTopics = (
 /** `skipReason` says why the result can no longer be checked, for example because applications write again. */
 export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now: Survey) => string | null): Step =>
   inspect<RestoreCheck>({
-    id: 'verify-restore',
+    id: VERIFY_STEP_ID,
     title: 'Verify the restore',
     why: 'Every topic must have its settings, and every partition must end after its last record.',
     proves: 'recovery',
@@ -303,7 +304,7 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     resolve: async (world) => {
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
       if (nothing !== null) return { nothing }
-      const isRepeated = world.hasSettled?.('verify-restore') === true
+      const isRepeated = world.hasSettled?.(VERIFY_STEP_ID) === true
       const open = new Set(world.listOpened?.().flatMap(({ topics }) => topics))
       const wasVerified = (topic: string) => isRepeated || open.has(topic)
       const wasLoaded = isRepeated || open.size > 0 || world.hasSettled?.(LOAD_STEP_ID) === true

@@ -46,6 +46,10 @@ type AllOptions<Flags> = { readonly [Syntax in keyof Flags as OptionName<Syntax>
 /** The options that commander makes of these flags. Only those with a default are always there. */
 export type OptionsOf<Flags> = Partial<AllOptions<Flags>> & AllOptions<Pick<Flags, WithDefault<Flags>>>
 
+/** `--dry-run` for the option `dryRun`. */
+export const toFlagName = (name: string): string =>
+  `--${name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
+
 export const STREAMING_FORMATS: readonly OutputFormat[] = ['text', 'json', 'ndjson']
 
 export const collectRepeated = (value: string, before: readonly string[] | undefined): readonly string[] => [

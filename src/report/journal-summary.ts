@@ -110,11 +110,13 @@ export const describeDrillScore = ({ acknowledged, lost, problems }: JournalLine
 
 export const ESCALATE_RUNBOOK_ID = 'escalate'
 export const PRUNE_RUNBOOK_ID = 'prune-backups'
+export const RETENTION_RUNBOOK_ID = 'restore-retention'
 
-export type RunKind = 'recovery' | 'restore' | 'verification' | 'call' | 'prune' | 'job'
+export type RunKind = 'recovery' | 'restore' | 'retention' | 'verification' | 'call' | 'prune' | 'job'
 
 const RUN_KINDS: ReadonlyMap<string, RunKind> = new Map([
   ['restore-backup', 'restore'],
+  [RETENTION_RUNBOOK_ID, 'retention'],
   ['verify', 'verification'],
   [ESCALATE_RUNBOOK_ID, 'call'],
   [PRUNE_RUNBOOK_ID, 'prune'],
@@ -186,6 +188,7 @@ export const listRunCaveats = (
 const SUCCESS_LABELS: Readonly<Record<RunKind, string>> = {
   recovery: 'recovered',
   restore: 'restored',
+  retention: 'restored',
   verification: 'passed',
   call: 'delivered',
   prune: 'pruned',

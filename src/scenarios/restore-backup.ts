@@ -20,7 +20,7 @@ import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore
 import { tryTarget } from '../steps/restore/trial.ts'
 import { reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
-import { hours } from '../units.ts'
+import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 
 export const RESTORE_RUNBOOK_ID = 'restore-backup'
 
@@ -38,7 +38,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     verdict: 'complete-loss',
     symptoms: ['Topics or records are lost, and there is a backup of them'],
     // The objectives of a complete cluster loss, because the restore is its longest part.
-    objectives: { rto: hours(4), rpoRecords: 0 },
+    objectives: { rto: RESTORE_RTO_MS, rpoRecords: 0 },
     aspects: ['contents', 'rights', 'clients', 'declarations'],
     topics: () => topics(),
     steps: (options) => {

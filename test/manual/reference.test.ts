@@ -95,6 +95,7 @@ describe('docs/json.md', () => {
       'kdr/shard/1',
       'kdr/shard-plan/1',
       'kdr/restore-plan/1',
+      'kdr/restore-record/1',
       'kdr/verified-share/1',
     ]
     const schemas = found(/schema: '(kdr\/[a-z-]+\/\d+)'/g).filter((schema) => !own.includes(schema))

@@ -2,7 +2,7 @@
 // resumed run must find everything in them again.
 
 import { kdr } from '../../model/kdr-command.ts'
-import type { Instant } from '../../units.ts'
+import { formatInstant, type Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
@@ -163,6 +163,10 @@ export interface ArchiveSource {
 /** What to do after a client has written to a topic during its restore, once that client is stopped. */
 export const adviseOnForeignRecords = (): string =>
   `${kdr('recover', 'topic', 'NAME')} keeps its records, a restore with --existing recreate deletes them`
+
+/** The command for all topics that the restore of this backup has left without a retention. */
+export const formatRetentionCommand = ({ name, toTime }: Pick<RestoreOptions, 'name' | 'toTime'>): string =>
+  kdr('backup', 'restore', name, 'retention', ...(toTime === null ? [] : ['--to-time', formatInstant(toTime)]))
 
 export interface NotRestoredItem {
   /** `user alice`, `topic orders: message.format.version`, `group billing` */

@@ -7,7 +7,7 @@ import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { ProducerKind } from '../../ports/kafka-backup.ts'
-import { formatBytes, formatDuration, type Instant, plural } from '../../units.ts'
+import { type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
@@ -29,8 +29,7 @@ import {
   buildLoadModeConfigs,
   type ExpiringRecords,
   findExpiringRecords,
-  getRetentionBytes,
-  getRetentionMs,
+  describeRetention,
 } from './topic-configs.ts'
 
 export interface TopicRestorePlan {
@@ -395,14 +394,8 @@ const formatExpiryNotes = (
   const settings = new Map(topics.map(({ target, final }) => [target, final]))
   const defaults = valueOr(contents.defaults, null)
   return beyond.map(({ topic, records }) => {
-    const final = settings.get(topic) ?? {}
-    const retention = getRetentionMs(final, defaults)
-    const maxBytes = getRetentionBytes(final, defaults)
-    const limits = compact([
-      retention !== null && formatDuration(retention),
-      maxBytes !== null && `${formatBytes(maxBytes)} for each partition`,
-    ])
-    const limitSuffix = limits.length === 0 ? '' : ` of ${limits.join(' and ')}`
+    const limits = describeRetention(settings.get(topic) ?? {}, defaults)
+    const limitSuffix = limits === '' ? '' : ` of ${limits}`
     const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limitSuffix}`
     return keepOld || isDeclared?.(topic)
       ? `${message}: kdr keeps them until you agree that they expire`

@@ -1,7 +1,7 @@
 // The settings of a topic during a load and afterwards. During the load, Kafka must not delete, compact or refuse old
 // records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this cluster cannot accept,
 // and records that exceed the retention of their topic: Kafka would delete them minutes after the restore.
-import { pick, sumBy } from '../../collections.ts'
+import { compact, pick, sumBy } from '../../collections.ts'
 import { LOAD_MARKER } from '../../model/contents.ts'
 import { days, formatBytes, formatDuration, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
 import type { NotRestoredItem } from './options.ts'
@@ -202,6 +202,24 @@ export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfi
   const ms = Number(configs['retention.ms'] ?? getDefaultRetentionMs(defaults))
   return ms < 0 ? null : ms
 }
+
+/** `7 d and 1 GiB for each partition`; empty without a limit. */
+export const describeRetention = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): string => {
+  const [age, size] = [getRetentionMs(configs, defaults), getRetentionBytes(configs, defaults)]
+  return compact([
+    age !== null && formatDuration(age),
+    size !== null && `${formatBytes(size)} for each partition`,
+  ]).join(' and ')
+}
+
+export const UNLIMITED_RETENTION = { 'retention.ms': '-1', 'retention.bytes': '-1' }
+export const RETENTION_KEYS: readonly string[] = Object.keys(UNLIMITED_RETENTION)
+
+export const hasUnlimitedRetention = (current: ReadonlyMap<string, string | null>): boolean =>
+  Object.entries(UNLIMITED_RETENTION).every(([key, value]) => current.get(key) === value)
+
+export const pickRetention = (configs: Readonly<Record<string, string | null>>): TopicConfigValues =>
+  Object.fromEntries(RETENTION_KEYS.flatMap((key) => (configs[key] ? [[key, configs[key]]] : [])))
 
 export interface ExpiringRecords {
   readonly records: number

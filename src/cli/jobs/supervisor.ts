@@ -22,26 +22,31 @@ import {
   type PodInvocation,
   type WorkerCommand,
 } from './job-spec.ts'
+import { choosePodPolicy } from './pod-policy.ts'
 
 /** How long the API server may take to create a Job. */
 export const JOB_API_TIMEOUT_MS: Millis = seconds(30)
 
 export type JobSupervisor = ReturnType<typeof createJobSupervisor>
 
-/** `note` shows a line that stays. */
+/** `note` shows a line that stays. `refreshSettings` runs before each Job. */
 export const createJobSupervisor = (
   runner: JobRunner,
   settings: KdrPodSettings,
   actor: Pick<LocalState['actor'], 'user' | 'host'>,
   note: (text: string) => void,
+  refreshSettings = async () => settings,
 ) => ({
   runner,
   settings,
   note,
 
   /** Not interruptible: after Ctrl-C, kdr must know whether the Job exists. */
-  start: (job: string, command: WorkerCommand) =>
-    runner.start(buildJobManifest(job, command, settings, actor), AbortSignal.timeout(JOB_API_TIMEOUT_MS)),
+  start: async (job: string, command: WorkerCommand) =>
+    runner.start(
+      buildJobManifest(job, command, await refreshSettings(), actor),
+      AbortSignal.timeout(JOB_API_TIMEOUT_MS),
+    ),
 
   follow: <T>(
     job: string,
@@ -86,6 +91,7 @@ const requireSharedStore = async (
   runner: JobRunner,
   { folder }: KdrPodSettings,
   signal: AbortSignal,
+  checksClaim = true,
 ): Promise<void> => {
   if (folder === null) return
   const { path, claim } = folder
@@ -95,6 +101,7 @@ const requireSharedStore = async (
       'use a bucket (--store s3://bucket/prefix), or name a ReadWriteMany volume claim that has the folder: ' +
         '--claim NAME',
     )
+  if (!checksClaim) return
   const modes = await runner.claimModes(claim, signal)
   if (modes?.includes('ReadWriteMany') === true) return
   const why =
@@ -109,6 +116,8 @@ interface JobSupervisorRequest extends Pick<JobTask<unknown>, 'store' | 'note'> 
   readonly hint: string
   /** kdr only follows a Job that exists, so it does not check the store. */
   readonly onlyFollows?: boolean
+  /** The run builds the namespace first, so its policy and the volume claim count only when a Job starts. */
+  readonly isRebuild?: boolean
   /** With it, kdr starts and removes Jobs only while it is the coordinator. */
   readonly lock?: CoordinatorLock
 }
@@ -124,14 +133,20 @@ export const openJobSupervisor = async (
   if (runner === null) throw usageError(`${chosen.name} does not run on Kubernetes`, request.hint)
   try {
     await requireJobPermissions(chosen.name, runner, interruption.signal)
-    const seen = request.onlyFollows ? null : await runner.policy(interruption.signal)
+    const seen = request.onlyFollows || request.isRebuild ? null : await runner.policy(interruption.signal)
     const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT, seen)
-    if (!request.onlyFollows) await requireSharedStore(runner, settings, interruption.signal)
+    if (!request.onlyFollows) await requireSharedStore(runner, settings, interruption.signal, !request.isRebuild)
+    const refreshSettings = async (): Promise<KdrPodSettings> => {
+      if (!request.isRebuild) return settings
+      await requireSharedStore(runner, settings, interruption.signal)
+      return { ...settings, policy: choosePodPolicy(invocation.options, await runner.policy(interruption.signal)) }
+    }
     return createJobSupervisor(
       request.lock?.guard(runner) ?? runner,
       settings,
       (await openLocalState(env)).actor,
       request.note,
+      refreshSettings,
     )
   } catch (error) {
     runner.close()

@@ -40,6 +40,7 @@ const OUTCOME_LABELS: Readonly<Record<PlainWord<JournalOutcome>, string>> = {
 
 /** An older kdr wrote `recovered` for these runs, too. */
 const SUCCESS_LABELS: Partial<Readonly<Record<RunKind, string>>> = {
+  retention: 'DONE: the topics have their retention again',
   verification: 'PASSED',
   call: 'DELIVERED',
   prune: 'DONE',

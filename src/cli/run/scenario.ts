@@ -1,7 +1,5 @@
-// Prepares a scenario for a run: finds it by name, builds its options from the command line and the cluster's
-// configuration, and gives it the archives that it restores a lost cluster from.
-
-import { findNewestBackedUpLogs } from '../../backup/choose/newest-logs.ts'
+// Prepares a scenario for a run: finds it by name, and builds its options from the command line and the cluster's
+// configuration.
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
@@ -11,23 +9,14 @@ import {
   findRedactedText,
   restoreRedactedOptions,
 } from '../../engine/journal-values.ts'
-import type { Runbook } from '../../engine/step.ts'
-import { hasCode, usageError } from '../../errors.ts'
+import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
-import {
-  loadRunbook,
-  NO_SCENARIO_SOURCES,
-  type RecoveryOptions,
-  type Scenario,
-  type ScenarioSources,
-} from '../../scenarios/scenario.ts'
-import type { Instant } from '../../units.ts'
-import { RESTORE_FLAGS } from '../commands/backup/restore/flags.ts'
-import type { Invocation } from '../invocation.ts'
-import { chooseBackupStore, createLazyArchiveSource, withStore } from '../wiring/backup-store.ts'
+import type { RecoveryOptions, Scenario } from '../../scenarios/scenario.ts'
+import { RESTORE_FLAG_NAMES } from '../commands/backup/restore/flags.ts'
+import { toFlagName } from '../flags.ts'
 import type { World } from '../wiring/world-type.ts'
 
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
@@ -42,8 +31,6 @@ export const resolveScenario = (id: string | undefined): Scenario => {
   )
 }
 
-const toFlagName = (name: string): string => `--${name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
-
 /** The options that every scenario gets from the command line; the others name files, which kdr recover reads. */
 export interface ScenarioFlagValues {
   readonly broker?: number
@@ -52,7 +39,7 @@ export interface ScenarioFlagValues {
 
 const listScenarioFlags = ({ flags, rebuilds }: Scenario): readonly string[] => [
   ...Object.keys(flags).map(toFlagName),
-  ...(rebuilds ? Object.keys(RESTORE_FLAGS).map((syntax) => syntax.replace(/ .*/, '')) : []),
+  ...(rebuilds ? RESTORE_FLAG_NAMES : []),
 ]
 
 /** Rejects flags of other scenarios before the survey, because they would have no effect. Throws `usageError`. */
@@ -117,77 +104,8 @@ export const buildResumedOptions = async (
   throw usageError(`the run needs the URL ${missingUrl}, but the configuration no longer has it`, hint, 'url-lacking')
 }
 
-/** The report that a scenario adds to the result of its run; undefined: it has none. */
-export const openScenarioReport = async ({ terminal }: Invocation, { subject, rebuilds }: Scenario) => {
-  if (rebuilds === true) return (await import('./data-recovery.ts')).createRebuildReporter(terminal.columns)
-  return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
-}
-
 /** A run on a KRaft cluster does not speak of ZooKeeper. */
 export const withClusterTitle = (entry: Scenario, { ports }: Pick<World, 'ports'>): Scenario =>
   ports.coordination === null
     ? { ...entry, title: entry.kraftTitle ?? entry.title, symptoms: entry.kraftSymptoms ?? entry.symptoms }
     : entry
-
-interface ScenarioRun {
-  readonly entry: Scenario
-  readonly options: RecoveryOptions
-  /** Of a resumed run: when it began, and the store that it was given. */
-  readonly began?: Instant | undefined
-  readonly store?: string | undefined
-}
-
-/** A wrong store must not block the recovery of a broker: it fails only the comparison with the newest backup. */
-const buildDiskRecoverySources = (
-  invocation: Invocation,
-  { ports: { clock } }: World,
-  { began = clock.now(), store }: ScenarioRun,
-): ScenarioSources => {
-  try {
-    const chosen = chooseBackupStore({ ...invocation, options: { ...invocation.options, ...omitUndefined({ store }) } })
-    return {
-      ...NO_SCENARIO_SOURCES,
-      findNewestBackup: (clusterId, signal) =>
-        withStore(chosen, (opened) => findNewestBackedUpLogs(opened, clusterId, { began, now: clock.now() }, signal)),
-    }
-  } catch (error) {
-    return {
-      ...NO_SCENARIO_SOURCES,
-      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error) }),
-    }
-  }
-}
-
-/** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
-export const withScenarioRunbook = async <T>(
-  invocation: Invocation,
-  world: World,
-  run: ScenarioRun,
-  use: (scenario: Runbook<RecoveryOptions>) => Promise<T>,
-): Promise<T> => {
-  const { entry, options } = run
-  if (options.data !== undefined) {
-    const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(
-      invocation,
-      options.data.store,
-    )
-    return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore })).finally(close)
-  }
-  const backup = options.rebuild?.backup ?? null
-  if (backup === null)
-    return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(invocation, world, run)))
-  const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
-  const archives = createLazyArchiveSource(invocation, backup.store)
-  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store)
-  try {
-    const { passwordOf } = NO_SCENARIO_SOURCES
-    const sources = {
-      openStore,
-      archives: withNextBestBackupHint(archives, invocation, world, backup),
-      passwordOf: world.settings.scramPassword ?? passwordOf,
-    }
-    return await use(await loadRunbook(entry, sources))
-  } finally {
-    await Promise.all([archives.close(), close()])
-  }
-}

@@ -1,5 +1,7 @@
 // The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as
 // PASS. `null` leaves the check out where it does not apply.
+import type { ChainCosts } from '../../backup/restore/costs.ts'
+import type { RestoreForecast } from '../../backup/restore/forecast.ts'
 import { omitUndefined, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -55,6 +57,19 @@ export interface BackupFacts {
   } | null
 }
 
+export interface RestoreFacts extends ChainCosts {
+  readonly forecast: RestoreForecast
+}
+
+/** A topic that a restore of `backup` has left without a retention. */
+export interface HeldRetentionFacts {
+  readonly topic: string
+  readonly backup: string
+  readonly toTime: Instant | null
+  /** It still has none. */
+  readonly isHeld: boolean
+}
+
 export interface DrillFacts {
   readonly scenario: string
   /** The last one that ended with a verified recovery; null: none. */
@@ -74,6 +89,9 @@ export interface ReadinessFacts {
   /** When kdr's own client certificate expires; null: it has none. */
   readonly loginUntil: Instant | null
   readonly backups: Known<BackupFacts>
+  /** A restore of the last backup; omitted: there is none, or kdr has not opened it. */
+  readonly restore?: Known<RestoreFacts>
+  readonly heldRetention?: Known<readonly HeldRetentionFacts[]>
   readonly drills: readonly DrillFacts[]
   /** Why kdr cannot see the drills of other machines; omitted: it can. */
   readonly drillsUnseen?: string

@@ -17,6 +17,7 @@ import {
 import { CLUSTER_READINESS_CHECKS, TOPIC_READINESS_CHECKS } from './cluster.ts'
 import { PAIR_READINESS_CHECKS } from './pair.ts'
 import { PLATFORM_READINESS_CHECKS } from './platform.ts'
+import { RESTORE_READINESS_CHECKS } from './restore.ts'
 
 // What a recovery would rely on, and whether it was tested recently: backups, their verification, and drills.
 
@@ -133,6 +134,7 @@ const READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
   { id: 'protect', title: 'kdr protect', severity: 'medium', evaluate: checkProtection },
   { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
+  ...RESTORE_READINESS_CHECKS,
   { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },
 ]
 export const READINESS_CHECK_IDS: readonly string[] = READINESS_CHECKS.map(({ id }) => id)
@@ -157,6 +159,7 @@ const RESULT_RANK = { FAIL: 0, UNKNOWN: 1, NOT_CHECKED: 2, PASS: 3 } as const
 /** What a check needs that a service may not offer, by the id of the check. */
 const CAPABILITY_BY_CHECK: Readonly<Record<string, Capability>> = {
   disks: 'diskSizes',
+  'restore-space': 'diskSizes',
   throttles: 'reassignments',
   'quorum-size': 'quorum',
   'min-isr': 'minIsr',

@@ -1,4 +1,5 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
+import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import {
   type DiagnosisRule,
   doesBrokerAnswer,
@@ -107,7 +108,7 @@ export const completeLossScenario: Scenario = {
     'ZooKeeper ensemble or controller quorum also down',
     'Complete data loss scenario',
   ],
-  objectives: { rto: hours(4), rpoRecords: 0, rpoWindow: hours(1) },
+  objectives: { rto: RESTORE_RTO_MS, rpoRecords: 0, rpoWindow: hours(1) },
   flags: {
     gone: 'nodes whose disks are lost for good, by id, name or data directory',
     backup: 'the backup to restore: its name, its path, or latest (default: the newest complete backup)',

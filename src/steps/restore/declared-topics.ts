@@ -211,7 +211,8 @@ const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>
     done: (now, target) => checkManaged(now, target, true),
   })
 
-const manageExpiringTopics = (id: string, planReturns: ReturnPlanner): Step =>
+/** `isExpiryWanted`: with --restore-retention, `--accept-loss all` covers these partitions too. */
+const manageExpiringTopics = (id: string, planReturns: ReturnPlanner, isExpiryWanted = false): Step =>
   act<ManageTarget & { readonly losses: readonly DeclaredLoss[] }>({
     ...buildManageParts(true),
     id,
@@ -223,6 +224,7 @@ const manageExpiringTopics = (id: string, planReturns: ReturnPlanner): Step =>
       partitions: losses.flatMap(({ topic, partitions }) =>
         partitions.map((partition) => formatPartition({ topic, partition })),
       ),
+      ...(isExpiryWanted && { allPartitions: true }),
       statement: losses.map(
         ({ topic, records, because }) => `${topic}: up to ${plural(records, 'record')}; ${because}`,
       ),
@@ -246,7 +248,11 @@ const manageExpiringTopics = (id: string, planReturns: ReturnPlanner): Step =>
 
 export const manageTopics = (restore: RestoreContext, { isRebuilt = false } = {}): readonly Step[] => [
   manageHarmlessTopics('manage-topics', planRestoredReturns(restore, isRebuilt)),
-  manageExpiringTopics('manage-expiring-topics', planRestoredReturns(restore, isRebuilt)),
+  manageExpiringTopics(
+    'manage-expiring-topics',
+    planRestoredReturns(restore, isRebuilt),
+    restore.options.restoreRetention,
+  ),
 ]
 
 /** After a rebuild on kept volumes, which restores nothing. */

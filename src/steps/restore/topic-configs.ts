@@ -2,7 +2,14 @@
 // Restored records may be beyond their topic's retention, by age or by size. kdr then holds the retention settings back
 // until an operator accepts the loss.
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
-import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
+import { formatRetentionCommand } from '../../backup/restore/options.ts'
+import {
+  diffTopicConfigs,
+  hasUnlimitedRetention,
+  pickRetention,
+  RETENTION_KEYS,
+  UNLIMITED_RETENTION,
+} from '../../backup/restore/topic-configs.ts'
 import { pick, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -27,12 +34,6 @@ import {
   restoresData,
 } from './context.ts'
 import { getTopicPlans, type RestoreTopicsTarget, withTopicOverrides } from './topics.ts'
-
-const RETENTION_KEYS: readonly string[] = ['retention.ms', 'retention.bytes']
-const UNLIMITED_RETENTION = { 'retention.ms': '-1', 'retention.bytes': '-1' }
-
-const hasUnlimitedRetention = (current: ReadonlyMap<string, string | null>): boolean =>
-  Object.entries(UNLIMITED_RETENTION).every(([key, value]) => current.get(key) === value)
 
 /** Also true if the settings could not be read: that is no proof that the topic has its retention again. */
 const mayHaveSuspendedRetention = ({ contents }: Survey, topic: string): boolean => {
@@ -72,7 +73,7 @@ type TopicConfigChanges = Readonly<Record<string, string | null>>
  * Changes the settings of these topics. Throws `settings-refused` with the refused ones, after it has changed the
  * others.
  */
-const alterTopicConfigs = async (
+export const alterTopicConfigs = async (
   { change }: WriteWorld,
   changesByTopic: ReadonlyMap<string, TopicConfigChanges>,
   signal: AbortSignal,
@@ -86,7 +87,7 @@ const alterTopicConfigs = async (
 }
 
 /** A null among the changes: the settings of that topic could not be read. */
-const checkConfigsChanged = (
+export const checkConfigsChanged = (
   changes: readonly (TopicConfigChanges | null)[],
   done: string,
   describeLeft: (left: number) => string,
@@ -226,10 +227,8 @@ export const restoreTopicConfigs = (
   })
 
 /** The retention of the topic in the backup, or else the default of the cluster. */
-const getBackupRetention = (restore: RestoreContext, topic: string): Readonly<Record<string, string>> => {
-  const final = indexTopicPlans(restore.plan.value()).get(topic)?.final ?? {}
-  return Object.fromEntries(RETENTION_KEYS.flatMap((key) => (final[key] === undefined ? [] : [[key, final[key]]])))
-}
+const getBackupRetention = (restore: RestoreContext, topic: string): Readonly<Record<string, string>> =>
+  pickRetention(indexTopicPlans(restore.plan.value()).get(topic)?.final ?? {})
 
 const computeRetentionChanges = (restore: RestoreContext, now: Survey, topic: string): TopicConfigChanges | null => {
   const current = findTopicOverrides(now, topic)
@@ -277,7 +276,8 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
       return {
         sentence: `restore the retention of ${joinTruncated(names)} and let older records expire`,
         changes: ['if you decline, these topics keep every restored record'],
-        commands: names.slice(0, 5).map(formatCommand),
+        // The end of a run that has left this step out prints the first command.
+        commands: [formatRetentionCommand(restore.options), ...names.slice(0, 5).map(formatCommand)],
       }
     },
     act: async (world, { topics }, signal) => {

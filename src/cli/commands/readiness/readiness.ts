@@ -38,7 +38,9 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import { chooseBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
+import { readRestoreRecords } from '../../run/restore-records.ts'
+import { readHeldRetention, readRestoreFacts } from './restore-facts.ts'
+import { chooseBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -154,7 +156,30 @@ export const buildReadinessLimits = ({ settings }: Pick<World, 'settings'>): Rea
   }
 }
 
-const gatherReadinessFacts = async (invocation: Invocation, world: World): Promise<ReadinessFacts> => {
+type ReadinessInvocation = InvocationOf<typeof spec>
+
+/** Metrics leave out the costs: to open a large chain every minute would be too much work. */
+const gatherRestoreFacts = async (
+  invocation: ReadinessInvocation,
+  { ports, surveyTimeout }: World,
+  { survey, backups }: Pick<ReadinessFacts, 'survey' | 'backups'>,
+): Promise<Pick<ReadinessFacts, 'restore' | 'heldRetention'>> => {
+  const { signal } = invocation.interruption
+  // The check of the backup reports a store that does not answer.
+  const chosen = backups.known ? chooseBackupStore(invocation) : null
+  const records = await readRestoreRecords(invocation, chosen)
+  const heldRetention = await readOrUnknown(signal, 'DescribeConfigs', () =>
+    readHeldRetention(ports.kafka, survey, records, ports.clock.deadline(surveyTimeout, signal)),
+  )
+  const last = backups.known ? backups.value.last : null
+  if (chosen === null || last === null || invocation.options.format === 'prometheus') return { heldRetention }
+  const restore = await readFromStore(invocation, async (store) =>
+    readRestoreFacts({ store, keyring: await loadDecryptionKeys(chosen) }, last.name, records, signal),
+  )
+  return { heldRetention, restore }
+}
+
+const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: World): Promise<ReadinessFacts> => {
   const { signal } = invocation.interruption
   const { ports, settings } = world
   const readWithTimeout = <T>(by: string, work: (until: AbortSignal) => Promise<T>) =>
@@ -186,6 +211,7 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
     servers: facts,
     loginUntil: getClientCertExpiry(world),
     backups,
+    ...(await gatherRestoreFacts(invocation, world, { survey, backups })),
     ...drills,
     ...(pair.known ? pair.value && { pair: known(pair.value, pair.by) } : { pair }),
     limits: buildReadinessLimits({ settings }),
@@ -272,7 +298,7 @@ const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, Ex
 
 /** Opens a world, judges the cluster once, calls `work`, and closes the world again. */
 const withReadiness = <T>(
-  invocation: Invocation,
+  invocation: ReadinessInvocation,
   work: (world: World, facts: ReadinessFacts, judged: readonly ReadinessResult[]) => Promise<T>,
 ): Promise<T> =>
   withWorld(invocation, 'read', async (world) => {
@@ -285,7 +311,7 @@ const withReadiness = <T>(
 /**
  * Exits 0 even with findings, which are in the metrics: a timer that fails every minute would only hide real failures.
  */
-const publishMetrics = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName> => {
   const { terminal, interruption, env } = invocation
   const { file, serve: port } = invocation.options
   const text = () =>
@@ -304,7 +330,7 @@ const publishMetrics = async (invocation: InvocationOf<typeof spec>): Promise<Ex
   return 'ok'
 }
 
-export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+export const run = async (invocation: ReadinessInvocation): Promise<ExitName> => {
   const { terminal } = invocation
   const { file, serve, format } = invocation.options
   if (file !== undefined && serve !== undefined)
@@ -325,6 +351,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
         takenAt: formatInstant(facts.survey.takenAt),
         outcome,
         checks: judged,
+        forecast: facts.restore?.known ? facts.restore.value.forecast : null,
       })
     else
       printLines(

@@ -37,6 +37,7 @@ import {
   resolveBackupName,
   withStore,
 } from '../../wiring/backup-store.ts'
+import { readMeasuredLoads } from '../../run/restore-records.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { type RestoreFlagValues, readRestoreFlags } from '../backup/restore/flags.ts'
 import { buildBackupCriteria } from './choose-backup.ts'
@@ -143,6 +144,7 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
         toTime: criteria.toTime,
         // The operator named this archive of the old script, which accepts its losses.
         acceptLossy: selected.defect?.kind === 'old-script',
+        measuredLoads: await readMeasuredLoads(invocation, chosen),
         ...(restoreRetention && { restoreRetention }),
       }
       const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options

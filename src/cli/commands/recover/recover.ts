@@ -8,14 +8,9 @@ import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { isInClusterRequested } from '../../jobs/job-spec.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
-import {
-  buildScenarioOptions,
-  openScenarioReport,
-  resolveScenario,
-  validateScenarioFlags,
-  withScenarioRunbook,
-} from '../../run/scenario.ts'
-import { buildRehearsalDeps, buildRunDeps, openRunSession } from '../../run/session.ts'
+import { buildScenarioOptions, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
+import { buildRehearsalDeps, buildRunDeps } from '../../run/session.ts'
+import { openScenarioSession } from '../../run/scenario-session.ts'
 import type { Terminal } from '../../terminal.ts'
 import { openLocalFileReader, openWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -76,8 +71,7 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
   const world = assumed ?? (await openWorld(invocation, dryRun ? 'read' : 'write'))
   if (world.settings.platform.kind === 'none' && entry.subject === undefined)
     return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
-  const report = await openScenarioReport(invocation, entry)
-  const session = await openRunSession(invocation, world, dryRun, report)
+  const session = await openScenarioSession(invocation, world, entry, { dryRun })
   try {
     if (backup !== undefined && 'schemas' in entry.flags) {
       const { extractBackupSchemas } = await import('../../wiring/backup-schemas.ts')
@@ -88,17 +82,16 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
         ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) }
         : {}
     const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild, ...data })
-    return await withScenarioRunbook(invocation, world, { entry, options }, async (scenario) => {
+    return await session.run(options, async (scenario, runWorld) => {
       if (dryRun) {
         const { rehearse } = await import('../../../engine/rehearsal.ts')
         const deps = buildRehearsalDeps(invocation, world, session, scenario, options)
-        return session.finish(await rehearse({ ...deps, assumesFailure: assumed !== undefined }))
+        return rehearse({ ...deps, assumesFailure: assumed !== undefined })
       }
       const { executeRun } = await import('../../../engine/runner.ts')
-      const result = await executeRun(
-        await buildRunDeps(invocation, world, session, { scenario, options, need: entry.need(options) }),
+      return executeRun(
+        await buildRunDeps(invocation, runWorld, session, { scenario, options, need: entry.need(options) }),
       )
-      return session.finish(result)
     })
   } finally {
     session.close()

@@ -33,8 +33,11 @@ import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { printWrapped } from '../../output/text.ts'
 import { runPairMove } from '../../run/pair.ts'
-import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
-import { buildRunDeps, openRunSession } from '../../run/session.ts'
+import { buildResumedOptions, resolveScenario } from '../../run/scenario.ts'
+import { buildRunDeps } from '../../run/session.ts'
+import { openScenarioSession } from '../../run/scenario-session.ts'
+import { runRetentionRestore } from '../backup/restore/retention.ts'
+import { RETENTION_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import { findStoreOfRun } from '../../run/store-of-run.ts'
 import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
 import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
@@ -148,14 +151,16 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   if (store !== undefined) refineCommandSelection({ store })
   if (id === RESTORE_RUNBOOK_ID)
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
+  if (id === RETENTION_RUNBOOK_ID)
+    return runRetentionRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
   if (isPairRunKind(id)) {
     const request = { ...(decodeJournalValue(options) as PairRunOptions), kind: id }
     return runPairMove(runInvocation, await selectPair(runInvocation, cluster), request, { resumed })
   }
   const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
-  const report = await openScenarioReport(runInvocation, entry)
-  const session = await openRunSession(runInvocation, world, false, report)
+  const began = past.started === null ? undefined : parseInstant(past.started.at)
+  const session = await openScenarioSession(runInvocation, world, entry, { began, store })
   try {
     session.recall(past.lines)
     const given = await buildResumedOptions(options, world.settings, entry)
@@ -163,19 +168,12 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     if (given.rebuild?.fromBackup !== undefined)
       await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
     const need = entry.need(given)
-    const began = past.started === null ? undefined : parseInstant(past.started.at)
-    return await withScenarioRunbook(
-      runInvocation,
-      world,
-      { entry, options: given, began, store },
-      async (scenario) => {
-        const result = await executeRun(
-          await buildRunDeps(runInvocation, world, session, { scenario, options: given, need, resumed }),
-          past.run,
-          isFromColleague(past) ? relocateDeployment(world) : undefined,
-        )
-        return session.finish(result)
-      },
+    return await session.run(given, async (scenario, runWorld) =>
+      executeRun(
+        await buildRunDeps(runInvocation, runWorld, session, { scenario, options: given, need, resumed }),
+        past.run,
+        isFromColleague(past) ? relocateDeployment(world) : undefined,
+      ),
     )
   } finally {
     session.close()

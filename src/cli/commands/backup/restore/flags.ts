@@ -40,6 +40,8 @@ export const RESTORE_FLAGS = {
   },
 } as const
 
+export const RESTORE_FLAG_NAMES = Object.keys(RESTORE_FLAGS).map((syntax) => syntax.replace(/ .*/, ''))
+
 /** kdr recover topic has --to-time and --retained-only too, with a help of its own. */
 export type RestoreFlagValues = CommonOptions &
   OptionsOf<typeof RESTORE_FLAGS> & { readonly toTime?: Instant; readonly retainedOnly?: boolean }

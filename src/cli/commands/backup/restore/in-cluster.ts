@@ -28,6 +28,8 @@ interface RestoreJobContext {
   readonly jobs: JobSupervisor
   readonly backup: string
   readonly workers: number
+  /** Pods read the whole backup before they load, whichever step starts them. */
+  readonly verifiesAlways?: boolean
 }
 
 /** `--follow` does not accept these names: a kdr that follows a Job removes it at its end. */
@@ -164,7 +166,7 @@ export class RestorePods implements RestoreWorkerPods {
   async start(run: string, report: (detail: string) => void, signal: AbortSignal, verifies = false): Promise<void> {
     if (this.#loading !== null && typeof this.#loading.state === 'string') return
     const { jobs } = this.#context
-    if (verifies) await verifyBackupInPods(this.#context, run, report, signal)
+    if (verifies || this.#context.verifiesAlways) await verifyBackupInPods(this.#context, run, report, signal)
     report('waiting for the first pod')
     const running = await jobs.listRunning(getRestoreJobName('load', ''), 'other pods load a restore', signal)
     for (const { job, by } of running)
@@ -253,6 +255,8 @@ interface RestoreCoordinator {
   readonly backup: string
   readonly pods: RestorePodOptions
   readonly lock: CoordinatorLock
+  readonly isRebuild: boolean
+  readonly verifiesAlways: boolean
   readonly note: (text: string) => void
 }
 
@@ -260,7 +264,7 @@ interface RestoreCoordinator {
 export const openRestoreJobs = async (
   invocation: Invocation,
   world: World,
-  { chosen, backup, pods, lock, note }: RestoreCoordinator,
+  { chosen, backup, pods, lock, note, isRebuild, verifiesAlways }: RestoreCoordinator,
 ) => {
   const { workers, ...flags } = pods
   // A resumed run has the flags in its journal.
@@ -271,10 +275,12 @@ export const openRestoreJobs = async (
       ...Object.fromEntries(Object.entries(flags).filter(([, value]) => value !== null)),
     },
   }
-  const hint = `on machines of your own, start ${kdr('backup', 'restore', 'NAME', 'all', '--shard', '1/4')} on one, and so on`
-  const jobs = await openJobSupervisor(given, world, { store: chosen, note, hint, lock })
+  const hint = isRebuild
+    ? 'without --in-cluster, this machine loads the records'
+    : `on machines of your own, start ${kdr('backup', 'restore', 'NAME', 'all', '--shard', '1/4')} on one, and so on`
+  const jobs = await openJobSupervisor(given, world, { store: chosen, note, hint, lock, isRebuild })
   return {
-    loaders: new RestorePods({ jobs, backup, workers }),
+    loaders: new RestorePods({ jobs, backup, workers, verifiesAlways }),
     close: () => jobs.runner.close(),
   }
 }

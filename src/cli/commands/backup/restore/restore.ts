@@ -19,7 +19,7 @@ import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../../../report/history.ts'
 import { buildRestoreRunbook, RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
-import { formatInstant, type Millis, minutes } from '../../../../units.ts'
+import type { Millis } from '../../../../units.ts'
 import {
   APPROVAL_FLAGS,
   type ApprovalOptions,
@@ -33,7 +33,9 @@ import {
   STREAMING_FORMATS,
 } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
-import { CoordinatorLock } from '../../../jobs/follow-job.ts'
+import { openLoadSharing } from '../../../run/load-sharing.ts'
+import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
+import { rejectLoadFlags, runRetentionRestore } from './retention.ts'
 import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
@@ -51,7 +53,7 @@ import {
   withStore,
 } from '../../../wiring/backup-store.ts'
 import { identifyCluster } from '../../../wiring/latest-backup.ts'
-import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
+import { type LocalState, openWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
@@ -61,8 +63,10 @@ export const spec = defineCommand({
   arguments: {
     ...BACKUP_ARGUMENT,
     what: {
-      help: 'metadata: topics, ACLs and quotas; data: records and consumer groups',
-      choices: ['metadata', 'data', 'all'],
+      help:
+        'metadata: topics, ACLs and quotas; data: records and consumer groups; ' +
+        'retention: only the retention that a complete loss has left off',
+      choices: ['metadata', 'data', 'all', 'retention'],
     },
   },
   flags: {
@@ -98,6 +102,7 @@ export const spec = defineCommand({
   examples: [
     'kdr backup restore latest all --dry-run',
     'kdr backup restore full_backup_20261123_031500 metadata --cluster new',
+    'kdr backup restore full_backup_20261123_031500 retention --cluster prod',
     'kdr backup restore full_backup_20261123_031500 data --cluster new',
     "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",
     'kdr backup restore latest all --cluster new --non-interactive --allow change --output json',
@@ -116,9 +121,9 @@ type RestoreInvocation = InvocationOf<typeof spec>
  */
 type InterruptedRestore = { readonly resume: RunSummary } | { readonly takeOver: string } | null
 
-/** The notes on other backups change with every merge. */
+/** The notes on other backups change with every merge, and the measured loads with every restore. */
 const isSameRestore = (journalled: unknown, options: RestoreOptions): boolean => {
-  const notes = { earlierTopics: null, otherBackups: null }
+  const notes = { earlierTopics: null, otherBackups: null, measuredLoads: null }
   return isDeepStrictEqual({ ...(journalled as object), ...notes }, { ...options, ...notes })
 }
 
@@ -211,9 +216,6 @@ export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name
   }
 }
 
-/** How long the coordinator waits for a shard that loads nothing. A broker failover takes less. */
-const SHARD_STALL_TIMEOUT_MS: Millis = minutes(10)
-
 /** Also that of kdr runs resume, which has no --shard-timeout. */
 type CoordinatorInvocation = Invocation<ApprovalOptions & { readonly shardTimeout?: Millis }>
 
@@ -225,48 +227,32 @@ const openRestoreSession = async (
   dryRun: boolean,
 ) => {
   const store = await openBackupStore(chosen, { create: false })
-  const { pods } = options
   try {
     const source = await createArchiveSource(chosen, store, { dryRun })
     const baseWorld = await openWorld(invocation, dryRun ? 'read' : 'write')
-    const lock = new CoordinatorLock(baseWorld.lock)
+    const session = await openRunSession(invocation, baseWorld, dryRun, report)
+    const shared = await openLoadSharing(invocation, baseWorld, { session, chosen, store, options })
+    const { lock, loaders, sharing, close: settlePods } = shared
     const world = { ...baseWorld, lock }
-    const session = await openRunSession(invocation, world, dryRun, report)
-    const note = (text: string): void =>
-      session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
-    const coordinator = pods && { chosen, backup: options.name, pods, lock, note }
-    const jobs =
-      coordinator === undefined
-        ? null
-        : await (await import('./in-cluster.ts')).openRestoreJobs(invocation, world, coordinator)
     const findInterrupted = async (): Promise<InterruptedRestore> => {
       const { signal } = invocation.interruption
       const killed = await findKilledRestore(world, session.localState, options, signal)
-      if (killed !== null || jobs === null) return killed
+      if (killed !== null || loaders === undefined) return killed
       const detached = await findDetachedRestore(
         world,
         session.localState,
         options,
-        (run) => jobs.loaders.hasRemainingPods(run, signal),
+        (run) => loaders.hasRemainingPods(run, signal),
         signal,
       )
       return detached && { resume: detached }
     }
-    /** Removes the pods that load the records, or lets them continue. Call it before the result is printed. */
-    const settlePods = async (): Promise<void> => jobs?.loaders.end(invocation)
     const close = async (): Promise<void> => {
       await settlePods()
-      jobs?.close()
       session.close()
       await Promise.allSettled([store.close(), world.close()])
     }
-    const markers = { store, processes: await loadLocalProcesses() }
-    const takeoverTimeout = invocation.options.shardTimeout ?? SHARD_STALL_TIMEOUT_MS
-    const scenario = buildRestoreRunbook(source, {
-      markers,
-      takeoverTimeout,
-      ...(jobs === null ? {} : { loaders: jobs.loaders }),
-    })
+    const scenario = buildRestoreRunbook(source, sharing)
     return { world, session, scenario, findInterrupted, settlePods, close }
   } catch (error) {
     await store.close()
@@ -289,10 +275,12 @@ const coordinateRestore = async (
   work: (opened: RestoreSession) => Promise<RunResult>,
 ): Promise<ExitName> => {
   const report = createRestoreReporter(options, invocation.terminal.columns)
-  const opened = await openRestoreSession(invocation, chosen, options, report, dryRun)
+  const forecast = createForecastWatch()
+  const opened = await openRestoreSession(invocation, chosen, options, forecast.addTo(report), dryRun)
   try {
-    const result = await work(opened)
+    const result = await work({ ...opened, scenario: forecast.watch(opened.scenario) })
     await opened.settlePods()
+    await shareRestoreRecord(invocation, options.store, result.run)
     return opened.session.finish(result)
   } finally {
     await opened.close()
@@ -380,6 +368,7 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   // Checks the flags before the survey, so that a typing error fails at once.
   parseForcedGuards(invocation)
   parseGrants(invocation)
+  if (what === 'retention') rejectLoadFlags(options)
   // A pod of the Job that the coordinator has started.
   const isWorker = !inPods && options.workers !== undefined
   const shard = isWorker ? readJobWorker(invocation, listWorkerHints()) : options.shard
@@ -397,7 +386,7 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   // that is being restored.
   const takesLatest = toBackupName(given) === 'latest'
   const request = {
-    identify: () => identifyCluster(invocation, (backup) => kdr('backup', 'restore', backup, parseRestoreScope(what))),
+    identify: () => identifyCluster(invocation, (backup) => kdr('backup', 'restore', backup, what ?? 'all')),
     toTime: options.toTime ?? null,
   }
   const latest =
@@ -422,7 +411,9 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   }
   if (isCoordinator || shard === undefined) {
     const checked = await completeFromStore(chosen, restore, latest, interruption.signal)
-    return startRestore(invocation, chosen, checked, options.dryRun === true)
+    if (what === 'retention') return runRetentionRestore(invocation, { ...checked, what: 'metadata' })
+    const measuredLoads = await readMeasuredLoads(invocation, chosen)
+    return startRestore(invocation, chosen, { ...checked, measuredLoads }, options.dryRun === true)
   }
   return (await import('./shard.ts')).runRestoreShard(
     invocation,

@@ -1,0 +1,47 @@
+// kdr backup restore NAME retention, and the resume of such a run.
+import type { RestoreOptions } from '../../../../backup/restore/options.ts'
+import { type ExitName, usageError } from '../../../../errors.ts'
+import { buildRetentionRunbook } from '../../../../scenarios/restore-retention.ts'
+import { type ApprovalOptions, toFlagName } from '../../../flags.ts'
+import type { Invocation } from '../../../invocation.ts'
+import { buildRehearsalDeps, buildRunDeps, openRunSession } from '../../../run/session.ts'
+import type { ResumedRun } from '../../../run/team-deps.ts'
+import { createLazyArchiveSource } from '../../../wiring/backup-store.ts'
+import { withWorld } from '../../../wiring/world.ts'
+import { RESTORE_FLAG_NAMES } from './flags.ts'
+
+/** They would have no effect: --exclude-topic, above all, would not keep a topic's records. Throws `usageError`. */
+export const rejectLoadFlags = (given: object): void => {
+  const loadFlags = [...RESTORE_FLAG_NAMES, '--retained-only', '--shard']
+  const stray = Object.keys(given)
+    .map(toFlagName)
+    .find((flag) => loadFlags.includes(flag))
+  if (stray !== undefined)
+    throw usageError(`${stray} does not apply to retention, which loads no records`, 'choose the topics with --topic')
+}
+
+export const runRetentionRestore = (
+  invocation: Invocation<ApprovalOptions & { readonly dryRun?: boolean }>,
+  options: RestoreOptions,
+  resumed?: ResumedRun,
+): Promise<ExitName> => {
+  const { dryRun = false } = invocation.options
+  return withWorld(invocation, dryRun ? 'read' : 'write', async (world) => {
+    const session = await openRunSession(invocation, world, dryRun)
+    const source = createLazyArchiveSource(invocation, options.store)
+    const scenario = buildRetentionRunbook(source)
+    try {
+      if (dryRun) {
+        const { rehearse } = await import('../../../../engine/rehearsal.ts')
+        return session.finish(await rehearse(buildRehearsalDeps(invocation, world, session, scenario, options)))
+      }
+      session.recall(resumed?.past.lines ?? [])
+      const { executeRun } = await import('../../../../engine/runner.ts')
+      const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: 'look', resumed })
+      return session.finish(await executeRun(deps, resumed?.past.run))
+    } finally {
+      session.close()
+      await source.close()
+    }
+  })
+}

@@ -1,0 +1,47 @@
+// Reads what the readiness checks need to know of restores: the costs of the next one, and the topics that an earlier
+// one has left without a retention.
+import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
+import { openBackupChain } from '../../../backup/read/chain.ts'
+import { measureChainCosts } from '../../../backup/restore/costs.ts'
+import { forecastRestore } from '../../../backup/restore/forecast.ts'
+import { hasUnlimitedRetention, RETENTION_KEYS } from '../../../backup/restore/topic-configs.ts'
+import { compact, unique } from '../../../collections.ts'
+import type { HeldRetentionFacts, RestoreFacts } from '../../../judgement/readiness/check.ts'
+import type { Survey } from '../../../model/survey.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
+import type { KafkaReader } from '../../../ports/kafka.ts'
+import { listMeasuredLoads, type RestoreRecord } from '../../../report/restore-records.ts'
+
+/** Throws the errors of the store and the key. */
+export const readRestoreFacts = async (
+  { store, keyring }: { readonly store: BackupStoreReader; readonly keyring: ArchiveKeyring | null },
+  backup: string,
+  records: readonly RestoreRecord[],
+  signal: AbortSignal,
+): Promise<RestoreFacts> => {
+  const costs = await measureChainCosts(await openBackupChain(store, backup, keyring, signal), signal)
+  return { ...costs, forecast: forecastRestore(costs.work, listMeasuredLoads(records), null) }
+}
+
+/** Topics are known by their ids, so records of other clusters match none. Throws if the settings cannot be read. */
+export const readHeldRetention = async (
+  kafka: Pick<KafkaReader, 'configs'>,
+  { partitions }: Survey,
+  records: readonly RestoreRecord[],
+  signal: AbortSignal,
+): Promise<readonly HeldRetentionFacts[]> => {
+  const restores = compact(records.map(({ heldRetention }) => heldRetention))
+  if (restores.length === 0) return []
+  if (!partitions.known) throw new Error(partitions.why)
+  const names = new Map(partitions.value.topics.map(({ id, name }) => [id, name]))
+  const topics = restores.flatMap(({ topicIds, ...source }) =>
+    compact(topicIds.map((id) => names.get(id))).map((topic) => ({ topic, ...source })),
+  )
+  if (topics.length === 0) return []
+  const configs = await kafka.configs('topic', unique(topics.map(({ topic }) => topic)), RETENTION_KEYS, signal)
+  return topics.map((each) => {
+    const found = configs.get(each.topic)
+    if (found?.known !== true) throw new Error(`the settings of ${each.topic}: ${found?.why ?? 'no answer'}`)
+    return { ...each, isHeld: hasUnlimitedRetention(found.value) }
+  })
+}

@@ -1,0 +1,59 @@
+// How other processes take part in the load of a restore or a complete loss: the markers in the store, and the pods.
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import { formatInstant, type Millis, minutes } from '../../units.ts'
+import type { CommonOptions } from '../flags.ts'
+import type { Invocation } from '../invocation.ts'
+import { CoordinatorLock } from '../jobs/follow-job.ts'
+import type { ChosenStore } from '../wiring/backup-store.ts'
+import { loadLocalProcesses } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
+import type { RunSession } from './session.ts'
+
+/** How long the coordinator waits for a shard that loads nothing. A broker failover takes less. */
+const SHARD_STALL_TIMEOUT_MS: Millis = minutes(10)
+
+interface LoadSharingRequest {
+  readonly session: RunSession
+  readonly chosen: ChosenStore
+  readonly store: BackupStore
+  readonly options: RestoreOptions
+  /** The namespace may not exist until the run has built it. */
+  readonly isRebuild?: boolean
+}
+
+/** The run must take the returned `lock`. Throws the errors of `openRestoreJobs`. */
+export const openLoadSharing = async (
+  invocation: Invocation<CommonOptions & { readonly shardTimeout?: Millis }>,
+  world: World,
+  { session, chosen, store, options: { name, pods, verifyFirst }, isRebuild = false }: LoadSharingRequest,
+) => {
+  const lock = new CoordinatorLock(world.lock)
+  const note = (text: string): void =>
+    session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
+  const coordinator = pods && {
+    chosen,
+    backup: name,
+    pods,
+    lock,
+    note,
+    isRebuild,
+    verifiesAlways: isRebuild && verifyFirst === true,
+  }
+  const jobs =
+    coordinator &&
+    (await (await import('../commands/backup/restore/in-cluster.ts')).openRestoreJobs(invocation, world, coordinator))
+  const sharing: ShardedLoadSetup = {
+    markers: { store, processes: await loadLocalProcesses() },
+    takeoverTimeout: invocation.options.shardTimeout ?? SHARD_STALL_TIMEOUT_MS,
+    ...(jobs && { loaders: jobs.loaders }),
+  }
+  return {
+    lock,
+    sharing,
+    loaders: jobs?.loaders,
+    /** Removes the pods, or lets them continue. Call it before the result is printed. */
+    close: async (): Promise<void> => jobs?.loaders.end(invocation).finally(jobs.close),
+  }
+}

@@ -1,0 +1,92 @@
+// Around a run that restores a backup: the measured rates for its forecast, that forecast for JSON, and its own record
+// for later commands. A problem with any of them never holds up a restore.
+import type { RestoreForecast } from '../../backup/restore/forecast.ts'
+import type { MeasuredLoad } from '../../backup/restore/options.ts'
+import { isPlainObject } from '../../collections.ts'
+import type { Runbook, RunbookPart } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { readRunSummary } from '../../report/history.ts'
+import {
+  isWorthSharing,
+  listLocalRestoreRecords,
+  listMeasuredLoads,
+  listStoredRestoreRecords,
+  storeRestoreRecord,
+  type RestoreRecord,
+  toRestoreRecord,
+} from '../../report/restore-records.ts'
+import { seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
+import { type ChosenStore, chooseStoreByLocation, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
+import { openLocalState } from '../wiring/world.ts'
+import type { RunResultReport } from './session.ts'
+
+const STORE_TIMEOUT_MS = seconds(15)
+
+/** Those of this machine and of the store, as far as kdr can read them. */
+export const readRestoreRecords = async (
+  invocation: Invocation,
+  chosen: ChosenStore | null,
+): Promise<readonly RestoreRecord[]> => {
+  const { signal } = invocation.interruption
+  const { store: runs, clock } = await openLocalState(invocation.env)
+  const readLocal = async () => listLocalRestoreRecords(runs, chosen?.where ?? null)
+  const readStored = async () =>
+    chosen === null
+      ? []
+      : withStore(withoutOutageWait(chosen), (store) =>
+          listStoredRestoreRecords(store, clock.deadline(STORE_TIMEOUT_MS, signal)),
+        )
+  return (
+    await Promise.all([readLocal(), readStored()].map((read) => read.catch(unlessAborted(signal, () => []))))
+  ).flat()
+}
+
+export const readMeasuredLoads = async (
+  invocation: Invocation,
+  chosen: ChosenStore,
+): Promise<readonly MeasuredLoad[]> => listMeasuredLoads(await readRestoreRecords(invocation, chosen))
+
+/** `where`: the store as the options of the run name it. */
+export const shareRestoreRecord = async (invocation: Invocation, where: string, run: string): Promise<void> => {
+  const { store: runs, clock } = await openLocalState(invocation.env)
+  try {
+    if (!runs.list().includes(run)) return
+    const summary = readRunSummary(runs, run)
+    const record = toRestoreRecord(summary, where)
+    if (record === null || !isWorthSharing(record)) return
+    await withStore(withoutOutageWait(chooseStoreByLocation(invocation, where)), (store) =>
+      storeRestoreRecord(store, record, summary.lines.length, clock.deadline(STORE_TIMEOUT_MS)),
+    )
+  } catch (error) {
+    printWrapped(
+      invocation.terminal,
+      `note: the readiness checks of other machines will not know of this restore: ${errorMessage(error)}`,
+    )
+  }
+}
+
+/** Takes the forecast from the decisions of a runbook: the events of a dry run do not have them. */
+export const createForecastWatch = () => {
+  let forecast: RestoreForecast | null = null
+  const watchPart = (part: RunbookPart): RunbookPart => {
+    if (part.kind === 'phase') return { ...part, parts: part.parts.map(watchPart) }
+    if (part.kind !== 'step' || part.onDecided === undefined) return part
+    const onDecided = (target: unknown): void => {
+      part.onDecided?.(target)
+      if (isPlainObject(target) && 'forecast' in target) forecast = target['forecast'] as RestoreForecast | null
+    }
+    return { ...part, onDecided }
+  }
+  return {
+    watch: <Options>(runbook: Runbook<Options>): Runbook<Options> => ({
+      ...runbook,
+      steps: (options) => runbook.steps(options).map(watchPart),
+    }),
+    addTo: (report: RunResultReport): RunResultReport => ({
+      ...report,
+      json: (run) => report.json({ ...run, forecast }),
+    }),
+  }
+}

@@ -1,0 +1,116 @@
+// The session of a scenario's run, new or resumed: its report, and the archives, the store and the pods of its steps.
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import type { Runbook } from '../../engine/step.ts'
+import { type ExitName, hasCode } from '../../errors.ts'
+import { omitUndefined } from '../../collections.ts'
+import type { Instant } from '../../units.ts'
+import { findNewestBackedUpLogs } from '../../backup/choose/newest-logs.ts'
+import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario, type ScenarioSources } from '../../scenarios/scenario.ts'
+import type { Invocation } from '../invocation.ts'
+import { chooseBackupStore, withStore, chooseStoreByLocation, createLazyArchiveSource, openBackupStore } from '../wiring/backup-store.ts'
+import type { World } from '../wiring/world-type.ts'
+import type { SessionInvocation } from './approval.ts'
+import { openLoadSharing } from './load-sharing.ts'
+import { createForecastWatch, shareRestoreRecord } from './restore-records.ts'
+import { withClusterTitle } from './scenario.ts'
+import { openRunSession, type RunSession } from './session.ts'
+
+/** The run must use this `world`: its lock tells whether kdr may still start and remove pods. */
+type RunbookRunner = (runbook: Runbook<RecoveryOptions>, world: World) => Promise<RunResult>
+
+interface ScenarioSessionOptions {
+  readonly dryRun?: boolean
+  /** Of a resumed run: when it began, and the store that it was given. */
+  readonly began?: Instant | undefined
+  readonly store?: string | undefined
+}
+
+interface ScenarioRun extends ScenarioSessionOptions {
+  readonly invocation: Invocation
+  readonly world: World
+  readonly entry: Scenario
+  readonly session: RunSession
+}
+
+/** A wrong store must not block the recovery of a broker: it fails only the comparison with the newest backup. */
+const buildDiskRecoverySources = ({ invocation, world: { ports: { clock } }, began = clock.now(), store }: ScenarioRun): ScenarioSources => {
+  try {
+    const chosen = chooseBackupStore({ ...invocation, options: { ...invocation.options, ...omitUndefined({ store }) } })
+    return {
+      ...NO_SCENARIO_SOURCES,
+      findNewestBackup: (clusterId, signal) =>
+        withStore(chosen, (opened) => findNewestBackedUpLogs(opened, clusterId, { began, now: clock.now() }, signal)),
+    }
+  } catch (error) {
+    return {
+      ...NO_SCENARIO_SOURCES,
+      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error) }),
+    }
+  }
+}
+
+/** On Kubernetes, a run without pods needs the markers too: the pods of an earlier run may still load. */
+const openRebuildSharing = async ({ invocation, world, session }: ScenarioRun, options: RestoreOptions) => {
+  if (options.pods === undefined && world.settings.platform.kind !== 'kubernetes') return null
+  const chosen = chooseStoreByLocation(invocation, options.store)
+  const store = await openBackupStore(chosen, { create: false })
+  try {
+    const shared = await openLoadSharing(invocation, world, { session, chosen, store, options, isRebuild: true })
+    return { ...shared, close: () => shared.close().finally(() => store.close()) }
+  } catch (error) {
+    await store.close()
+    throw error
+  }
+}
+
+const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: RunbookRunner): Promise<RunResult> => {
+  const { invocation, world, entry } = run
+  const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
+  const archives = createLazyArchiveSource(invocation, backup.store)
+  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store)
+  const shared = await openRebuildSharing(run, backup)
+  try {
+    const sources = {
+      openStore,
+      archives: withNextBestBackupHint(archives, invocation, world, backup),
+      passwordOf: world.settings.scramPassword ?? NO_SCENARIO_SOURCES.passwordOf,
+      ...(shared && { sharing: shared.sharing }),
+    }
+    const result = await use(await loadRunbook(entry, sources), { ...world, lock: shared?.lock ?? world.lock })
+    await shareRestoreRecord(invocation, backup.store, result.run)
+    return result
+  } finally {
+    await Promise.all([shared?.close(), archives.close(), close()])
+  }
+}
+
+const runScenario = async (run: ScenarioRun, { data, rebuild }: RecoveryOptions, use: RunbookRunner) => {
+  const { invocation, world, entry } = run
+  if (rebuild?.backup) return runRebuild(run, rebuild.backup, use)
+  if (data === undefined) return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(run)), world)
+  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, data.store)
+  return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore }), world).finally(close)
+}
+
+export const openScenarioSession = async (
+  invocation: SessionInvocation,
+  world: World,
+  entry: Scenario,
+  given: ScenarioSessionOptions,
+) => {
+  const { columns } = invocation.terminal
+  const forecast = createForecastWatch()
+  const report = entry.rebuilds
+    ? forecast.addTo((await import('./data-recovery.ts')).createRebuildReporter(columns))
+    : entry.subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(columns)
+  const session = await openRunSession(invocation, world, given.dryRun === true, report)
+  return {
+    ...session,
+    /** Calls `use` with the scenario's runbook, closes what its steps have used, and prints the result. */
+    run: async (options: RecoveryOptions, use: RunbookRunner): Promise<ExitName> => {
+      const watched: RunbookRunner = entry.rebuilds ? (runbook, own) => use(forecast.watch(runbook), own) : use
+      return session.finish(await runScenario({ ...given, invocation, world, entry, session }, options, watched))
+    },
+  }
+}

@@ -1,0 +1,75 @@
+// Whether a restore of the last backup would fit its time target and the disks, and what the last one has left undone.
+import { adviseOnDiskSpace } from '../../backup/restore/costs.ts'
+import { checkRestoreDiskSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
+import {
+  describeForecastTime,
+  formatTrialCommand,
+  listForecastRemedies,
+  missesTimeTarget,
+} from '../../backup/restore/forecast.ts'
+import { formatRetentionCommand } from '../../backup/restore/options.ts'
+import { joinTruncated, unique } from '../../collections.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { plural } from '../../units.ts'
+import {
+  adviseOnUnseen,
+  failReadiness,
+  passReadiness,
+  type ReadinessAnswer,
+  type ReadinessCheck,
+  type ReadinessFacts,
+  unknownReadiness,
+} from './check.ts'
+
+// Many machines have only the public key and cannot open a backup, so what is unknown here is of low severity.
+
+const checkRestoreTime = ({ restore }: ReadinessFacts): ReadinessAnswer => {
+  if (restore === undefined) return null
+  if (!restore.known) return unknownReadiness(restore.why, restore.hint, 'low')
+  const { forecast } = restore.value
+  if (forecast.bytes === 0) return null
+  const text = describeForecastTime(forecast)
+  if (missesTimeTarget(forecast))
+    return failReadiness(text, `plan the flags of a complete loss: ${listForecastRemedies(forecast).join('; ')}`)
+  if (forecast.measured !== null) return passReadiness(toEvidence(1, 'restore'), text)
+  const fix = 'run a trial where a real restore would run, then delete its topics'
+  return failReadiness(text, fix, [formatTrialCommand(forecast)], 'low')
+}
+
+const checkRestoreSpace = ({ restore, survey }: ReadinessFacts): ReadinessAnswer => {
+  if (restore === undefined) return null
+  if (!restore.known) return unknownReadiness(restore.why, restore.hint, 'low')
+  const { needs, work } = restore.value
+  const disks = predictEmptyDisks(survey)
+  const { notes, refused } = checkRestoreDiskSpace({ needs, disks, deleted: 0 })
+  if (refused !== null)
+    return failReadiness(`on empty disks like these, ${refused}`, `after a complete loss, ${adviseOnDiskSpace(work)}`)
+  const text = `on empty disks like these, ${notes.join('; ')}`
+  const isSeen = disks.every(({ freeBytes }) => freeBytes !== null)
+  return passReadiness(
+    toEvidence(isSeen ? disks.length : 0, 'broker'),
+    text,
+    unknownReadiness(text, adviseOnUnseen(), 'low'),
+  )
+}
+
+/** Left out unless a restore has left the retention of a topic off. */
+const checkHeldRetention = ({ heldRetention }: ReadinessFacts): ReadinessAnswer => {
+  if (heldRetention === undefined) return null
+  if (!heldRetention.known) return unknownReadiness(heldRetention.why)
+  const held = heldRetention.value.filter(({ isHeld }) => isHeld)
+  const names = unique(held.map(({ topic }) => topic))
+  if (names.length === 0)
+    return passReadiness(toEvidence(heldRetention.value.length, 'topic'), 'the restored topics have their retention')
+  return failReadiness(
+    `since the cluster was rebuilt, the retention of ${plural(names.length, 'topic')} is off, so the disks fill up: ${joinTruncated(names)}`,
+    'restore their retention; the backup keeps the restored records that then expire',
+    held.map(({ backup, toTime }) => formatRetentionCommand({ name: backup, toTime })),
+  )
+}
+
+export const RESTORE_READINESS_CHECKS: readonly ReadinessCheck[] = [
+  { id: 'restore-time', title: 'Time of a restore', severity: 'high', evaluate: checkRestoreTime },
+  { id: 'restore-space', title: 'Disk space for a restore', severity: 'high', evaluate: checkRestoreSpace },
+  { id: 'retention', title: 'Retention after a restore', severity: 'high', evaluate: checkHeldRetention },
+]

@@ -1,0 +1,168 @@
+// What later commands need to know of a restore: how fast it loaded, and which topics it left without a retention.
+// It comes from the journal. A copy in the store, without the names of topics, serves machines that lack the journal.
+import * as v from 'valibot'
+import { countLoadWorkers, MIN_TRIAL_BYTES } from '../backup/restore/forecast.ts'
+import {
+  type MeasuredLoad,
+  RESTORE_REPORT_STEP_ID,
+  type RestoreOptions,
+  type RestoreReport,
+} from '../backup/restore/options.ts'
+import type { RestorePlan } from '../backup/restore/plan.ts'
+import { listStoredObjects, putIfAbsent, readWholeObject } from '../backup/small-objects.ts'
+import { compact, sumBy, unique } from '../collections.ts'
+import type { JournalLine } from '../engine/journal.ts'
+import { decodeJournalValue } from '../engine/journal-values.ts'
+import { KdrError, onCode } from '../errors.ts'
+import { parseChecksummedJson } from '../backup/format/json.ts'
+import { withChecksum } from '../model/formats/checksum.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import type { BackupStoreReader, BackupStoreWriter } from '../ports/backup-store.ts'
+import type { RunStore } from '../ports/run-store.ts'
+import { parseInstant } from '../units.ts'
+import { type RunSummary, readRunSummary } from './history.ts'
+import { isLineType } from './journal-summary.ts'
+
+const positiveSchema = v.pipe(v.number(), v.finite(), v.gtValue(0))
+
+const recordSchema = v.object({
+  schema: v.literal('kdr/restore-record/1'),
+  run: v.string(),
+  load: v.nullable(
+    v.object({
+      run: v.string(),
+      at: v.string(),
+      bytes: positiveSchema,
+      seconds: positiveSchema,
+      workers: positiveSchema,
+      offsetsPerSecond: v.nullable(positiveSchema),
+    }),
+  ),
+  heldRetention: v.nullable(
+    v.object({ backup: v.string(), toTime: v.nullable(v.number()), topicIds: v.array(v.string()) }),
+  ),
+})
+
+export type RestoreRecord = v.InferOutput<typeof recordSchema>
+
+const listTargets = <T>(lines: readonly JournalLine[], id: string): readonly T[] =>
+  lines
+    .filter(isLineType('step.settled'))
+    .flatMap(({ step, target }) => (step === id && target !== null ? [decodeJournalValue(target) as T] : []))
+
+/**
+ * The sum over all batches, whose step ids have a prefix, without the time of questions. A step that was begun twice
+ * measures nothing.
+ */
+const measureStep = (lines: readonly JournalLine[], id: string) => {
+  const own = lines.filter(isLineType('step.intent', 'step.acted')).filter(({ step }) => step.endsWith(id))
+  const spans = unique(own.map(({ key }) => key)).flatMap((key) => {
+    const [intent, acted, again] = own.filter((line) => line.key === key)
+    if (intent?.type !== 'step.intent' || acted?.type !== 'step.acted' || again !== undefined) return []
+    const { records } = intent.target as { readonly records: number }
+    return [{ records, seconds: Math.max(1, parseInstant(acted.at) - parseInstant(intent.at)) / 1000 }]
+  })
+  return { records: sumBy(spans, ({ records }) => records), seconds: sumBy(spans, ({ seconds }) => seconds) }
+}
+
+const MIN_MEASURED_OFFSETS = 50e6
+/** Steps count records, whose sizes differ by topic. So the bytes are known only if nearly all were loaded. */
+const MIN_LOADED_SHARE = 0.9
+
+const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: RestorePlan): MeasuredLoad | null => {
+  const [load, fill] = [measureStep(lines, 'load-data'), measureStep(lines, 'preserve-offsets')]
+  const share = Math.min(1, load.records / plan.records)
+  // The plan of an older kdr has no forecast, and its rate says nothing about this one.
+  const bytes = Math.round((plan.forecast?.bytes ?? 0) * share)
+  if (options.bytesPerSecond !== null || !(share >= MIN_LOADED_SHARE && bytes > 0)) return null
+  return {
+    run,
+    at: lines.at(-1)?.at ?? '',
+    bytes,
+    seconds: load.seconds,
+    workers: countLoadWorkers(options),
+    offsetsPerSecond: fill.records < MIN_MEASURED_OFFSETS ? null : fill.records / fill.seconds,
+  }
+}
+
+const findHeldRetention = ({ lines }: RunSummary, { name, toTime }: RestoreOptions): RestoreRecord['heldRetention'] => {
+  if (listTargets(lines, 'expire-old').length > 0) return null
+  const plans = listTargets<Partial<RestorePlan>>(lines, 'check-target')
+  const held = new Set(plans.flatMap(({ beyond = [] }) => beyond.map(({ topic }) => topic)))
+  const restored = listTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).flatMap(({ partitions }) => partitions)
+  const topicIds = unique(compact(restored.map(({ topic, topicId }) => held.has(topic) && topicId)))
+  return topicIds.length === 0 ? null : { backup: name, toTime, topicIds }
+}
+
+const readRestoreOptions = ({ folded }: RunSummary): RestoreOptions | null => {
+  const options = decodeJournalValue(folded?.options ?? null) as
+    | (RestoreOptions & { readonly rebuild?: { readonly backup: RestoreOptions | null } })
+    | null
+  return options?.rebuild === undefined ? options : options.rebuild.backup
+}
+
+/** null: the run did not get as far as a plan. Only a load from the store `where` counts. */
+export const toRestoreRecord = (summary: RunSummary, where: string | null): RestoreRecord | null => {
+  const options = readRestoreOptions(summary)
+  const [plan] = listTargets<RestorePlan>(summary.lines, 'check-target')
+  if (options === null || plan === undefined) return null
+  return {
+    schema: 'kdr/restore-record/1',
+    run: summary.run,
+    load: options.store === where ? measureLoad(summary, options, plan) : null,
+    heldRetention: findHeldRetention(summary, options),
+  }
+}
+
+/** Of each kind of run, so that many trials do not hide a complete loss. Metrics read them every minute. */
+const MAX_RECORDS = 10
+
+/** `names`: the newest first. */
+const selectRecent = (names: readonly string[]): readonly string[] =>
+  ['-restore-backup-', '-complete-loss-'].flatMap((kind) =>
+    names.filter((name) => name.includes(kind)).slice(0, MAX_RECORDS),
+  )
+
+export const listLocalRestoreRecords = (runs: RunStore, where: string | null): readonly RestoreRecord[] =>
+  compact(selectRecent(runs.list()).map((run) => toRestoreRecord(readRunSummary(runs, run), where)))
+
+const RECORD_FOLDER = 'restored/'
+const PARALLEL_READS = 8
+
+/** Leaves out files that are damaged or of a later kdr. Throws the store's errors. */
+export const listStoredRestoreRecords = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+): Promise<readonly RestoreRecord[]> => {
+  const objects = await listStoredObjects(store, RECORD_FOLDER, signal)
+  const recent = selectRecent(objects.map(({ name }) => name).toReversed())
+  const files = await mapConcurrently(
+    objects.filter(({ name }) => recent.includes(name)),
+    PARALLEL_READS,
+    (object) => readWholeObject(store, object, signal),
+  )
+  return files.flatMap((file) => {
+    try {
+      return [parseChecksummedJson(recordSchema, file.toString(), (why) => new KdrError(why, { code: 'archive-corrupt' }))]
+    } catch (error) {
+      return onCode([], 'archive-corrupt')(error)
+    }
+  })
+}
+
+export const isWorthSharing = ({ load, heldRetention }: RestoreRecord): boolean =>
+  heldRetention !== null || (load?.bytes ?? 0) >= MIN_TRIAL_BYTES
+
+/** A run that is resumed writes another file, because a store may forbid overwriting. Throws the store's errors. */
+export const storeRestoreRecord = (
+  store: BackupStoreWriter,
+  record: RestoreRecord,
+  journalLines: number,
+  signal: AbortSignal,
+) => putIfAbsent(store, `${RECORD_FOLDER}${record.run}.${journalLines}.json`, `${JSON.stringify(withChecksum(record))}\n`, signal)
+
+/** The newest first, one for each run. */
+export const listMeasuredLoads = (records: readonly RestoreRecord[]): readonly MeasuredLoad[] =>
+  [...new Map(compact(records.map(({ load }) => load)).map((load) => [load.run, load])).values()].sort((a, b) =>
+    b.at.localeCompare(a.at),
+  )

@@ -1,0 +1,163 @@
+// After a complete loss, topics with expired records have no retention unless the operator agreed to their loss. These
+// steps give all such topics the retention that they have in the backup, at any later time.
+import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
+import {
+  describeRetention,
+  diffTopicConfigs,
+  hasUnlimitedRetention,
+  pickRetention,
+  RETENTION_KEYS,
+} from '../../backup/restore/topic-configs.ts'
+import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import { joinTruncated, joinTruncatedBy } from '../../collections.ts'
+import { act, type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
+import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { findDeclaredTopic, findTopicOverrides, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
+import { alterTopicConfigs, checkConfigsChanged } from './topic-configs.ts'
+
+interface HeldTopic {
+  readonly topic: string
+  readonly partitions: number
+  /** Its own settings; a missing one is the default of the brokers. */
+  readonly retention: Readonly<Record<string, string>>
+  /** The limits that then apply, for people. */
+  readonly limits: string
+}
+
+interface HeldTopics {
+  readonly topics: readonly HeldTopic[]
+}
+
+type RetentionSource = Pick<RestoreContext, 'options' | 'open'>
+
+/** A topic that is being loaded gets its settings from that restore, and a declared one from its operator. */
+const isRetentionHeld = (now: Survey, topic: string): boolean => {
+  const current = findTopicOverrides(now, topic) ?? new Map()
+  return hasUnlimitedRetention(current) && !hasLoadModeConfigs(current) && findDeclaredTopic(now, topic) === undefined
+}
+
+const resolveHeldTopics = async (
+  world: ReadWorld,
+  { options, open }: RetentionSource,
+): Promise<StepResolution<HeldTopics>> => {
+  const signal = world.clock.deadline(hours(1))
+  const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
+  const { topics: saved, unmatchedGlobs } = selectTopicsToRestore(metadata?.topics ?? [], options)
+  if (unmatchedGlobs.length > 0)
+    return {
+      blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
+      hint: kdr('backup', 'show', options.name),
+    }
+  const now = await world.survey()
+  if (!now.contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.contents.why}`, hint: kdr('diagnose') }
+  if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
+  const live = now.contents.value.topics
+  const unreadable = saved.find(({ name }) => live.get(name)?.overrides.known === false)
+  if (unreadable !== undefined) return { unknown: `the settings of ${unreadable.name} could not be read` }
+  const defaults = valueOr(now.contents.value.defaults, null)
+  const held = saved.filter(({ name, source }) => source.configs !== null && isRetentionHeld(now, name))
+  const facts = { inherited: metadata?.inheritedSettings ?? {}, defaults, countReplicas: () => 1 }
+  const topics = applyInheritedConfigs(held, facts).topics.flatMap(({ name, source }) => {
+    const retention = pickRetention(source.configs ?? {})
+    const policy = findTopicOverrides(now, name)?.get('cleanup.policy')
+    const limits = describeRetention({ ...retention, ...(policy && { 'cleanup.policy': policy }) }, defaults)
+    return limits === '' ? [] : [{ topic: name, partitions: live.get(name)?.partitions.length ?? 0, retention, limits }]
+  })
+  if (topics.length > 0) return { target: { topics } }
+  return {
+    blocked: `no topic is without the retention that it has in ${options.name}`,
+    hint: `${kdr('readiness')} names such topics, and the backup that has their retention`,
+    nothingToRecover: true,
+  }
+}
+
+const formatNames = ({ topics }: HeldTopics): string => joinTruncatedBy(topics, ({ topic }) => topic, 10)
+
+export const findHeldRetention = (source: RetentionSource): Decision<HeldTopics> =>
+  decide<HeldTopics>({
+    id: 'find-held-retention',
+    title: 'Find the topics whose retention is off',
+    why: 'They keep every record, although the backup has a retention for them. Their disks fill up.',
+    budget: { expected: seconds(10), deadline: hours(1) },
+    resolve: (world) => resolveHeldTopics(world, source),
+    summary: (held) => `${plural(held.topics.length, 'topic')}: ${formatNames(held)}`,
+  })
+
+const toChanges = ({ retention }: HeldTopic) => ({ 'retention.ms': null, 'retention.bytes': null, ...retention })
+
+const checkRetention = (now: Survey, { topics }: HeldTopics) =>
+  checkConfigsChanged(
+    topics.map(({ topic, retention }) => {
+      const current = findTopicOverrides(now, topic)
+      return current && diffTopicConfigs(current, retention, RETENTION_KEYS)
+    }),
+    `${plural(topics.length, 'topic has', 'topics have')} the retention of the backup`,
+    (left) => `${plural(left, 'topic does', 'topics do')} not have it yet`,
+  )
+
+/** Leaves out the topics that a person has given a retention meanwhile. */
+const resolveStillHeld = async (world: ReadWorld, held: HeldTopics): Promise<StepResolution<HeldTopics>> => {
+  const now = await world.survey()
+  const unread = held.topics.map(({ topic }) => topic).filter((topic) => findTopicOverrides(now, topic) === null)
+  if (unread.length > 0) return { unknown: `the settings of ${joinTruncated(unread)} could not be read` }
+  const topics = held.topics.filter(({ topic }) => isRetentionHeld(now, topic))
+  return topics.length === 0 ? { nothing: 'every topic has a retention again' } : { target: { topics } }
+}
+
+export const restoreHeldRetention = (held: Decision<HeldTopics>): Step =>
+  act<HeldTopics>({
+    id: 'restore-retention',
+    title: 'Restore the retention of the topics',
+    why: 'Kafka then deletes older records within minutes. The backup keeps those that were restored from it.',
+    effect: 'lose-data',
+    aspects: ['contents'],
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(10) },
+    resolve: (world) => resolveStillHeld(world, held.value()),
+    losses: ({ topics }) => ({
+      partitions: topics.flatMap(({ topic, partitions }) =>
+        Array.from({ length: partitions }, (_, partition) => formatPartition({ topic, partition })),
+      ),
+      allPartitions: true,
+      statement: topics.map(({ topic, limits }) => `${topic}: records beyond ${limits} expire`),
+      challenge: 'expire',
+    }),
+    preview: (target, commands) => ({
+      sentence: `restore the retention of ${formatNames(target)} and let older records expire`,
+      commands: target.topics
+        .slice(0, 5)
+        .map((each) => formatAlterConfigCommand(commands, { type: 'topic', name: each.topic }, toChanges(each))),
+    }),
+    act: (world, { topics }, signal) =>
+      alterTopicConfigs(world, new Map(topics.map((each) => [each.topic, toChanges(each)])), signal),
+    // Only the verification follows, which a dry run does not evaluate.
+    expect: (now) => now,
+    done: checkRetention,
+  })
+
+export const verifyRetention = (held: Decision<HeldTopics>): Step =>
+  inspect<HeldTopics>({
+    id: 'verify-retention',
+    title: 'Check that every topic has a retention',
+    why: 'A policy of the cluster or another tool may undo a setting.',
+    proves: 'recovery',
+    aspects: ['contents'],
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    resolve: async () => ({ target: held.value() }),
+    preview: (target) => `read the settings of ${formatNames(target)}`,
+    examined: (_, { topics }) => toEvidence(topics.length, 'topic'),
+    done: (now, { topics }) => {
+      const left = topics.filter(({ topic }) => findTopicOverrides(now, topic) === null || isRetentionHeld(now, topic))
+      return left.length === 0
+        ? { state: 'done', detail: `${plural(topics.length, 'topic has', 'topics have')} a retention again` }
+        : { state: 'under-way', detail: `kdr sees no retention on ${formatNames({ topics: left })}` }
+    },
+  })

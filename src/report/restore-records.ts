@@ -1,6 +1,7 @@
 // What later commands need to know of a restore: how fast it loaded, and which topics it left without a retention.
 // It comes from the journal. A copy in the store, without the names of topics, serves machines that lack the journal.
 import * as v from 'valibot'
+import { parseChecksummedJson } from '../backup/format/json.ts'
 import { countLoadWorkers, MIN_TRIAL_BYTES } from '../backup/restore/forecast.ts'
 import {
   type MeasuredLoad,
@@ -14,7 +15,6 @@ import { compact, sumBy, unique } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { decodeJournalValue } from '../engine/journal-values.ts'
 import { KdrError, onCode } from '../errors.ts'
-import { parseChecksummedJson } from '../backup/format/json.ts'
 import { withChecksum } from '../model/formats/checksum.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { BackupStoreReader, BackupStoreWriter } from '../ports/backup-store.ts'
@@ -143,7 +143,9 @@ export const listStoredRestoreRecords = async (
   )
   return files.flatMap((file) => {
     try {
-      return [parseChecksummedJson(recordSchema, file.toString(), (why) => new KdrError(why, { code: 'archive-corrupt' }))]
+      return [
+        parseChecksummedJson(recordSchema, file.toString(), (why) => new KdrError(why, { code: 'archive-corrupt' })),
+      ]
     } catch (error) {
       return onCode([], 'archive-corrupt')(error)
     }
@@ -159,7 +161,13 @@ export const storeRestoreRecord = (
   record: RestoreRecord,
   journalLines: number,
   signal: AbortSignal,
-) => putIfAbsent(store, `${RECORD_FOLDER}${record.run}.${journalLines}.json`, `${JSON.stringify(withChecksum(record))}\n`, signal)
+) =>
+  putIfAbsent(
+    store,
+    `${RECORD_FOLDER}${record.run}.${journalLines}.json`,
+    `${JSON.stringify(withChecksum(record))}\n`,
+    signal,
+  )
 
 /** The newest first, one for each run. */
 export const listMeasuredLoads = (records: readonly RestoreRecord[]): readonly MeasuredLoad[] =>

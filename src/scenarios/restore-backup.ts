@@ -2,6 +2,7 @@
 // limits are suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has
 // no page for it.
 
+import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
@@ -20,7 +21,6 @@ import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore
 import { tryTarget } from '../steps/restore/trial.ts'
 import { reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
-import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 
 export const RESTORE_RUNBOOK_ID = 'restore-backup'
 

@@ -12,15 +12,26 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
 import type { ProcessIdentity, RestoreWorkerPods } from '../../src/ports/workers.ts'
+import { buildCompleteLossSteps } from '../../src/scenarios/complete-loss/steps.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
+import { NO_SCENARIO_SOURCES } from '../../src/scenarios/scenario.ts'
 import { readClusterId } from '../../src/steps/shards/coordinator.ts'
 import { hasLiveCoordinator } from '../../src/steps/shards/monitors.ts'
 import { type RestoreWorkerResult, runRestoreWorker } from '../../src/steps/shards/worker.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
+import { composeRebuild } from './complete-loss-setup.ts'
 import { openSimulation } from './harness.ts'
-import { backUpSimulation, composeRestore, dumpPartition, produceSampleRecords, signal } from './restore-setup.ts'
+import { openLiveLoss } from './live-clients-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  DEFAULT_RESTORE_OPTIONS,
+  dumpPartition,
+  produceSampleRecords,
+  signal,
+} from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
 const OF = 4
@@ -82,7 +93,7 @@ let pids = 1
 
 const help = (
   simulation: Simulation,
-  { store, archives }: Prepared,
+  { store, archives }: Pick<Prepared, 'store' | 'archives'>,
   shard: number,
   of = OF,
   waitTimeout = hours(1),
@@ -381,6 +392,45 @@ it('lets pods load all records, the schemas too', async () => {
   const shares = await Promise.all(pods.map((pod) => pod.ended))
   expect(shares.reduce((sum, { partitions }) => sum + partitions, 0)).toBe(PARTITIONS + 1)
   expect(notesIn(store)).toEqual([])
+})
+
+it('starts new pods for the other topics if a client writes during a complete loss', async () => {
+  const loss = await openLiveLoss()
+  const { simulation, store, name } = loss
+  const archives = await openBackupChain(store, name, null, signal)
+  let starts = 0
+  let result: PromiseSettledResult<RestoreWorkerResult> | undefined
+  const loaders: RestoreWorkerPods = {
+    workers: 1,
+    namespace: 'kafka',
+    command: '',
+    start: async (run) => {
+      starts += 1
+      result = undefined
+      if (starts === 1) await loss.write('people')
+      void Promise.allSettled([help(simulation, { store, archives }, 1, 1, hours(1), run).ended]).then(([ended]) => {
+        result = ended
+      })
+    },
+    done: () => {
+      if (result?.status === 'rejected') throw result.reason
+      return result !== undefined
+    },
+    finished: async () => result?.status === 'fulfilled',
+  }
+  const pods = { workers: 1, image: null, secret: null, claim: null }
+  const backup = { ...DEFAULT_RESTORE_OPTIONS, name, pods, first: ['empty'] }
+  const { deps } = composeRebuild(loss, { applications: [], backup })
+  const saveOptions = async () => ({ encryption: null, kdrVersion: '0', holder: 'test' })
+  const steps = buildCompleteLossSteps({
+    ...NO_SCENARIO_SOURCES,
+    archives: { open: async () => ({ archives, lossy: null }) },
+    openStore: async () => ({ store, keyring: null, saveOptions }),
+    sharing: { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders },
+  })
+  const { exit, why } = await executeRun({ ...deps, scenario: { ...deps.scenario, steps } })
+  expect({ exit, starts, result }, why).toMatchObject({ exit: 'ok', starts: 2, result: { value: { partitions: 3 } } })
+  await loss.expectAllRecords()
 })
 
 it('starts no pods for a resumed restore that has replaced a topic and has all its records', async () => {

@@ -27,9 +27,9 @@ import type { StoredPartition } from './stored-partitions.ts'
 import {
   buildFinalTopicConfigs,
   buildLoadModeConfigs,
+  describeRetention,
   type ExpiringRecords,
   findExpiringRecords,
-  describeRetention,
 } from './topic-configs.ts'
 
 export interface TopicRestorePlan {

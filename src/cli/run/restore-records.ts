@@ -11,8 +11,8 @@ import {
   listLocalRestoreRecords,
   listMeasuredLoads,
   listStoredRestoreRecords,
-  storeRestoreRecord,
   type RestoreRecord,
+  storeRestoreRecord,
   toRestoreRecord,
 } from '../../report/restore-records.ts'
 import { seconds } from '../../units.ts'

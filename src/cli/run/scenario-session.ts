@@ -1,14 +1,27 @@
 // The session of a scenario's run, new or resumed: its report, and the archives, the store and the pods of its steps.
+
+import { findNewestBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { omitUndefined } from '../../collections.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, hasCode } from '../../errors.ts'
-import { omitUndefined } from '../../collections.ts'
+import {
+  loadRunbook,
+  NO_SCENARIO_SOURCES,
+  type RecoveryOptions,
+  type Scenario,
+  type ScenarioSources,
+} from '../../scenarios/scenario.ts'
 import type { Instant } from '../../units.ts'
-import { findNewestBackedUpLogs } from '../../backup/choose/newest-logs.ts'
-import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario, type ScenarioSources } from '../../scenarios/scenario.ts'
 import type { Invocation } from '../invocation.ts'
-import { chooseBackupStore, withStore, chooseStoreByLocation, createLazyArchiveSource, openBackupStore } from '../wiring/backup-store.ts'
+import {
+  chooseBackupStore,
+  chooseStoreByLocation,
+  createLazyArchiveSource,
+  openBackupStore,
+  withStore,
+} from '../wiring/backup-store.ts'
 import type { World } from '../wiring/world-type.ts'
 import type { SessionInvocation } from './approval.ts'
 import { openLoadSharing } from './load-sharing.ts'
@@ -34,7 +47,14 @@ interface ScenarioRun extends ScenarioSessionOptions {
 }
 
 /** A wrong store must not block the recovery of a broker: it fails only the comparison with the newest backup. */
-const buildDiskRecoverySources = ({ invocation, world: { ports: { clock } }, began = clock.now(), store }: ScenarioRun): ScenarioSources => {
+const buildDiskRecoverySources = ({
+  invocation,
+  world: {
+    ports: { clock },
+  },
+  began = clock.now(),
+  store,
+}: ScenarioRun): ScenarioSources => {
   try {
     const chosen = chooseBackupStore({ ...invocation, options: { ...invocation.options, ...omitUndefined({ store }) } })
     return {
@@ -88,7 +108,8 @@ const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: Runbook
 const runScenario = async (run: ScenarioRun, { data, rebuild }: RecoveryOptions, use: RunbookRunner) => {
   const { invocation, world, entry } = run
   if (rebuild?.backup) return runRebuild(run, rebuild.backup, use)
-  if (data === undefined) return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(run)), world)
+  if (data === undefined)
+    return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(run)), world)
   const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, data.store)
   return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore }), world).finally(close)
 }

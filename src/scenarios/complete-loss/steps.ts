@@ -56,6 +56,7 @@ import { expireOldRecords } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
 import { reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { stopEarlierLoadsFirst } from '../../steps/shards/coordinator.ts'
 import { parseInstant } from '../../units.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
@@ -102,6 +103,7 @@ export const buildCompleteLossSteps = ({
   archives,
   passwordOf,
   openStore,
+  sharing,
 }: ScenarioSources): ((options: RecoveryOptions) => readonly RunbookPart[]) => {
   // A plan and its run read the archives only once.
   const opening = cacheChainOpener(archives)
@@ -125,7 +127,7 @@ export const buildCompleteLossSteps = ({
     const coverage = checkBackupCoverage(options, open)
     const applications = discoverApplications(order.map(({ name }) => name))
     const built = recordNewBrokers()
-    const from = { options, open, chosen, plan: checkRestoreTarget(options, open, (now) => now.contents) }
+    const from = { options, open, chosen, sharing, plan: checkRestoreTarget(options, open, (now) => now.contents) }
     // Applications that kdr cannot stop reconnect by themselves. They are named, and do not hold up the recovery.
     const clients = findRunningClients(from)
     const fence = fenceUnrestoredTopics(from, coverage)
@@ -135,7 +137,8 @@ export const buildCompleteLossSteps = ({
       lostAt: () => (lost.value().how === 'built' ? null : parseInstant(lost.value().before)),
     }
     const startRegistry = () => startApplications('schema-registry', applications, health)
-    const batches = new RestoreSequence({ restore: from, clients, live, afterSchemas: () => [startRegistry()] })
+    const guard = stopEarlierLoadsFirst(sharing)
+    const batches = new RestoreSequence({ restore: from, clients, live, guard, afterSchemas: () => [startRegistry()] })
     const { main, result } = batches
     const problems: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
@@ -182,11 +185,11 @@ export const buildCompleteLossSteps = ({
         clients.step,
         batches.order.step,
         unmanageTopics(from),
-        deleteReplacedTopics(from),
+        guard(deleteReplacedTopics(from)),
         keepFirstTarget(createRestoredTopics(from, { allowsMismatch: true })),
         batches.enterLoadMode(),
         batches.restoreFirstTopics(),
-        ...main.load,
+        ...main.load.map(guard),
         main.compare,
         ...main.finish,
         main.verified.step,

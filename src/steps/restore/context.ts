@@ -63,7 +63,7 @@ export interface RestoreContext {
   readonly open: (world: ProgressWorld, signal: AbortSignal, chosen?: ChosenBackup['archives']) => Promise<RestoreChain>
   readonly chosen: Decision<ChosenBackup>
   readonly plan: Decision<RestorePlan>
-  /** Missing where the restore cannot be sharded, as on a cluster that is rebuilt. */
+  /** Missing where the restore cannot be sharded. */
   readonly sharing?: ShardedLoadSetup | undefined
   /** Omitted: a write of a client ends the run. */
   readonly watch?: ClientWriteWatch

@@ -1,8 +1,9 @@
 // Topic settings during a restore. kdr suspends expiry and limits while it loads records, and restores them at the end.
 // Restored records may be beyond their topic's retention, by age or by size. kdr then holds the retention settings back
 // until an operator accepts the loss.
-import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
+
 import { formatRetentionCommand } from '../../backup/restore/options.ts'
+import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import {
   diffTopicConfigs,
   hasUnlimitedRetention,

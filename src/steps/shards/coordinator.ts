@@ -287,7 +287,7 @@ export const coordinateShards = async (
   if (await ownClaim.end()) await removeLoadMarkers(markers, load, signal)
 }
 
-export const coordinateLoaderPods = async (
+const loadWithPods = async (
   coordinator: Coordinator,
   loaders: RestoreWorkerPods,
   signal: AbortSignal,
@@ -326,8 +326,31 @@ export const coordinateLoaderPods = async (
   if (await ownClaim.end()) await removeLoadMarkers(sharing.markers, load, signal)
 }
 
-// The pods start before the first change: a missing image, Secret or Kubernetes node must not leave a cluster half
-// restored.
+/**
+ * A pod that meets a client's record ends its Job. Where clients may run, new pods then load the other topics. The
+ * cluster decides that, and not the error: it may be that of another pod, which Kubernetes has stopped.
+ */
+export const coordinateLoaderPods = async (
+  coordinator: Coordinator,
+  loaders: RestoreWorkerPods,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { world, restore } = coordinator
+  const countTopics = (): number => restore.plan.value().topics.length
+  for (let planned = countTopics(); planned > 0; planned = countTopics()) {
+    try {
+      return await loadWithPods(coordinator, loaders, signal)
+    } catch (error) {
+      if (withInterrupt(world, signal).aborted || hasCode(error, 'outcome-unknown', 'run-taken', 'shard-taken'))
+        throw error
+      await restore.watch?.check(await world.survey(['contents']), world, signal)
+      if (countTopics() === planned) throw error
+    }
+  }
+}
+
+// In a running cluster, the pods start before the first change: a missing image, Secret or Kubernetes node must not
+// leave it half restored. In a rebuilt one they start with the load, so that they never delay the first topics.
 
 /** A resumed run has read the backup before, but does so again before it deletes a topic. */
 const mustPodsVerify = async (restore: RestoreContext, world: WriteWorld, signal: AbortSignal): Promise<boolean> => {

@@ -39,13 +39,13 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { readRestoreRecords } from '../../run/restore-records.ts'
-import { readHeldRetention, readRestoreFacts } from './restore-facts.ts'
 import { chooseBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
 import { buildReadinessMetrics, formatPrometheusText, serveMetrics } from './metrics.ts'
+import { readHeldRetention, readRestoreFacts } from './restore-facts.ts'
 
 export const spec = defineCommand({
   flags: {

@@ -29,6 +29,7 @@ import {
 } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable, measureColumns, printWrapped, wrapText } from '../../output/text.ts'
+import { readMeasuredLoads } from '../../run/restore-records.ts'
 import {
   chooseBackupStore,
   chooseStoreByLocation,
@@ -37,7 +38,6 @@ import {
   resolveBackupName,
   withStore,
 } from '../../wiring/backup-store.ts'
-import { readMeasuredLoads } from '../../run/restore-records.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { type RestoreFlagValues, readRestoreFlags } from '../backup/restore/flags.ts'
 import { buildBackupCriteria } from './choose-backup.ts'

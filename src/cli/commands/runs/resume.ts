@@ -16,6 +16,7 @@ import {
   readRunSummary,
   resolveRunId,
 } from '../../../report/history.ts'
+import { RETENTION_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
@@ -34,10 +35,8 @@ import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messa
 import { printWrapped } from '../../output/text.ts'
 import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, resolveScenario } from '../../run/scenario.ts'
-import { buildRunDeps } from '../../run/session.ts'
 import { openScenarioSession } from '../../run/scenario-session.ts'
-import { runRetentionRestore } from '../backup/restore/retention.ts'
-import { RETENTION_RUNBOOK_ID } from '../../../report/journal-summary.ts'
+import { buildRunDeps } from '../../run/session.ts'
 import { findStoreOfRun } from '../../run/store-of-run.ts'
 import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
 import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
@@ -46,6 +45,7 @@ import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
+import { runRetentionRestore } from '../backup/restore/retention.ts'
 
 export const spec = defineCommand({
   flags: { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...DEPLOYMENT_FLAG, ...CLUSTER_FLAGS },

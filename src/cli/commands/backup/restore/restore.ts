@@ -33,12 +33,11 @@ import {
   STREAMING_FORMATS,
 } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
-import { openLoadSharing } from '../../../run/load-sharing.ts'
-import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
-import { rejectLoadFlags, runRetentionRestore } from './retention.ts'
 import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
+import { openLoadSharing } from '../../../run/load-sharing.ts'
+import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
 import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
 import type { ResumedRun } from '../../../run/team-deps.ts'
 import {
@@ -58,6 +57,7 @@ import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
 import { RESTORE_FLAGS, readRestoreFlags } from './flags.ts'
+import { rejectLoadFlags, runRetentionRestore } from './retention.ts'
 
 export const spec = defineCommand({
   arguments: {

@@ -1,0 +1,89 @@
+// The forecast of a restore, and what its plan says of high offsets.
+import { expect, it } from 'vitest'
+import { describeForecast, forecastRestore } from '../../../../src/backup/restore/forecast.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../../../../src/backup/restore/options.ts'
+import { planRestore } from '../../../../src/backup/restore/plan.ts'
+import { PartitionMap } from '../../../../src/model/partitions.ts'
+import { getStoredPartition } from '../../../../src/steps/restore/context.ts'
+import { findReadinessIssues, makeReadyFacts } from '../../../helpers/readiness.ts'
+import { asKnown } from '../../../helpers/survey.ts'
+
+const WORK = {
+  bytes: 5e12,
+  filledOffsets: 1e11,
+  expiredBytes: 2e12,
+  largestTopics: [
+    { topic: 'clicks', bytes: 4e12 },
+    { topic: 'orders', bytes: 2e9 },
+    { topic: 'people', bytes: 1e6 },
+  ],
+}
+const TRIAL = { run: 'trial', at: '2026-11-23T03:15:00Z', bytes: 2e9, seconds: 20, workers: 1, offsetsPerSecond: null }
+const pods = { workers: 4, image: null, secret: null, claim: null }
+
+it.each([
+  [{}, 60_000],
+  [{ pods }, 22_500],
+  [{ pods, bytesPerSecond: 50e6 }, 110_000],
+  [{ shards: 4, bytesPerSecond: 50e6 }, 35_000],
+])('with %o takes %i s', (means, expected) => {
+  expect(forecastRestore(WORK, [TRIAL], { bytesPerSecond: null, ...means }).seconds).toBe(expected)
+})
+
+it('prefers a load with as many workers, and a measured rate of offsets', () => {
+  const loads = [TRIAL, { ...TRIAL, workers: 4, seconds: 10, offsetsPerSecond: 1e8 }]
+  expect(forecastRestore(WORK, loads, { bytesPerSecond: null, pods }).seconds).toBe(26_000)
+})
+
+it('takes no rate from a small restore, and prints a trial that is large enough', () => {
+  const forecast = forecastRestore(WORK, [{ ...TRIAL, bytes: 60_000 }], null)
+  expect(forecast.seconds).toBeNull()
+  expect(describeForecast(forecast).at(-1)).toContain(
+    'kdr backup restore latest all --topic orders --topic-prefix trial.',
+  )
+})
+
+it.each([
+  [
+    [TRIAL],
+    { severity: 'high', fix: expect.stringMatching(/--workers 5 .*--offsets mapped.*--retained-only.*clicks/) },
+  ],
+  [[], { severity: 'low', commands: [expect.stringContaining('--topic orders')] }],
+  [[{ ...TRIAL, seconds: 1 }], undefined],
+])('readiness judges it against the target: case %#', (loads, expected) => {
+  const restore = asKnown({ work: WORK, needs: [], forecast: forecastRestore(WORK, loads, null) })
+  expect(findReadinessIssues(makeReadyFacts({ restore })).get('restore-time')).toEqual(
+    expected && expect.objectContaining(expected),
+  )
+})
+
+const planPartitionAt = (first: bigint, freeBytes: number) => {
+  const empty = getStoredPartition(new PartitionMap([]), { topic: 'orders', partition: 0 })
+  const stored = { ...empty, records: 10, bytes: 1000, first, end: first + 10n }
+  const source = { name: 'orders', id: null, partitions: 1, replicationFactor: 1, configs: {} }
+  return planRestore({
+    options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] },
+    selected: [{ name: 'orders', source: source as never }],
+    partitions: new Map([['orders', [{ stored, records: 10, preserve: first, checkpoint: null }]]]),
+    contents: { brokers: 1, topics: new Map(), complete: asKnown(true as const), defaults: asKnown(new Map()) },
+    lossy: null,
+    ids: new Map(),
+    disks: [{ broker: 1, freeBytes }],
+    replicas: new Map(),
+    now: 0,
+    emptyTopics: new Set(),
+    keepOld: false,
+  })
+}
+
+it.each([
+  [100_000_000n, /needs about [\d.]+ MiB.*100000000 empty records: about 10 s/],
+  [1_500_000_000n, /the offsets of orders-0 are not kept: the first offset is above the limit/],
+])('the plan explains a partition that begins at %s', (first, expected) => {
+  const result = planPartitionAt(first, 1e9)
+  expect('plan' in result && result.plan.notes.join('; ')).toMatch(expected)
+})
+
+it('the plan refuses empty records that do not fit, and names --offsets mapped', () => {
+  expect(planPartitionAt(100_000_000n, 1e6)).toMatchObject({ hint: expect.stringContaining('--offsets mapped') })
+})

@@ -1,5 +1,7 @@
 // What kdr recover topic and kdr recover offsets add to a run: their options, their store, and their report.
 // Also the report of kdr recover complete-loss.
+
+import { leaseStore } from '../../backup/read/read-leases.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -22,16 +24,24 @@ import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatLabelledValues, joinWithLimit, wrapListItem } from '../output/text.ts'
 import {
+  type ChosenStore,
   chooseBackupStore,
   chooseStoreByLocation,
+  isDryRun,
   loadDecryptionKeys,
   loadEncryptionKeys,
   openBackupStore,
-  openLeasedStore,
   toBackupName,
   withoutOutageWait,
 } from '../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
+
+/** Opens a store that exists. `hold` keeps archives in it after a merge; a dry run takes no lease. */
+const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore) => {
+  const store = await openBackupStore(chosen, { create: false })
+  if (isDryRun(invocation)) return { store }
+  return leaseStore(store, (await openLocalState(invocation.env)).clock)
+}
 
 interface DataRecoveryFlags extends CommonOptions {
   readonly group?: string

@@ -222,14 +222,7 @@ export const openBackupStore = async (
   }
 }
 
-const isDryRun = ({ options }: Invocation): boolean => 'dryRun' in options && options.dryRun === true
-
-/** Opens a store that exists. `hold` keeps archives in it after a merge; a dry run takes no lease. */
-export const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore) => {
-  const store = await openBackupStore(chosen, { create: false })
-  if (isDryRun(invocation)) return { store }
-  return (await import('../../backup/read/read-leases.ts')).leaseStore(store, systemClock)
-}
+export const isDryRun = ({ options }: Invocation): boolean => 'dryRun' in options && options.dryRun === true
 
 const DELETED_BACKUPS_TIMEOUT_MS = minutes(1)
 

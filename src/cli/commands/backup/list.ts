@@ -1,7 +1,7 @@
 // kdr backup list: prints the backups of a store, oldest first, with those of the old script.
 
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
-import type { ClassifiedArchives } from '../../../backup/legacy/loose-archives.ts'
+import { type ClassifiedArchives, classifyLooseArchives } from '../../../backup/legacy/loose-archives.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup/read/links.ts'
@@ -66,13 +66,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     const { broken: unchained, parents } = linkBackups({ backups: readable, damaged })
     const corrupt = findCorruptChains(readable, damaged, parents)
     const { legacy, own, foreign } =
-      loose.length === 0
-        ? NO_LOOSE_ARCHIVES
-        : await (await import('../../../backup/legacy/loose-archives.ts')).classifyLooseArchives(
-            store,
-            loose,
-            interruption.signal,
-          )
+      loose.length === 0 ? NO_LOOSE_ARCHIVES : await classifyLooseArchives(store, loose, interruption.signal)
     const backups = [
       ...legacy.map((one) => ({ ...toBareListRow(one.name, 'lossy'), ...one, encrypted: false })),
       ...readable

@@ -68,6 +68,7 @@ const makeDefaultServices = (image: string) => {
 export const startShellProject = async (
   project: string,
   make: (image: string) => object = makeDefaultServices,
+  resources: object = { volumes: { data: {}, more: {} } },
 ): Promise<ShellProject> => {
   const endpoint = resolveDockerEndpoint({ host: null, context: null }, process.env)
   const cache = join(process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'kdr')
@@ -85,10 +86,7 @@ export const startShellProject = async (
   engine.close()
   const folder = mkdtempSync(join(tmpdir(), 'kdr-shells-'))
   const file = join(folder, 'compose.json')
-  writeFileSync(
-    file,
-    JSON.stringify({ services: make(images['KDR_KAFKA_IMAGE'] ?? ''), volumes: { data: {}, more: {} } }),
-  )
+  writeFileSync(file, JSON.stringify({ services: make(images['KDR_KAFKA_IMAGE'] ?? ''), ...resources }))
   const env = { ...process.env, DOCKER_HOST: endpoint.host }
   const [program = '', ...first] = (await findComposeCommand(process.env)) ?? []
   const compose = async (...args: readonly string[]) =>

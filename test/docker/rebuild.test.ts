@@ -32,6 +32,7 @@ const makeServices = (image: string) => ({
     image,
     restart: 'always',
     scale: 2,
+    depends_on: ['create-topics', 'database'],
     environment: { BROKERS: 'one:29092' },
     entrypoint: makeShellEntrypoint('true'),
   },
@@ -92,6 +93,19 @@ describe('the rebuild of a compose project', () => {
     await builder().release(left ?? held, 2, newDeadline())
     expect((await applications())[0]).toMatchObject({ replicas: 2, ready: { value: 2 }, held: null })
     expect(await policyOf(getContainerName('billing'))).toBe('always')
+  })
+
+  it("starts an application's stopped database, but not a job that has written to Kafka", async () => {
+    const inspect = (service: string, field: string) =>
+      shells.docker('inspect', '--format', `{{.State.${field}}}`, getContainerName(service))
+    const before = await inspect('create-topics', 'StartedAt')
+    await shells.docker('stop', getContainerName('database'))
+    expect((await applications())[0]).toMatchObject({ name: 'billing', prerequisites: ['start database'] })
+    await builder().prepare?.('billing', newDeadline())
+    expect([await inspect('database', 'Status'), await inspect('create-topics', 'StartedAt')]).toEqual([
+      'running',
+      before,
+    ])
   })
 
   it('builds nothing over a volume that has its data, whether its container is stopped or gone', async () => {

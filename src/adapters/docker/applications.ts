@@ -231,20 +231,33 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
   }
 }
 
-/** A job that has completed does not run again. kdr does not read the files of another project. */
-const listPrerequisites = ({ services, containers }: ComposeSnapshot, application: string) => {
-  const all = valueOr(services, [])
+/**
+ * A job that has completed does not run again: one that uses Kafka would write its records twice. Any other program
+ * that exited with 0 may be a server that was stopped. kdr does not read the files of another project.
+ */
+const listPrerequisites = (snapshot: ComposeSnapshot, project: string, application: string) => {
+  const all = valueOr(snapshot.services, [])
   const own = all.filter(({ service }) => service === application)
-  const dependencies = listDependencies(
-    all,
-    own,
-    (each) => !mustComplete(each) || !containers.some((job) => job.service === each.service && hasFinished(job)),
-  )
+  const services = listServices(snapshot, project)
+  const usesKafka = (each: ProjectService): boolean =>
+    (findBrokerReference(each, listBrokerAddresses(services)) ?? findBrokerDependency(each, services, snapshot)) !==
+    null
+  const dependencies = listDependencies(all, own, (dependency) => {
+    const ended = services.find(
+      ({ service, containers }) => service === dependency.service && containers.some(hasFinished),
+    )
+    return ended === undefined || !(mustComplete(dependency) || usesKafka(ended))
+  })
   return { dependencies, definitions: [...own, ...dependencies.map(({ definition }) => definition)] }
 }
 
-const describePrerequisites = async (snapshot: ComposeSnapshot, application: string, signal: AbortSignal) => {
-  const { dependencies, definitions } = listPrerequisites(snapshot, application)
+const describePrerequisites = async (
+  snapshot: ComposeSnapshot,
+  project: string,
+  application: string,
+  signal: AbortSignal,
+) => {
+  const { dependencies, definitions } = listPrerequisites(snapshot, project, application)
   const isDown = ({ service }: { readonly service: string }) => !isServiceUp(service, snapshot.containers)
   const missing = await findMissingExternals(snapshot.engine, definitions.filter(isDown), signal)
   const prerequisites = unique([
@@ -268,7 +281,10 @@ const readAppStatuses = async (
   const [snapshot, { held }] = await Promise.all([readSnapshot(signal), readRebuildMarkers(engine, project, signal)])
   const statuses = (await findClientServices(snapshot, project, named, signal)).map(async (client) => {
     const marker = held.find(({ application }) => application === client.name)
-    const view = { ...toApplication(client, marker), ...(await describePrerequisites(snapshot, client.name, signal)) }
+    const view = {
+      ...toApplication(client, marker),
+      ...(await describePrerequisites(snapshot, project, client.name, signal)),
+    }
     return { client, view, marker }
   })
   return Promise.all(statuses)
@@ -380,7 +396,7 @@ export const prepareDockerApplication = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const { engine, project, readSnapshot, getCompose } = context
-  const { dependencies, definitions } = listPrerequisites(await readSnapshot(signal), name)
+  const { dependencies, definitions } = listPrerequisites(await readSnapshot(signal), project, name)
   await createMissingExternals(engine, definitions, signal)
   await startDependencies(createDependencyStarter(context, getCompose(project, []), signal), dependencies, signal)
 }

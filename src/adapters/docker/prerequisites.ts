@@ -9,7 +9,7 @@ import { type DockerContainer, isContainerUp, listProjectContainers } from './co
 import { startContainer, waitForDependency } from './control.ts'
 import { type DockerEngine, onEngineStatus } from './engine.ts'
 
-export interface ServiceDependency extends ComposeDependency {
+interface ServiceDependency extends ComposeDependency {
   readonly definition: ComposeService
 }
 

@@ -37,7 +37,7 @@ const planRebuild = async (
   if (obstacles.length > 0)
     return DEPLOYMENT.fail(
       obstacles.map(({ why }) => why).join('; '),
-      unique(obstacles.map(({ fix }) => fix)).join('; '),
+      unique(obstacles.map(({ fix }) => fix)).join('\n'),
     )
   const detail = compact([
     `kdr has planned the rebuild from ${source}, with ${plural(applications.length, 'application')}`,

@@ -1,11 +1,10 @@
 // The bytes that go to and from a bucket, with a key. Other work on the machine does not change these figures.
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
 import { connect, createServer } from 'node:net'
 import path from 'node:path'
 import { pipeline } from 'node:stream'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { withStore } from '../bucket.mjs'
+import { createKey } from '../key.mjs'
 import { NAME } from '../lab.mjs'
 import { restoreLatest, SIZE, withRecords } from '../records.mjs'
 
@@ -25,10 +24,7 @@ const countAnswers = async (env, use) => {
 }
 
 const measureRestore = async (machine, lab, topic, bucket) => {
-  const identity = await generateIdentity()
-  const encryption = { recipients: [await identityToRecipient(identity)], identity: { env: 'BENCH_IDENTITY' } }
-  const env = { ...bucket, BENCH_IDENTITY: identity, KDR_CONFIG: path.join(machine.home, 'traffic.yaml') }
-  writeFileSync(env.KDR_CONFIG, JSON.stringify({ backup: { encryption } }))
+  const env = { ...bucket, ...(await createKey(machine)).env }
   const flags = ['--cluster', NAME, '--store', STORE, '--output', 'json']
   const { stored } = JSON.parse((await machine.kdr(['backup', 'create', '--topic', topic, ...flags], { env })).out)
   await machine.kdr(['backup', 'verify', 'latest', ...flags], { env })

@@ -4,9 +4,15 @@ import { compact, groupBy, sumBy } from '../../collections.ts'
 import { formatBytes, MIB, plural } from '../../units.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
 import { estimateFillerBytes } from './batch-feed.ts'
-import type { PartitionSpaceNeed } from './disk-space.ts'
-import { estimateFillSeconds, formatRoughSeconds, type RestoreWork } from './forecast.ts'
-import type { MeasuredLoad, RestoreArchive } from './options.ts'
+import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
+import {
+  describeForecast,
+  estimateFillSeconds,
+  forecastRestore,
+  formatRoughSeconds,
+  type RestoreWork,
+} from './forecast.ts'
+import type { RestoreArchive, RestoreOptions } from './options.ts'
 import { applyLogStarts } from './retained.ts'
 import { computePreservedBaseOffset, listStoredPartitions } from './stored-partitions.ts'
 
@@ -22,12 +28,12 @@ export interface PartitionCost extends PartitionSpaceNeed {
   readonly filledOffsets: number
 }
 
-export const toSpaceNeed = (cost: PartitionCost): PartitionSpaceNeed => ({
+const toSpaceNeed = (cost: PartitionCost): PartitionSpaceNeed => ({
   ...cost,
   bytes: cost.bytes + estimateFillerBytes(cost.filledOffsets),
 })
 
-export const sumRestoreWork = (costs: readonly PartitionCost[], expiredBytes: number): RestoreWork => {
+const sumRestoreWork = (costs: readonly PartitionCost[], expiredBytes: number): RestoreWork => {
   const sumBytes = (some: readonly PartitionCost[]): number => Math.round(sumBy(some, ({ bytes }) => bytes))
   const topics = [...groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => ({ topic, bytes: sumBytes(own) }))
   return {
@@ -41,11 +47,15 @@ export const sumRestoreWork = (costs: readonly PartitionCost[], expiredBytes: nu
 const isFillNotable = ({ filledOffsets }: RestoreWork): boolean => estimateFillerBytes(filledOffsets) >= MIB
 
 /** null: it costs next to nothing. */
-export const describeFillCost = (work: RestoreWork, loads?: readonly MeasuredLoad[]): string | null =>
+const describeFillCost = (
+  work: RestoreWork,
+  { measuredLoads: loads, isTopicRecovery }: RestoreOptions,
+): string | null =>
   isFillNotable(work)
     ? `keeping the offsets takes ${plural(work.filledOffsets, 'empty record')}: about ` +
       `${formatRoughSeconds(estimateFillSeconds(work.filledOffsets, loads))}, and ` +
-      `${formatBytes(estimateFillerBytes(work.filledOffsets))} for each replica, which --offsets mapped saves`
+      `${formatBytes(estimateFillerBytes(work.filledOffsets))} for each replica` +
+      (isTopicRecovery ? '' : ', which --offsets mapped saves')
     : null
 
 /** What to do about disks that are too small, with the flags that lose least first. */
@@ -58,6 +68,37 @@ export const adviseOnDiskSpace = (work: RestoreWork): string => {
     '--exclude-topic',
   ])
   return `start a new run with ${flags.join(', ')} or a lower --replication-factor; or use larger disks`
+}
+
+export interface RestoreCostInput {
+  readonly options: RestoreOptions
+  /** null if kdr could see no broker. */
+  readonly disks: readonly BrokerFreeSpace[] | null
+  /** The brokers do not run yet and may get other disks, so too little space is only a warning. */
+  readonly areDisksPredicted?: boolean
+  /** The bytes of the chain that --retained-only would leave out. */
+  readonly expiredBytes?: number
+}
+
+/** The disk space and the time that the records need. */
+export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost[], deleted: number) => {
+  const { options, disks, areDisksPredicted } = input
+  const work = sumRestoreWork(costs, input.expiredBytes ?? 0)
+  const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted })
+  const advice = options.isTopicRecovery ? 'free disk space, or try --retained-only' : adviseOnDiskSpace(work)
+  if (refused !== null && !areDisksPredicted)
+    return {
+      refused,
+      hint: `${advice}; kdr counts log directories with the same free space as one disk`,
+    }
+  const diskWarning = refused && `the disks are TOO SMALL: ${refused}; ${advice}`
+  const loads = options.measuredLoads
+  const forecast = loads === undefined || work.bytes === 0 ? null : forecastRestore(work, loads, options)
+  return {
+    forecast,
+    diskWarning,
+    notes: compact([...notes, diskWarning, describeFillCost(work, options), ...describeForecast(forecast)]),
+  }
 }
 
 export interface ChainCosts {

@@ -46,6 +46,8 @@ export interface RestoreOptions {
   readonly restoreRetention?: true
   /** Reads every byte of the chain before the first change, even if it is verified. */
   readonly verifyFirst?: true
+  /** kdr recover topic lacks most flags of a restore, so advice must not name them. */
+  readonly isTopicRecovery?: boolean
   /** Earlier loads from this store, the newest first; missing: the plan has no forecast. */
   readonly measuredLoads?: readonly MeasuredLoad[]
   /** The number of workers that load the records together; missing for one. */

@@ -12,17 +12,9 @@ import { isExpiredGap } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
-import {
-  adviseOnDiskSpace,
-  describeFillCost,
-  MAX_FILLED_OFFSETS,
-  type PartitionCost,
-  sumRestoreWork,
-  toSpaceNeed,
-} from './costs.ts'
-import { type BrokerFreeSpace, checkRestoreDiskSpace } from './disk-space.ts'
-import { describeForecast, forecastRestore, type RestoreForecast } from './forecast.ts'
-import type { NotRestoredItem, RestoreOptions } from './options.ts'
+import { MAX_FILLED_OFFSETS, type PartitionCost, planCosts, type RestoreCostInput } from './costs.ts'
+import type { RestoreForecast } from './forecast.ts'
+import type { NotRestoredItem } from './options.ts'
 import type { StoredPartition } from './stored-partitions.ts'
 import {
   buildFinalTopicConfigs,
@@ -108,8 +100,7 @@ export interface PartitionRestoreFacts {
   readonly checkpoint: RestoreCheckpoint | null
 }
 
-interface RestorePlanInput {
-  readonly options: RestoreOptions
+interface RestorePlanInput extends RestoreCostInput {
   readonly selected: readonly TopicToRestore[]
   /** By source topic, in the order of the partitions. */
   readonly partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>
@@ -118,12 +109,6 @@ interface RestorePlanInput {
   readonly lossy: string | null
   /** The ids of existing topics, as far as they are known. */
   readonly ids: ReadonlyMap<string, string>
-  /** null if kdr could see no broker. */
-  readonly disks: readonly BrokerFreeSpace[] | null
-  /** The brokers do not run yet and may get other disks, so too little space is only a warning. */
-  readonly areDisksPredicted?: boolean
-  /** The bytes of the chain that --retained-only would leave out. */
-  readonly expiredBytes?: number
   /** The brokers with replicas of existing partitions, by partition (`orders-3`); unknown ones are missing. */
   readonly replicas: ReadonlyMap<string, readonly number[]>
   readonly now: Instant
@@ -463,26 +448,6 @@ const computePartitionCost = (
     replicationFactor: topic.replicationFactor,
     replaced: topic.was === 'replace',
     replicas: topic.was === 'there' ? (input.replicas.get(formatTargetPartition(plan)) ?? null) : null,
-  }
-}
-
-/** The disk space and the time that the records need. */
-const planCosts = (input: RestorePlanInput, costs: readonly PartitionCost[], deleted: number) => {
-  const { options, disks, areDisksPredicted } = input
-  const work = sumRestoreWork(costs, input.expiredBytes ?? 0)
-  const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted })
-  if (refused !== null && !areDisksPredicted)
-    return {
-      refused,
-      hint: `${adviseOnDiskSpace(work)}; kdr counts log directories with the same free space as one disk`,
-    }
-  const diskWarning = refused && `the disks are TOO SMALL: ${refused}; ${adviseOnDiskSpace(work)}`
-  const loads = options.measuredLoads
-  const forecast = loads === undefined || work.bytes === 0 ? null : forecastRestore(work, loads, options)
-  return {
-    forecast,
-    diskWarning,
-    notes: compact([...notes, diskWarning, describeFillCost(work, loads), ...describeForecast(forecast)]),
   }
 }
 

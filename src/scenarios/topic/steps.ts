@@ -38,6 +38,7 @@ export const buildTopicSteps = ({
       store: data.store,
       name: data.backup ?? 'latest',
       topics: [data.name],
+      isTopicRecovery: true,
     }
     const open: RestoreContext['open'] = async (world, signal) => {
       const request = { ...data, saved: records.value().saved?.name ?? null }

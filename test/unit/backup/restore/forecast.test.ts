@@ -57,12 +57,12 @@ it.each([
   )
 })
 
-const planPartitionAt = (first: bigint, freeBytes: number) => {
+const planPartitionAt = (first: bigint, freeBytes: number, isTopicRecovery = false) => {
   const empty = getStoredPartition(new PartitionMap([]), { topic: 'orders', partition: 0 })
   const stored = { ...empty, records: 10, bytes: 1000, first, end: first + 10n }
   const source = { name: 'orders', id: null, partitions: 1, replicationFactor: 1, configs: {} }
   return planRestore({
-    options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] },
+    options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [], isTopicRecovery },
     selected: [{ name: 'orders', source: source as never }],
     partitions: new Map([['orders', [{ stored, records: 10, preserve: first, checkpoint: null }]]]),
     contents: { brokers: 1, topics: new Map(), complete: asKnown(true as const), defaults: asKnown(new Map()) },
@@ -84,6 +84,7 @@ it.each([
   expect('plan' in result && result.plan.notes.join('; ')).toMatch(expected)
 })
 
-it('the plan refuses empty records that do not fit, and names --offsets mapped', () => {
+it('the plan refuses empty records that do not fit, and names --offsets mapped where it exists', () => {
+  expect(planPartitionAt(100_000_000n, 1e6, true)).toMatchObject({ hint: expect.not.stringContaining('--offsets') })
   expect(planPartitionAt(100_000_000n, 1e6)).toMatchObject({ hint: expect.stringContaining('--offsets mapped') })
 })

@@ -300,7 +300,9 @@ const startRestore = (
       )
     const { executeRun } = await import('../../../../engine/runner.ts')
     const interrupted = await findInterrupted()
-    const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
+    const usual = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
+    // Earlier restores had other sizes, so their times would mislead. The plan has a forecast.
+    const deps = { ...usual, pastRunsSeconds: [] }
     if (interrupted === null) return executeRun(deps)
     if ('takeOver' in interrupted) return executeRun({ ...deps, takeOver: deps.takeOver ?? interrupted.takeOver })
     const { run, lines } = interrupted.resume

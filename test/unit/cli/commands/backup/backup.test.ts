@@ -438,6 +438,7 @@ it.each([
   ['backup create --rate fast', 'Write bytes a second'],
   ['backup create --shard 1/3 --rack a,b', '--rack lists 2 racks for 3 shards'],
   ['backup create --compression lzma', 'Allowed choices are auto, none, gzip, zstd'],
+  ['backup restore latest retention --exclude-topic orders', '--exclude-topic does not apply to retention'],
   ['backup restore latest everything', 'Allowed choices are metadata, data, all'],
   ['backup restore latest all --to-time yesterday', 'Write a time as'],
   ['backup list --store s3://', 'is not the address of a bucket'],

@@ -83,6 +83,7 @@ const CI = {
     files: take(
       'contract/real-kafka-4',
       'real/(every-scenario-4|complete-loss|failover-drill|multi-broker-emptied-replica|backup-4|backup-stores|released-4)',
+      'real/complete-loss-clients',
       'real/(installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|managed-service|client-properties)',
     ),
   },

@@ -96,7 +96,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           verifyRestoredTopics(from),
           ...restoreSchemas(from),
           checkSchemasOfRestore(from),
-          batches.openAll(),
+          ...batches.openAll(),
           reportRestore(from, batches.groups),
         ),
       ]

@@ -55,7 +55,7 @@ const listSecuritySettings = ({ file, read, write }: KeyFiles): readonly string[
   ]),
 ]
 
-const prepareJava = async () => {
+export const prepareJava = async () => {
   const release = KAFKA_RELEASES['4']
   const task = { progress: () => {}, signal: newDeadline(600_000) }
   const [java, kafkaHome] = [await requireJava(), process.env['KAFKA_HOME'] ?? null]

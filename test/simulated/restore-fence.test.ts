@@ -9,7 +9,7 @@ import { createClientFence } from '../../src/steps/restore/fence.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { authorizeByAcls, parseAcl } from './authorizer.ts'
 import { openSimulation } from './harness.ts'
-import { backUpSimulation, composeRestore, produceSampleRecords, signal } from './restore-setup.ts'
+import { backUpSimulation, composeRestore, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
 const NAMES = { topics: ['orders', 'orders-eu'], groups: ['billing'] }
@@ -116,6 +116,17 @@ describe('the fence of a restore', () => {
     const cluster = openCluster(KDR, { isSuperUser: false })
     await runFence(cluster, { archives: await backUp(openCluster(APP)) })
     expect(listAcls(cluster)).toContainEqual(parseAcl('DENY User:app ALL TOPIC orders'))
+  })
+
+  it('is lifted by a plain restore, for what that restores', async () => {
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const cluster = openSimulation({ topics: [], rights: { acls: APP.map(parseAcl) } })
+    await runFence(cluster)
+    expect((await executeRun(composeRestore(cluster, store, { name }).deps)).exit).toBe('ok')
+    const app = authorizeByAcls(cluster, 'User:app')
+    expect(NAMES.topics.filter((topic) => app('TOPIC', topic, 'WRITE'))).toEqual(['orders'])
+    expect(app('GROUP', 'billing', 'READ')).toBe(true)
   })
 
   it('is in no backup', async () => {

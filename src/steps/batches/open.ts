@@ -185,7 +185,7 @@ export const requireGroupsOpen = (listWaiting: () => readonly string[]): Step =>
   )
 
 /** `listSeen`: the topics and groups whose clients kdr has met, or has kept out. */
-export const adviseClientRestarts = (listSeen: () => OpenedNames): Step =>
+export const adviseClientRestarts = (listSeen: () => OpenedNames, wasFenced: () => boolean): Step =>
   inspect<string>({
     id: 'list-surviving-clients',
     title: 'List the clients that need a restart',
@@ -194,8 +194,10 @@ export const adviseClientRestarts = (listSeen: () => OpenedNames): Step =>
     resolve: async () => {
       const names = describeOpenedNames(listSeen(), 10)
       const known = names === '' ? '' : `, such as those of ${names}`
+      // Java and librdkafka ask for a refused topic again only when their metadata expires.
+      const delay = wasFenced() ? '. A consumer that was refused may get no partitions for 5 min' : ''
       return {
-        target: `restart every client that has run since before the loss${known}. They keep old producer ids, positions and epochs`,
+        target: `restart every client that has run since before the loss${known}. They keep old producer ids, positions and epochs${delay}`,
       }
     },
     isRoutine: () => true,

@@ -19,6 +19,7 @@ import type { OpenedNames } from '../../model/verdict.ts'
 import type { ClientBaseline } from '../restore/clients.ts'
 import type { GroupOffsetsToRestore, GroupRestorePlan } from '../restore/consumer-groups.ts'
 import { indexTopicPlans, type RestoreContext, readChosenMetadata, restoresData } from '../restore/context.ts'
+import { liftLeftoverFence } from '../restore/fence.ts'
 import { enterLoadMode } from '../restore/topic-configs.ts'
 import { type Batch, buildBatch, type VerifiedBatch, withIdPrefix } from './batch.ts'
 import type { TopicObstacleCheck } from './client-writes.ts'
@@ -146,16 +147,18 @@ export class RestoreSequence {
 
   /** Lets clients use what is verified so far. `listFenced`: where to lift the fence, if that is more. */
   open(listFenced = () => this.#listReady()): readonly Step[] {
-    return compact([
-      this.#setup.live?.fence.lift('lift-fence', 'Let clients use the restored topics', listFenced),
+    return [
+      this.#setup.live?.fence.lift('lift-fence', 'Let clients use the restored topics', listFenced) ??
+        liftLeftoverFence(listFenced),
       announceOpenNames(() => this.#listReady()),
-    ])
+    ]
   }
 
   /** For a list that verifies the main batch with the whole restore. */
-  openAll(): Step {
+  openAll(): readonly Step[] {
     const listTopics = () => (restoresData(this.result) ? [...indexTopicPlans(this.result.plan.value()).keys()] : [])
-    return announceOpenNames(() => this.#listReady(listTopics()))
+    const listReady = () => this.#listReady(listTopics())
+    return [liftLeftoverFence(listReady), announceOpenNames(listReady)]
   }
 
   /** Also marks the topics that clients have created, so that no scheduled backup takes them for complete. */
@@ -253,7 +256,7 @@ export class RestoreSequence {
       return { topics: unique([...this.#listWritten(), ...fenced]), groups: early.map(({ group }) => group) }
     }
     return [
-      adviseClientRestarts(listSeen),
+      adviseClientRestarts(listSeen, () => this.order.value().fenced.length > 0),
       resetEarlyGroups({
         list: () => this.#listResettableGroups(),
         waits: () => this.#listHeld().length === 0,

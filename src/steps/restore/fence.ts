@@ -199,7 +199,13 @@ const recordFence = (plan: Decision<FencePlan>, raising: Step): Decision<RaisedF
       obstacle === null ? `${plural(written.length, 'topic')} with records` : 'there is no fence',
   })
 
-const liftClientFence = (plan: Decision<FencePlan>, id: string, title: string, names: () => FenceNames): Step =>
+interface LiftSpec extends Pick<Step, 'id' | 'title'> {
+  readonly names: () => FenceNames
+  /** This run has raised a fence, so it must not go on without reading the ACLs. */
+  readonly isRaised: () => boolean
+}
+
+const liftClientFence = ({ id, title, names, isRaised }: LiftSpec): Step =>
   act<FenceNames>({
     id,
     title,
@@ -212,10 +218,10 @@ const liftClientFence = (plan: Decision<FencePlan>, id: string, title: string, n
     recheckOnResume: 'even-if-closed',
     resolve: async (world) => {
       const nothing = { nothing: 'there is no fence' }
-      if (!plan.value().hasAuthorizer || !hasNames(names())) return nothing
+      if (!hasNames(names())) return nothing
       const resolve = (now: Survey) => {
         const acls = getAccessPart(now, 'acls')
-        if (!acls.known && plan.value().obstacle === null) return { unknown: `ACLs could not be read: ${acls.why}` }
+        if (!acls.known && isRaised()) return { unknown: `ACLs could not be read: ${acls.why}` }
         const fenced = listFencedNames(now, names())
         return hasNames(fenced) ? { target: fenced } : nothing
       }
@@ -240,6 +246,10 @@ const liftClientFence = (plan: Decision<FencePlan>, id: string, title: string, n
     },
   })
 
+/** For a restore without a fence of its own: it may finish the work of an abandoned recovery. */
+export const liftLeftoverFence = (names: () => FenceNames): Step =>
+  liftClientFence({ id: 'lift-fence', title: 'Lift the fence of an earlier run', names, isRaised: () => false })
+
 /** Steps ask about thousands of topics in one survey. */
 const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
 
@@ -260,7 +270,13 @@ export const createClientFence = (source: FenceSource) => {
   return {
     /** They must come before the restore creates ACLs or topics. */
     steps: [plan.step, raising, raised.step],
-    lift: (id: string, title: string, names: () => FenceNames): Step => liftClientFence(plan, id, title, names),
+    lift: (id: string, title: string, names: () => FenceNames): Step =>
+      liftClientFence({
+        id,
+        title,
+        names: () => (plan.value().hasAuthorizer ? names() : NO_NAMES),
+        isRaised: () => plan.value().obstacle === null,
+      }),
     /** Pure; needs the aspects `contents` and `rights`. A topic that has grown is unfenced, also by kdr's own load. */
     describe: (now: Survey, topic: string): FenceState => describeFence(raised.value(), now, topic),
   }

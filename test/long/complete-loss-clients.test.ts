@@ -1,0 +1,49 @@
+// A complete loss while Java and librdkafka clients keep running. test/real has the case with ACLs and automatic topic
+// creation.
+import type { ChildProcess } from 'node:child_process'
+import { expect, it, onTestFinished } from 'vitest'
+import { expectExit, flattenOutput } from '../real/kdr-run.ts'
+import { KILL_PRELOAD } from '../real/kill-and-resume.ts'
+import { AUTHORIZER, startLosableNode } from '../real/live-clients/losable-node.ts'
+import { APPLICATION_ACLS, beginOutage, RECOVER, RESUME } from '../real/live-clients/outage.ts'
+
+it.each([true, false])('takes one resume without ACLs; automatic topic creation: %s', async (createsTopics) => {
+  const node = await startLosableNode([`auto.create.topics.enable=${createsTopics}`])
+  const outage = await beginOutage(node, [])
+  const stopped = expectExit(await node.kdr(RECOVER), 6)
+  // Without automatic creation, kdr may load a topic before its producer finds it.
+  const [, held] = /all topics are restored except (.*?) Stop the producers/.exec(flattenOutput(stopped)) ?? []
+  if (createsTopics) expect(held).toContain('java-ledger')
+  await outage.apps.stop()
+  // 20: a consumer came early, and reads some records twice.
+  expectExit(await node.kdr(RESUME), [0, 20])
+  await outage.expectRestored()
+  await outage.restartClients()
+  await outage.waitForClients()
+})
+
+it('takes one command if the clients write before the ACLs are back', async () => {
+  const node = await startLosableNode([AUTHORIZER, 'allow.everyone.if.no.acl.found=true'])
+  const outage = await beginOutage(node, APPLICATION_ACLS)
+  // kdr stands still once the broker is up, so that every producer comes before the fence.
+  const env = { KDR_KILL_TYPE: 'step.settled', KDR_KILL_STEP: 'apply-deployment', KDR_KILL_SIGNAL: 'SIGSTOP' }
+  let kdr: ChildProcess | undefined
+  const recovery = node.kdr(RECOVER, { env, preload: KILL_PRELOAD, started: (child) => (kdr = child) })
+  onTestFinished(() => void kdr?.kill('SIGKILL'))
+  await outage.waitForProducers()
+  const waking = setInterval(() => kdr?.kill('SIGCONT'), 200)
+  const result = await recovery.finally(() => clearInterval(waking))
+  expect(flattenOutput(expectExit(result, [0, 20]))).toContain('Delete the topics and create them again')
+  await outage.waitForProducers()
+  await outage.restartClients()
+  await outage.waitForClients()
+  await outage.expectRestored()
+})
+
+it('takes one command with ACLs and no automatic topic creation; no client is restarted', async () => {
+  const node = await startLosableNode([AUTHORIZER, 'auto.create.topics.enable=false'])
+  const outage = await beginOutage(node, APPLICATION_ACLS)
+  expectExit(await node.kdr(RECOVER), 0)
+  await outage.waitForClients()
+  await outage.expectRestored()
+})

@@ -1,8 +1,15 @@
 // Which DENYs keep clients out of the topics and groups of a restore, and whether they do. In Kafka's authorizers a DENY
 // beats every ALLOW and spares only super users. The brokers do not reveal `super.users`.
-import { joinTruncated, unique } from '../collections.ts'
+import { compact, joinTruncated, unique } from '../collections.ts'
 import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
-import { FENCE_PROBE_PREFIX, isFenceProbe, omitFenceAcls, selectFenceAcls, toFenceMarker } from '../model/fence-acls.ts'
+import {
+  FENCE_PROBE_PREFIX,
+  isFenceMarker,
+  isFenceProbe,
+  omitFenceAcls,
+  selectFenceAcls,
+  toFenceMarker,
+} from '../model/fence-acls.ts'
 import { type AclLookup, ANY_USER, indexAcls, listPrefixes, listPrincipals } from './acls.ts'
 
 export interface FenceNames {
@@ -89,6 +96,26 @@ export const planFenceAcls = (input: FenceInput): readonly AclBinding[] => {
 export const listAclsToLift = (acls: readonly AclBinding[], { topics, groups }: FenceNames): readonly AclBinding[] => {
   const names: Readonly<Record<string, ReadonlySet<string>>> = { TOPIC: new Set(topics), GROUP: new Set(groups) }
   return selectFenceAcls(acls).filter((acl) => isFenceProbe(acl) || names[acl.resourceType]?.has(acl.resourceName))
+}
+
+/** The changes after which clients see these fenced topics, and still cannot use them. */
+export const planVisibleFence = (acls: readonly AclBinding[], topics: readonly string[], mayAllowEveryone: boolean) => {
+  const fence = listAclsToLift(acls, { topics, groups: [] }).filter((acl) => !isFenceMarker(acl))
+  const [lookUp, existing] = [indexAcls(omitFenceAcls(acls)), new Set(acls.map(toAclKey))]
+  const removed = fence.filter(({ operation }) => operation === 'ALL')
+  const added = removed.flatMap((acl) =>
+    compact([
+      { ...acl, operation: 'READ' },
+      { ...acl, operation: 'WRITE' },
+      // The fence itself has ended allow.everyone.if.no.acl.found for this topic.
+      mayAllowEveryone &&
+        lookUp('TOPIC', acl.resourceName).length === 0 && { ...acl, operation: 'DESCRIBE', permission: 'ALLOW' },
+    ]),
+  )
+  return {
+    removed,
+    added: added.filter((acl) => !existing.has(toAclKey(acl))).flatMap((acl) => [toFenceMarker(acl), acl]),
+  }
 }
 
 /** Grows with every write. null: a partition does not answer. A missing topic has 0. */

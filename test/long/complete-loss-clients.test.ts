@@ -23,6 +23,7 @@ it.each([true, false])('takes one resume without ACLs; automatic topic creation:
 })
 
 it('takes one command if the clients write before the ACLs are back', async () => {
+  // The clients create their topics with other partitions than the backup has.
   const node = await startLosableNode([AUTHORIZER, 'allow.everyone.if.no.acl.found=true'])
   const outage = await beginOutage(node, APPLICATION_ACLS)
   // kdr stands still once the broker is up, so that every producer comes before the fence.

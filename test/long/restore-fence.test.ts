@@ -20,7 +20,12 @@ it('fences and opens 10,000 topics, and spares kdr', async () => {
   await node.kafka.createAcls(ACLS.map(parseAcl), newDeadline())
   await waitForOwnAcls()
   const [kdr, client] = [node.logIn('java'), node.logIn('rdkafka')]
-  const world = { clock: systemClock, backup: kdr, change: { restore: kdr } } as unknown as WriteWorld
+  const world = {
+    clock: systemClock,
+    backup: kdr,
+    change: { restore: kdr },
+    reportProgress: () => {},
+  } as unknown as WriteWorld
   const names = { topics: Array.from({ length: 10_000 }, (_, at) => `topic-${at}`), groups: [] }
   const countWritable = async (kafka: typeof kdr) => {
     const { topics } = await kafka.authorizedOperations(names.topics, [], newDeadline())

@@ -129,6 +129,25 @@ describe('the fence of a restore', () => {
     expect(app('GROUP', 'billing', 'READ')).toBe(true)
   })
 
+  it.each([[APP], [[]]])('shows a topic with new partitions before it takes writes: %j', async (acls) => {
+    const cluster = openCluster(acls, { allowsEveryone: true })
+    const [app, { restore }] = [authorizeByAcls(cluster, 'User:app', true), cluster.write]
+    const { deleteAcls } = restore
+    const stages = new Set<string>()
+    restore.deleteAcls = async (...args) => {
+      await deleteAcls(...args)
+      stages.add(['DESCRIBE', 'WRITE'].filter((operation) => app('TOPIC', 'orders', operation)).join())
+    }
+    const whileFenced = async () => {
+      await restore.deleteTopics(['orders'], signal)
+      await restore.createTopics([{ name: 'orders', partitions: 2, replicationFactor: 1, configs: {} }], signal)
+      stages.clear()
+    }
+    await runFence(cluster, { whileFenced, lifts: NAMES })
+    expect([...stages].filter(Boolean)).toEqual(['DESCRIBE', 'DESCRIBE,WRITE'])
+    expect(listAcls(cluster)).toEqual(acls.map(parseAcl))
+  })
+
   it('is in no backup', async () => {
     const cluster = openCluster(APP)
     expect(await runFence(cluster)).toMatchObject({ isFenced: true })

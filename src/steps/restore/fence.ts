@@ -17,13 +17,20 @@ import { type AclBinding, ALLOW_EVERYONE_KEY, parseAclKey, toAclKey } from '../.
 import { isFenceMarker, omitFenceAcls } from '../../model/fence-acls.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { retryWhileUnknown, surveyUntil } from '../polling.ts'
 import { getAccessPart, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
 import { explainNoAcls, forecastAccess, selectAclsOfTopics } from './permissions.ts'
-import { buildProbeDenial, deleteFenceAcls, type FenceReceipt, NO_NAMES, raiseClientFence } from './raise-fence.ts'
+import {
+  buildProbeDenial,
+  deleteFenceAcls,
+  type FenceReceipt,
+  NO_NAMES,
+  raiseClientFence,
+  refuseQueuedRecords,
+} from './raise-fence.ts'
 
 interface FenceSource extends Pick<RestoreContext, 'options' | 'open'>, Partial<Pick<RestoreContext, 'chosen'>> {
   /** By their names in the cluster. */
@@ -45,6 +52,8 @@ interface FencePlan extends FenceNames {
 interface RaisedFence extends FenceReceipt {
   /** The topics that were not seen empty once the fence was up. */
   readonly written: readonly { readonly topic: string; readonly end: bigint | null; readonly isExplained: boolean }[]
+  /** The topics that existed by then. */
+  readonly existing: readonly { readonly topic: string; readonly partitions: number }[]
 }
 
 const BUDGET = { expected: seconds(5), deadline: minutes(15) }
@@ -161,13 +170,18 @@ const fenceClients = (plan: Decision<FencePlan>): Step =>
 const readEnd = ({ contents }: Survey, topic: string): bigint | null =>
   contents.known ? sumEndOffsets(contents.value.topics.get(topic)) : null
 
+const countPartitions = ({ contents }: Survey, topic: string): number =>
+  valueOr(contents, null)?.topics.get(topic)?.partitions.length ?? 0
+
+const mayAllowEveryone = ({ contents }: Survey): boolean =>
+  contents.known && valueOr(contents.value.defaults, null)?.has(ALLOW_EVERYONE_KEY) === true
+
 const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly string[]): RaisedFence['written'] => {
   const access = {
     live: indexAcls(omitFenceAcls(listAcls(now))),
     restored: indexAcls(plan.restored.map(parseAclKey)),
     ownPrincipals,
-    mayAllowEveryone:
-      now.contents.known && valueOr(now.contents.value.defaults, null)?.has(ALLOW_EVERYONE_KEY) === true,
+    mayAllowEveryone: mayAllowEveryone(now),
   }
   // These may have got their records in spite of the earlier fence.
   const inherited = new Set(plan.inherited)
@@ -188,11 +202,17 @@ const recordFence = (plan: Decision<FencePlan>, raising: Step): Decision<RaisedF
       // A dry run has no receipt, nor has a step that was skipped.
       const receipt = 'receipt' in raising ? (raising.receipt?.value as FenceReceipt | undefined) : undefined
       const { obstacle, ownPrincipals } = receipt ?? { obstacle: plan.value().obstacle, ownPrincipals: [] }
-      if (obstacle !== null) return { target: { obstacle, ownPrincipals, written: [] } }
+      if (obstacle !== null) return { target: { obstacle, ownPrincipals, written: [], existing: [] } }
       const isComplete = (now: Survey) =>
         getAccessPart(now, 'acls').known && plan.value().topics.every((topic) => readEnd(now, topic) !== null)
       const now = await surveyUntil(world, isComplete, SURVEY_WAIT)
-      return { target: { obstacle, ownPrincipals, written: listWrittenTopics(now, plan.value(), ownPrincipals) } }
+      const existing = plan
+        .value()
+        .topics.map((topic) => ({ topic, partitions: countPartitions(now, topic) }))
+        .filter(({ partitions }) => partitions > 0)
+      return {
+        target: { obstacle, ownPrincipals, existing, written: listWrittenTopics(now, plan.value(), ownPrincipals) },
+      }
     },
     isRoutine: () => true,
     summary: ({ obstacle, written }) =>
@@ -201,11 +221,25 @@ const recordFence = (plan: Decision<FencePlan>, raising: Step): Decision<RaisedF
 
 interface LiftSpec extends Pick<Step, 'id' | 'title'> {
   readonly names: () => FenceNames
-  /** This run has raised a fence, so it must not go on without reading the ACLs. */
-  readonly isRaised: () => boolean
+  /** null: this run raises none. */
+  readonly raised: Decision<RaisedFence> | null
 }
 
-const liftClientFence = ({ id, title, names, isRaised }: LiftSpec): Step =>
+const prepareRepartitionedTopics = async (
+  world: WriteWorld,
+  { existing }: RaisedFence,
+  { topics }: FenceNames,
+  signal: AbortSignal,
+): Promise<void> => {
+  const lifted = new Set(topics)
+  const early = existing.filter(({ topic }) => lifted.has(topic))
+  if (early.length === 0) return
+  const now = await world.survey(['contents'])
+  const changed = early.flatMap(({ topic, partitions }) => (countPartitions(now, topic) === partitions ? [] : [topic]))
+  if (changed.length > 0) await refuseQueuedRecords(world, changed, mayAllowEveryone(now), signal)
+}
+
+const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
   act<FenceNames>({
     id,
     title,
@@ -221,7 +255,7 @@ const liftClientFence = ({ id, title, names, isRaised }: LiftSpec): Step =>
       if (!hasNames(names())) return nothing
       const resolve = (now: Survey) => {
         const acls = getAccessPart(now, 'acls')
-        if (!acls.known && isRaised()) return { unknown: `ACLs could not be read: ${acls.why}` }
+        if (!acls.known && raised?.value().obstacle === null) return { unknown: `ACLs could not be read: ${acls.why}` }
         const fenced = listFencedNames(now, names())
         return hasNames(fenced) ? { target: fenced } : nothing
       }
@@ -229,7 +263,10 @@ const liftClientFence = ({ id, title, names, isRaised }: LiftSpec): Step =>
     },
     preview: (fenced) =>
       `let clients use ${countNames(fenced)}: ${joinTruncated([...fenced.topics, ...fenced.groups])}`,
-    act: deleteFenceAcls,
+    act: async (world, fenced, signal) => {
+      if (raised !== null) await prepareRepartitionedTopics(world, raised.value(), fenced, signal)
+      await deleteFenceAcls(world, fenced, signal)
+    },
     expect: (now, fenced) => {
       const acls = listAcls(now)
       const lifted = new Set(listAclsToLift(acls, fenced))
@@ -248,7 +285,7 @@ const liftClientFence = ({ id, title, names, isRaised }: LiftSpec): Step =>
 
 /** For a restore without a fence of its own: it may finish the work of an abandoned recovery. */
 export const liftLeftoverFence = (names: () => FenceNames): Step =>
-  liftClientFence({ id: 'lift-fence', title: 'Lift the fence of an earlier run', names, isRaised: () => false })
+  liftClientFence({ id: 'lift-fence', title: 'Lift the fence of an earlier run', names, raised: null })
 
 /** Steps ask about thousands of topics in one survey. */
 const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
@@ -275,7 +312,7 @@ export const createClientFence = (source: FenceSource) => {
         id,
         title,
         names: () => (plan.value().hasAuthorizer ? names() : NO_NAMES),
-        isRaised: () => plan.value().obstacle === null,
+        raised,
       }),
     /** Pure; needs the aspects `contents` and `rights`. A topic that has grown is unfenced, also by kdr's own load. */
     describe: (now: Survey, topic: string): FenceState => describeFence(raised.value(), now, topic),

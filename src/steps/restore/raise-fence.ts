@@ -3,7 +3,7 @@
 import { compact, unique } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import { ANY_USER } from '../../judgement/acls.ts'
-import { type FenceNames, listAclsToLift, planFenceAcls } from '../../judgement/client-fence.ts'
+import { type FenceNames, listAclsToLift, planFenceAcls, planVisibleFence } from '../../judgement/client-fence.ts'
 import { type AclBinding, toAclKey } from '../../model/contents.ts'
 import { FENCE_PROBE_PREFIX, isFenceMarker, toFenceMarker } from '../../model/fence-acls.ts'
 import { poll } from '../../ports/retry.ts'
@@ -13,8 +13,9 @@ import { minutes, seconds } from '../../units.ts'
 /** One broker shows an ACL. The others get this long to apply it, and to finish the writes that they have accepted. */
 const ACL_PROPAGATION_MS = seconds(1)
 
-/** The controller compares every ACL that it deletes with all others. */
-const MAX_FENCE_ACLS = 100_000
+// The controller compares every ACL that it deletes with all others, and answers no heartbeat of a broker meanwhile.
+const MAX_FENCE_ACLS = 80_000
+const COMPARISONS_PER_REQUEST = 400_000
 
 export const NO_NAMES: FenceNames = { topics: [], groups: [] }
 
@@ -60,10 +61,45 @@ const createFenceAcls = async (world: WriteWorld, acls: readonly AclBinding[], s
   await world.clock.sleep(ACL_PROPAGATION_MS, signal)
 }
 
+/** `inCluster`: how many ACLs the cluster has. */
+const deleteInSmallRequests = async (
+  world: WriteWorld,
+  acls: readonly AclBinding[],
+  inCluster: number,
+  signal: AbortSignal,
+): Promise<void> => {
+  const size = Math.ceil(COMPARISONS_PER_REQUEST / Math.max(1, inCluster))
+  for (let done = 0; done < acls.length; done += size) {
+    if (done > 0) world.reportProgress({ detail: 'deleting', measure: { done, total: acls.length, unit: 'ACLs' } })
+    await world.change.restore.deleteAcls(acls.slice(done, done + size), signal)
+  }
+}
+
 export const deleteFenceAcls = async (world: WriteWorld, names: FenceNames, signal: AbortSignal): Promise<void> => {
-  const acls = listAclsToLift(await readAcls(world, signal), names)
+  const all = await readAcls(world, signal)
+  const acls = listAclsToLift(all, names)
   for (const some of [acls.filter((acl) => !isFenceMarker(acl)), acls.filter(isFenceMarker)])
-    await world.change.restore.deleteAcls(some, signal)
+    await deleteInSmallRequests(world, some, all.length, signal)
+}
+
+/** A producer asks for a missing topic about once a second. */
+const PRODUCER_REFRESH_MS = seconds(5)
+
+/**
+ * A producer has queued records for the partitions that a topic had before kdr replaced it. Their keys would end in the
+ * wrong partition. So it first gets the new partitions and an error for these records, and sends them again.
+ */
+export const refuseQueuedRecords = async (
+  world: WriteWorld,
+  topics: readonly string[],
+  mayAllowEveryone: boolean,
+  signal: AbortSignal,
+): Promise<void> => {
+  const all = await readAcls(world, signal)
+  const { added, removed } = planVisibleFence(all, topics, mayAllowEveryone)
+  await createFenceAcls(world, added, signal)
+  await deleteInSmallRequests(world, removed, all.length + added.length, signal)
+  await world.clock.sleep(PRODUCER_REFRESH_MS, signal)
 }
 
 const listReadableTopics = async (world: WriteWorld, topics: readonly string[], signal: AbortSignal) => {

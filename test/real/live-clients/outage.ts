@@ -96,8 +96,10 @@ export const beginOutage = async (node: LosableNode, acls: readonly string[]) =>
       startClients()
       startBacklogConsumers()
     },
-    /** Only records between the backup and the loss are missing, no key goes back, and no fence is left. */
+    /** Stops the clients. Only records between the backup and the loss are missing, and no key goes back. */
     expectRestored: async () => {
+      // kcat never sees the end of a topic that keeps growing.
+      await apps.stop()
       for (const topic of WRITTEN_TOPICS) {
         const owed = apps.listAcked(topic).filter((one) => one < atBackup.get(topic)! || one >= atLoss.get(topic)!)
         const stored = await node.readNumbers(topic)
@@ -110,7 +112,7 @@ export const beginOutage = async (node: LosableNode, acls: readonly string[]) =>
       }
       expect(await node.readNumbers('archive')).toEqual(ARCHIVE)
       const listed = valueOr(await node.kafka.acls(newDeadline()), null)
-      expect(listed?.map(toAclKey).sort()).toEqual(acls.map(parseAcl).map(toAclKey).sort())
+      expect(listed?.map(toAclKey).sort(), 'no fence is left').toEqual(acls.map(parseAcl).map(toAclKey).sort())
     },
   }
 }

@@ -123,6 +123,14 @@ describe('complete-loss on disks that are only older', () => {
     expect((await executeRun(composeRebuild(rollBack(await stop(setup)), COMPARING).deps)).exit).toBe('refused')
   })
 
+  it('moves nothing if the deployment would start no node', async () => {
+    const setup = rollBack(await stop(await openBackedUp()))
+    const plan = async () => ({ source: 'manifests without replicas', digest: '', changes: [] })
+    Object.assign(setup.simulation.ports.platform.rebuild ?? {}, { plan })
+    const result = await executeRun(composeRebuild(setup, COMPARING).deps)
+    expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('set replicas') })
+  })
+
   it('asks to stop a cluster that runs on them', async () => {
     expect(await executeRun(composeRebuild(rollBack(await openBackedUp()), COMPARING).deps)).toMatchObject({
       exit: 'refused',

@@ -112,7 +112,10 @@ const resolveCompleteLoss = async (
     return { unknown: `${judged.because}, and some nodes have only just started`, hint: judged.instead }
   if (oldDisks === null || !('blocked' in found)) return found
   const old = await ('full' in judged ? resolveServingCluster : resolveOldDisks)(world, now, oldDisks, found)
-  return 'target' in old ? requireFiles('old', old.target) : old
+  if (!('target' in old)) return old
+  if (valueOr(now.deployment, null)?.changes.length !== 0) return requireFiles('old', old.target)
+  const hint = 'set replicas in the manifests of the StatefulSets, then run the same command again'
+  return { blocked: `${old.target}, but the deployment would start no node`, hint }
 }
 
 /** Where kdr cannot build clusters: the steps for the operator. */

@@ -33,6 +33,7 @@ const makeStatefulSet = (
   metadata: { name },
   spec: {
     serviceName: name,
+    ...(name === 'kafka' && { replicas: 1 }),
     selector: { matchLabels: { app: name } },
     persistentVolumeClaimRetentionPolicy: { whenScaled },
     volumeClaimTemplates: [
@@ -121,4 +122,16 @@ it('creates the namespace, and starts every workload of the files', async () => 
   expect(output).not.toMatch(/NOT BACK|STILL DOWN/)
   expect(inNamespace('get', 'statefulsets', '-o', 'jsonpath={.items[*].status.readyReplicas}')).toBe('1 1 1')
   expect(runInPod('kafka-0', READ_RECORD_SCRIPT)).toContain('kept')
+})
+
+it('sets a volume aside that is older than the backup, and restores', async () => {
+  const segment = '/var/lib/kafka/data/orders-0/00000000000000000000.log'
+  runInPod('kafka-0', `cat ${segment} > /tmp/old && ${WRITE_RECORD_SCRIPT}`)
+  await run(0, 'backup', 'create')
+  runInPod('kafka-0', `cat /tmp/old > ${segment}`)
+  inNamespace('scale', 'statefulset/kafka', '--replicas=0')
+  inNamespace('wait', '--for=delete', 'pod/kafka-0', '--timeout=3m')
+  expect(await run(0, 'recover', 'complete-loss', ...LOSS_GRANTS)).toContain('the disks lack 1 record of orders')
+  expect(runInPod('kafka-0', READ_RECORD_SCRIPT.replace('--offset 0', '--offset 1'))).toContain('kept')
+  expect(runInPod('kafka-0', 'ls /var/lib/kafka/data/__cluster_metadata-998*/kept-1')).toContain('orders-0')
 })

@@ -45,6 +45,8 @@ export const DEFAULT_READINESS_LIMITS: ReadinessLimits = {
 export interface BackupFacts {
   /** The newest complete backup of this cluster, and when it began; null: none. */
   readonly last: { readonly name: string; readonly at: Instant } | null
+  /** A later backup that does not count, because it has only some topics. */
+  readonly partial?: string
   /** When kdr protect last closed a backup, if no other kdr has made one since. */
   readonly protectedAt?: Instant
   /** The store also has backups with another cluster id. */

@@ -38,19 +38,26 @@ const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folde
 
 const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
   if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
-  const { last, ofOthers } = backups.value
+  const { last, ofOthers, partial } = backups.value
+  const uncounted = partial === undefined ? '' : `; ${partial} has only some topics`
   const others =
     ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
   const install = kdr('readiness', 'install')
   if (last === null)
-    return failReadiness(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [
-      kdr('backup', 'create'),
-      install,
-    ])
+    return failReadiness(
+      `there is no complete backup of this cluster${uncounted}${others}`,
+      'make one, then schedule them',
+      [kdr('backup', 'create'), install],
+    )
   const text = `${last.name} is ${describeAge(now, last.at)}`
   if (now - last.at <= limits.backup) return passReadiness(toEvidence(1, 'backup'), text)
   const evidence = `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`
-  return failReadiness(evidence, 'back up more often', [kdr('backup', 'create', '--incremental'), install], 'high')
+  return failReadiness(
+    evidence + uncounted,
+    'back up more often',
+    [kdr('backup', 'create', '--incremental'), install],
+    'high',
+  )
 }
 
 /** On an idle cluster, kdr protect writes a backup every 10 min. It may also run with an --every of minutes. */

@@ -2,11 +2,9 @@
 // from the source if it answers, else from its newest backup. kdr only adds; it removes nothing that the target has.
 
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
-import type { BackupMetadata, GroupBackup } from '../../backup/format/manifest.ts'
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
-import { openArchive } from '../../backup/read/read-archive.ts'
-import { listExportedRecords } from '../../backup/read/saved-schemas.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { act, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
@@ -28,15 +26,16 @@ import { toTargetTopic } from '../../model/pair/mirror.ts'
 import type { SchemaRecord } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
-import type { GroupOffsets, NewTopic } from '../../ports/kafka-backup.ts'
+import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { KnownCommits } from '../../survey/mirror/positions.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
-import { type Instant, type Millis, minutes, parseInstant, plural } from '../../units.ts'
+import { type Instant, type Millis, minutes, plural } from '../../units.ts'
 import { createMissingUsers } from '../rebuild/users-and-configs.ts'
 import { computeUserWait, listRemovedAccess, listVanishedAccess } from '../restore/declared-users.ts'
 import { createMissingAcls, createMissingQuotas, forecastAccess } from '../restore/permissions.ts'
 import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
+import { readBackedUpSettings } from './saved-settings.ts'
 
 interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
@@ -59,9 +58,6 @@ const toNoSettings = (origin: string): SourceSettings => ({
   origin,
   incomplete: [],
 })
-
-const toGroupOffsets = (groups: readonly GroupBackup[]): readonly GroupOffsets[] =>
-  groups.map((group) => ({ ...group, offsets: group.offsets.map((row) => ({ ...row, offset: BigInt(row.offset) })) }))
 
 const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<SourceSettings> => {
   const { source } = move.incoming
@@ -104,19 +100,9 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
   )
   if (unique(backups.map((one) => one.cluster_id)).length > 1)
     return toNoSettings(`${store.location} has backups of several clusters, and the id of ${from.cluster} is not known`)
-  // The last backups of a dying cluster may lack what kdr could no longer read.
-  const sorted = backups.toSorted((a, b) => a.date.localeCompare(b.date))
-  const chosen = sorted.findLast(({ status }) => status === 'complete') ?? sorted.at(-1)
-  if (chosen === undefined) return toNoSettings(`${store.location} has no backup of ${from.cluster}`)
-  const metadata = await (await openArchive(store, chosen.name, keyring, signal)).metadata(signal)
-  const incomplete = chosen.status === 'complete' ? [] : [`${chosen.name} is incomplete`]
-  return {
-    metadata,
-    commits: { groups: toGroupOffsets(metadata.groups), at: parseInstant(chosen.date) },
-    schemas: listExportedRecords(metadata),
-    origin: `${chosen.name} of ${chosen.date}`,
-    incomplete,
-  }
+  const saved = await readBackedUpSettings({ store, keyring }, backups, signal)
+  const what = backups.length === 0 ? 'backup' : 'readable backup'
+  return saved ?? toNoSettings(`${store.location} has no ${what} of ${from.cluster}`)
 }
 
 /** Reads once. A store that does not answer must not hold up a failover, so it throws only in a planned move. */
@@ -263,7 +249,10 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
       const { metadata, origin } = await read(world)
       const target = planTopicSettings(now, metadata?.topics ?? [])
       if (target.changes.length + target.created.length > 0) return { target }
-      return { nothing: metadata === null ? origin : 'every topic has them' }
+      if (metadata === null) return { nothing: origin }
+      const saved = new Set(metadata.topics.flatMap(({ name, configs }) => (configs === null ? [] : name)))
+      const unsaved = joinTruncated(listMovedTopics(now).filter((topic) => !saved.has(topic)))
+      return { nothing: unsaved === '' ? 'every topic has them' : `kdr does not know the settings of ${unsaved}` }
     }),
     preview: ({ changes, created }) => ({
       sentence: compact([

@@ -51,7 +51,8 @@ export interface GroupPlacement {
 
 /** The offsets of the source's groups, from a backup or from the source itself. */
 export interface KnownCommits {
-  readonly groups: readonly GroupOffsets[]
+  /** From several backups, a group is there once for each, with the time of that backup. */
+  readonly groups: readonly (GroupOffsets & { readonly at?: Instant })[]
   /** Infinity: the source still answers, so no bookmark or checkpoint is newer. */
   readonly at: Instant
 }
@@ -251,8 +252,8 @@ const collectSources = (
     if (entry !== undefined) entry.checkpoint = checkpoint
   }
   if (!isPlanned) {
-    for (const { group, offsets } of commits.groups)
-      for (const row of offsets) applyRewind(add(group, row), row.offset, commits.at, history?.at ?? 0)
+    for (const { group, offsets, at = commits.at } of commits.groups)
+      for (const row of offsets) applyRewind(add(group, row), row.offset, at, history?.at ?? 0)
     // MirrorMaker writes no checkpoint for a partition in which the group is far behind.
     for (const [first] of groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())
       for (const { topic, partition } of partitions.get(first?.topic ?? '') ?? [])

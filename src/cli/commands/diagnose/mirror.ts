@@ -2,6 +2,7 @@
 // failover beside the recoveries, each with its time and its loss. The operator chooses.
 
 import { listRestorableBackups } from '../../../backup/choose/history.ts'
+import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
@@ -48,11 +49,13 @@ export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock
   const read = async (): Promise<Instant | null> => {
     const chosen = findBackupStore(invocation)
     if (chosen === null) return null
-    const listing = await withStore(withoutOutageWait(chosen), (store) => scanBackupStore(store, deadline))
-    const ids = unique(compact(listing.backups.map((backup) => backup.cluster_id)))
-    const id = ids.length === 1 ? ids[0] : valueOr(survey.clusterId, undefined)
-    const last = listRestorableBackups(listing, id ?? '').at(-1)
-    return last === undefined ? null : parseInstant(last.date)
+    return withStore(withoutOutageWait(chosen), async (store) => {
+      const listing = await scanBackupStore(store, deadline)
+      const ids = unique(compact(listing.backups.map((backup) => backup.cluster_id)))
+      const id = ids.length === 1 ? ids[0] : valueOr(survey.clusterId, undefined)
+      const { whole } = await findNewestWholeBackup(store, listRestorableBackups(listing, id ?? ''), deadline)
+      return whole === null ? null : parseInstant(whole.date)
+    })
   }
   return raceAbort(read(), deadline).catch(unlessAborted(signal, () => null))
 }

@@ -3,6 +3,7 @@
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
 import { listRestorableBackups } from '../../../backup/choose/history.ts'
+import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { PROTECT_NAME_PATTERN } from '../../../backup/format/layout.ts'
 import { findMergedInto } from '../../../backup/read/links.ts'
 import { listVerifications } from '../../../backup/verify/results.ts'
@@ -91,14 +92,16 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
     if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
     const { scanBackupStore } = await import('../../../backup/read/catalog.ts')
     const [listing, checks] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
-    const last = listRestorableBackups(listing, clusterId.value).at(-1)
+    const restorable = listRestorableBackups(listing, clusterId.value)
+    const { whole: last, partial } = await findNewestWholeBackup(store, restorable, signal)
     const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))
     // A merge may have replaced the verified backup since.
     const isOwn = (name: string): boolean => own.has(name) || own.has(findMergedInto(name, listing.backups)?.name ?? '')
     const [newest] = checks.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
     return {
-      last: last === undefined ? null : { name: last.name, at: parseInstant(last.date) },
-      ...(last !== undefined && PROTECT_NAME_PATTERN.test(last.name) && { protectedAt: parseInstant(last.date) }),
+      last: last === null ? null : { name: last.name, at: parseInstant(last.date) },
+      ...(partial[0] !== undefined && { partial: partial[0].name }),
+      ...(last !== null && PROTECT_NAME_PATTERN.test(last.name) && { protectedAt: parseInstant(last.date) }),
       ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),
       verified: newest === undefined ? null : { name: newest.backup, at: newest.at, outcome: newest.outcome },
     }

@@ -1,0 +1,56 @@
+// Reads the settings and the groups of a lost source from its backups. Each topic comes from the newest one that has it.
+import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
+import type { BackupManifest, TopicBackup } from '../../backup/format/manifest.ts'
+import { openArchive } from '../../backup/read/read-archive.ts'
+import { listExportedRecords } from '../../backup/read/saved-schemas.ts'
+import type { OpenedStore } from '../../backup/recover/incarnations.ts'
+import { compact, joinTruncated, unique } from '../../collections.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { KnownCommits } from '../../survey/mirror/positions.ts'
+import { parseInstant } from '../../units.ts'
+
+const PARALLEL_ARCHIVES = 4
+
+/** The last backups of a dying cluster may lack what kdr could no longer read, so complete ones come first. */
+const chooseBackups = async ({ store }: OpenedStore, backups: readonly BackupManifest[], signal: AbortSignal) => {
+  const complete = backups.filter(({ status }) => status === 'complete')
+  const best = await findNewestWholeBackup(store, complete, signal)
+  const { whole, partial } = best.whole === null ? await findNewestWholeBackup(store, backups, signal) : best
+  return { chosen: unique(compact([...best.partial, ...partial, whole])), hasWhole: whole !== null }
+}
+
+/** `backups`: those of the source, the oldest first. null: kdr can use none of them. */
+export const readBackedUpSettings = async (
+  opened: OpenedStore,
+  backups: readonly BackupManifest[],
+  signal: AbortSignal,
+) => {
+  const { chosen, hasWhole } = await chooseBackups(opened, backups, signal)
+  const all = await mapConcurrently(chosen, PARALLEL_ARCHIVES, async ({ name, date }) => ({
+    at: parseInstant(date),
+    metadata: await (await openArchive(opened.store, name, opened.keyring, signal)).metadata(signal),
+  }))
+  const [newest] = all
+  if (newest === undefined) return null
+  const topics = new Map<string, TopicBackup>()
+  const groups: KnownCommits['groups'][number][] = []
+  for (const { at, metadata } of all) {
+    for (const group of metadata.groups) {
+      const offsets = group.offsets.filter(({ topic }) => !topics.has(topic))
+      groups.push({ ...group, at, offsets: offsets.map((row) => ({ ...row, offset: BigInt(row.offset) })) })
+    }
+    for (const topic of [...metadata.topics, ...(metadata.excludedTopics ?? [])])
+      if (!topics.has(topic.name)) topics.set(topic.name, topic)
+  }
+  return {
+    // Every backup has all ACLs, quotas and users.
+    metadata: { ...newest.metadata, topics: [...topics.values()] },
+    commits: { groups, at: Math.min(...all.map(({ at }) => at)) },
+    schemas: listExportedRecords((all.find(({ metadata }) => metadata.schemas != null) ?? newest).metadata),
+    origin: joinTruncated(chosen.map(({ name, date }) => `${name} of ${date}`)),
+    incomplete: compact([
+      ...chosen.map(({ name, status }) => status !== 'complete' && `${name} is incomplete`),
+      !hasWhole && `no backup has every topic: kdr knows only the settings of ${joinTruncated([...topics.keys()])}`,
+    ]),
+  }
+}

@@ -153,8 +153,8 @@ interface StepDefinition<T> {
    * it is a write step. `earlier-steps`: nor at the write steps before it.
    */
   readonly closes?: 'itself' | 'earlier-steps'
-  /** Lost acknowledged records for the RPO, as far as they are known once this step is done. */
-  readonly loss?: (now: Survey, target: T) => Known<number>
+  /** Lost acknowledged records for the RPO, as far as they are known once this step is done; undefined: not measured. */
+  readonly loss?: (now: Survey, target: T) => Known<number> | undefined
   /**
    * The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that
    * reports one counts.

@@ -173,3 +173,24 @@ it('finds what a mirror has doubled while kdr was killed', async () => {
   expect((await pair.resume('failover-planned'))?.why).toContain('east has got more records')
   expect(reverse.state).toBe('STOPPED')
 })
+
+it('does not take repeating records with LogAppendTime for a drained mirror, and claims no loss of 0', async () => {
+  const pair = await openPair()
+  const write = (count: number) => {
+    for (let at = 0; at < count; at += 1) appendRecord(pair.a, 'switches', 0, 'key', `${at % 2}`)
+  }
+  pair.isProducing = false
+  write(100)
+  await pair.wait(seconds(21))
+  for (const { topics } of [pair.a, pair.b])
+    topics.get('switches')?.configs.set('message.timestamp.type', 'LogAppendTime')
+  pair.forward.isFrozen = true
+  write(20)
+  const { why } = await pair.run('failover-planned')
+  expect(why).toContain('switches-0: the mirror has confirmed offset 99, but the last record is at 119')
+  expect(pair.canWrite('b')).toBe(false)
+  pair.forward.isFrozen = false
+  const resumed = await pair.resume('failover-planned')
+  expect(resumed, resumed?.why).toMatchObject({ outcome: 'recovered', rpoRecords: null })
+  expect(readLog(pair.b, 'switches')).toHaveLength(120)
+})

@@ -45,6 +45,9 @@ export const withoutDiskComparison = mutateSteps((step) => {
 
 /** Reports a loss of 0 wherever a step counts one, as if the ISRs proved that. */
 export const withoutLossCounting = mutateSteps((step) => {
-  const { loss } = step
-  return [loss === undefined ? step : { ...step, loss: (now, target) => mapKnown(loss(now, target), () => 0) }]
+  const loss: typeof step.loss = (now, target) => {
+    const counted = step.loss?.(now, target)
+    return counted && mapKnown(counted, () => 0)
+  }
+  return [step.loss === undefined ? step : { ...step, loss }]
 })

@@ -204,7 +204,8 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
         : { state: 'under-way', detail, fatalReason: `BOTH CLUSTERS TAKE WRITES: ${second}` }
     },
     ...(move.kind !== 'failover' && {
-      loss: () => known(0, 'both logs'),
+      loss: (now) =>
+        judgeComparison(now, cut.value(), plan.value()).extent === 'all' ? known(0, 'both logs') : undefined,
       coverage: (now) => judgeComparison(now, cut.value(), plan.value()),
       // Only --force with --accept-loss comes here with missing records.
       shortfalls: () =>

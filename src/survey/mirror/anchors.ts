@@ -88,6 +88,23 @@ export const readAnchor = async (
   return marks.length === 0 ? null : { offset, marks, latest }
 }
 
+const REPEAT_LOOKBACK_RECORDS = 10_000
+
+/** Whether the keys and values of the marks also follow each other earlier, among the newest records of the log. */
+export const isAnchorRepeated = async (
+  side: MirrorSide,
+  log: MirrorLog,
+  { offset, marks }: LogAnchor,
+  { withReplayed = false }: Pick<AnchorOptions, 'withReplayed'>,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const hashes: string[] = []
+  const from = clampOffset(offset - BigInt((marks[0]?.back ?? 0) + REPEAT_LOOKBACK_RECORDS), log)
+  for await (const records of readCommitted(side, log, from, offset, signal))
+    for (const record of records) if (withReplayed || !isReplayedRecord(record)) hashes.push(hashKeyAndValue(record))
+  return hashes.slice(0, -marks.length).some((_, start) => marks.every(({ hash }, at) => hashes[start + at] === hash))
+}
+
 interface AnchorMatch {
   /** No record from the anchor's place on is only before this offset. */
   readonly offset: bigint

@@ -3,12 +3,14 @@
 import { compact, pushToGroup } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
+import { valueOr } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
-import { CLOCK_SLACK_MS, locateAnchor, readAnchor } from './anchors.ts'
+import { CLOCK_SLACK_MS, isAnchorRepeated, type LogAnchor, locateAnchor, readAnchor } from './anchors.ts'
+import { readSourceOffsets } from './mirror-topics.ts'
 import {
   clampOffset,
   describeMirrorLogs,
@@ -39,14 +41,14 @@ export const describeExistingLogs = async (
   return describeMirrorLogs(side, existing, signal)
 }
 
-/** Whether the copy has the last committed record of the log. An empty log has nothing to copy. */
-export const hasLastRecord = async (
+/** Returns the last records of the log if the copy ends with equal ones, but no timestamps show that they are the same. */
+const compareLastRecords = async (
   { source, target }: Pick<MirrorLink, 'source' | 'target'>,
   log: MirrorLog,
   readCopy: () => MirrorLog,
   withReplayed: boolean,
   signal: AbortSignal,
-): Promise<boolean> => {
+): Promise<boolean | LogAnchor> => {
   const anchor = await readAnchor(source, log, log.end, { thorough: true, withReplayed }, signal)
   if (anchor === null) return true
   const copy = readCopy()
@@ -57,8 +59,12 @@ export const hasLastRecord = async (
   }
   // Without timestamps, an equal record may be an earlier one. So the copy must end with the same records.
   const tail = await readAnchor(target, copy, copy.end, { withReplayed }, signal)
-  return anchor.marks.every(({ hash }, at, { length }) => tail?.marks.at(at - length)?.hash === hash)
+  return anchor.marks.every(({ hash }, at, { length }) => tail?.marks.at(at - length)?.hash === hash) && anchor
 }
+
+/** Whether the copy has the last committed record of the log, or an equal one. An empty log has nothing to copy. */
+export const hasLastRecord = async (...query: Parameters<typeof compareLastRecords>): Promise<boolean> =>
+  (await compareLastRecords(...query)) !== false
 
 interface DrainOptions {
   readonly topics: readonly string[]
@@ -81,13 +87,29 @@ export const findUndrained = async (
   const copies = await describeExistingLogs(target, partitions.map(toCopy), signal)
   const shared = { source: shareReads(source), target: shareReads(target) }
   const bounds = new PartitionMap(leftOut.map((row) => [row, row.offset]))
+  let progress: Promise<PartitionMap<bigint>> | undefined
+  /** Equal records may be earlier ones, so the mirror's own offsets decide. */
+  const explainEqualEnd = async (log: MirrorLog, anchor: LogAnchor): Promise<string | null> => {
+    progress ??= readSourceOffsets(target, route, signal).then(
+      (rows) => new PartitionMap(valueOr(rows, []).map((row) => [row, row.offset])),
+    )
+    const copied = (await progress).get(log)
+    const last = anchor.offset - BigInt(anchor.marks.at(-1)?.back ?? 1)
+    // An offset beyond the log is that of an earlier topic with this name.
+    if (copied !== undefined && copied < log.highWatermark)
+      return copied >= last ? null : `the mirror has confirmed offset ${copied}, but the last record is at ${last}`
+    return (await isAnchorRepeated(shared.source, log, anchor, { withReplayed: !ignoreReplayed }, signal))
+      ? 'its records repeat, and kdr finds no offset of the mirror that shows how many are copied'
+      : null
+  }
   const explain = async (at: TopicPartition): Promise<string | null> => {
     const log = requireMirrorLog(logs, at)
     if (log.end < log.highWatermark) return 'a transaction is open'
     if (log.end === bounds.get(at) && requireMirrorLog(copies, toCopy(at)).end > 0n) return null
     const readCopy = () => requireMirrorLog(copies, toCopy(at))
-    const isCopied = await hasLastRecord(shared, log, readCopy, !ignoreReplayed, signal)
-    return isCopied ? null : 'its last record is not on the other cluster'
+    const found = await compareLastRecords(shared, log, readCopy, !ignoreReplayed, signal)
+    if (typeof found !== 'boolean') return explainEqualEnd(log, found)
+    return found ? null : 'its last record is not on the other cluster'
   }
   const behind = await mapConcurrently(partitions, MIRROR_READ_CONCURRENCY, async (at) => {
     const why = await explain(at).catch(onKdrError(signal, ({ message }) => message))

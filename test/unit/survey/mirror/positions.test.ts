@@ -483,3 +483,17 @@ describe('the records that never crossed', () => {
     expect(await findUndrained(link, { topics: ['t'] }, signal)).toMatchObject([{ why: 'a transaction is open' }])
   })
 })
+
+it.each([
+  ['repeat', 2, [{ why: expect.stringContaining('its records repeat') }]],
+  ['differ', 50, []],
+])(
+  'lets the records decide the drain without timestamps and offsets of the mirror: they %s',
+  async (_, kinds, behind) => {
+    const { a, b, link } = openPair()
+    const records = listPlainRecords(0, 50).map((entry, at) => ({ ...entry, key: 'key', value: `${at % kinds}` }))
+    for (const side of [a, b]) side.log('t').append(...records)
+    b.log('t').configs.set('message.timestamp.type', 'LogAppendTime')
+    expect(await findUndrained(link, { topics: ['t'] }, signal)).toMatchObject(behind)
+  },
+)

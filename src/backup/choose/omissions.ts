@@ -1,7 +1,7 @@
 // Finds what a store has of a cluster and its latest backup lacks. Backups go on during a disaster, so a topic that went
 // shortly before that backup may be part of it, and makes a restore incomplete. kdr only names the rest.
 import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
-import { KdrError, onCode } from '../../errors.ts'
+import { KdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -13,13 +13,13 @@ import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { orderBackups } from '../read/chain-ids.ts'
 import { type BackupListing, linkBackups } from '../read/links.ts'
-import { loadManifestPair } from '../read/read-archive.ts'
 import { hasAnyRecord, readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { listClusterHistory } from './history.ts'
 import { describeOtherClusters, describePassedOver, type LatestBackup } from './latest.ts'
+import { describeTruncation, findTruncatedTopics, formatRestoreBeside, tryReadManifest } from './truncations.ts'
 
 /** Long enough to reach the backup before, also with one a night. */
 const DISASTER_WINDOW_MS = hours(36)
@@ -47,28 +47,18 @@ interface TopicLife extends TopicExtent {
 }
 
 /** null: the manifest cannot be read. */
-const readTopics = async (store: BackupStoreReader, { name, type }: BackupManifest, signal: AbortSignal) => {
-  const pair = await loadManifestPair(store, name, signal).catch(
-    onCode(
-      null,
-      'archive-corrupt',
-      'format-unknown',
-      'no-such-backup',
-      'no-such-object',
-      'object-archived',
-      'store-denied',
-    ),
-  )
-  if (pair === null) return null
+const readTopics = async (store: BackupStoreReader, backup: BackupManifest, signal: AbortSignal) => {
+  const manifest = await tryReadManifest(store, backup, signal)
+  if (manifest === null) return null
   const [extents, halfRead] = [new Map<string, TopicExtent>(), new Set<string>()]
-  for (const { topic, topicId, start, end, gaps } of pair.manifest.partitions) {
+  for (const { topic, topicId, start, end, gaps } of manifest.partitions) {
     const key = `${topic} ${topicId}`
     const sum = extents.get(key) ?? { start: 0, end: 0 }
     extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
-    if (type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) halfRead.add(key)
+    if (backup.type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) halfRead.add(key)
   }
   for (const key of halfRead) extents.delete(key)
-  return { extents, leftOut: new Set(pair.manifest.left_out.map(({ topic }) => topic)) }
+  return { extents, leftOut: new Set(manifest.left_out.map(({ topic }) => topic)) }
 }
 
 /**
@@ -120,15 +110,17 @@ const readHistory = async (
   ])
   const all = orderBackups(listClusterHistory(listing.backups, latest.cluster_id))
   const history = all.slice(0, all.findIndex(({ backup }) => backup.name === latest.name) + 1)
-  const chains = groupBy(
-    history.filter(({ backup }) => !skipped.has(backup.name)),
-    ({ backup }) => backup.chain.id,
-  )
+  const readable = history.filter(({ backup }) => !skipped.has(backup.name))
+  const chains = groupBy(readable, ({ backup }) => backup.chain.id)
   const lives =
     history.length < 2
       ? []
       : await mapConcurrently([...chains.values()], PARALLEL_CHAINS, (chain) => listTopicLives(store, chain, signal))
-  return { lives: lives.flat().sort((one, other) => other.at - one.at), end: history.at(-1)?.at ?? 0 }
+  return {
+    lives: lives.flat().sort((one, other) => other.at - one.at),
+    end: history.at(-1)?.at ?? 0,
+    backups: readable.map(({ backup }) => backup),
+  }
 }
 
 /** The records of the incarnation before the latest one; 0 if the latest one was restored from an earlier one. */
@@ -180,9 +172,7 @@ const summarize = (lives: readonly TopicLife[], what: (topics: string) => string
         10,
       ),
     ),
-    why:
-      `only in earlier backups; for ${lives[0].topic}: ` +
-      kdr('backup', 'restore', lives[0].last.name, 'all', '--topic', lives[0].topic, '--topic-prefix', 'earlier.'),
+    why: `only in earlier backups; for ${lives[0].topic}: ${formatRestoreBeside(lives[0])}`,
   }
 
 /** `selection`: the topics that the restore is asked for. Throws the store's errors. */
@@ -192,7 +182,7 @@ export const findOmittedTopics = async (
   selection: Pick<RestoreOptions, 'topics'>,
   signal: AbortSignal,
 ) => {
-  const { lives, end } = await readHistory(opened.store, listing, latest, signal)
+  const { lives, end, backups } = await readHistory(opened.store, listing, latest, signal)
   const now = lives.length === 0 ? null : await readTopics(opened.store, latest, signal)
   const lacks: NotRestoredItem[] = []
   if (now === null) return { lacks, notes: [] }
@@ -219,6 +209,13 @@ export const findOmittedTopics = async (
       if (count !== 0) lacks.push(describeRecreated(gone, count))
     }
   }
+  const restored = new Set(wanted.flatMap(({ key }) => (now.extents.has(key) ? key : [])))
+  for (const found of await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal))
+    if (restored.has(`${found.topic} ${found.topicId}`))
+      lacks.push({
+        what: `the truncated records of ${found.topic}`,
+        why: `${describeTruncation(found)}; to bring them back: ${formatRestoreBeside(found)}`,
+      })
   const notes = compact([
     summarize(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
     summarize(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),

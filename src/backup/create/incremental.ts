@@ -14,7 +14,7 @@ import {
   type TopicRestart,
 } from '../format/manifest.ts'
 import { buildPartitionIndex, createPartitionFinder } from '../format/manifest-index.ts'
-import { decodeGap, decodeLastReadDate, POSTPONED_REASON } from '../format/stored-reasons.ts'
+import { decodeGap, decodeLastReadDate, POSTPONED_REASON, TRUNCATED_REASON } from '../format/stored-reasons.ts'
 import { maxOffset } from '../offsets.ts'
 import { type CompactionConfig, getTombstoneLife } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
@@ -74,7 +74,7 @@ const findPartitionBreak = (
   if (plan.problem !== null) return null
   if (plan.highWatermark < end)
     return (
-      `${label} was truncated since then: ` +
+      `${label} ${TRUNCATED_REASON}: ` +
       `the last backup ends at offset ${end}, the log now ends at ${plan.highWatermark}`
     )
   // Expired records are gone from the topic as well, so they are no reason to begin it again.
@@ -83,7 +83,7 @@ const findPartitionBreak = (
     return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
   if (epochEnd.value < end)
     return (
-      `${label} was truncated since then: ` +
+      `${label} ${TRUNCATED_REASON}: ` +
       `leader epoch ${before.leaderEpoch} ends at offset ${epochEnd.value}, the last backup at ${end}`
     )
   return null

@@ -14,6 +14,9 @@ export const GAP_REASONS = {
 /** Ends `unread`, before a date, if the archive has kept the parent's position and leader epoch for the next one. */
 export const POSTPONED_REASON = '; the next backup reads what came after '
 
+/** Follows the name of a partition in the reason of a restart. */
+export const TRUNCATED_REASON = 'was truncated since then'
+
 export const LOADING_REASON = 'a restore has not finished loading the topic'
 
 /** Of a topic in `left_out` whose partitions and settings are in the metadata. */
@@ -44,3 +47,7 @@ export const decodeIncomplete = (why: string): 'loading' | 'unread-groups' | 'ot
     ? 'unread-groups'
     : 'other'
 }
+
+/** For a topic that begins again. False if kdr could not tell whether its log was truncated. */
+export const isTruncationRestart = ({ why }: StoredReason): boolean =>
+  why.replace(/^\S+ /, '').startsWith(TRUNCATED_REASON)

@@ -6,6 +6,7 @@ import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
 import { findClusterBackup } from '../choose/latest.ts'
+import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
@@ -346,5 +347,8 @@ export const chooseTopicSources = async (
   const { parts, notes } = await collectIncident(found, topic)
   const at = parts.findLastIndex(({ interrupted }) => !interrupted)
   const old = parts[at]
-  return old?.last == null ? nothingFound() : { target: toSources(found, old, parts.slice(0, at), notes) }
+  if (old?.last != null) return { target: toSources(found, old, parts.slice(0, at), notes) }
+  const all = search.live === null ? [] : await findTruncatedTopics(opened.store, found.backups, Infinity, signal)
+  const truncated = all.find((each) => each.topic === topic && each.topicId === search.live?.id)
+  return truncated ? { blocked: describeTruncation(truncated), hint: formatRestoreBeside(truncated) } : nothingFound()
 }

@@ -1,0 +1,92 @@
+// Finds logs that have lost records under the same topic id, as after a lost disk or an unclean election. Later backups
+// have only the shorter log, so the backup before is the last copy of those records.
+import { onCode } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Millis, parseInstant } from '../../units.ts'
+import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupManifest, isGapBackupFault } from '../format/manifest.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
+import { isTruncationRestart } from '../format/stored-reasons.ts'
+import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
+import { linkBackups } from '../read/links.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+
+const MAX_COMPARED_BACKUPS = 500
+
+interface TruncatedTopic {
+  readonly topic: string
+  readonly topicId: string | null
+  /** The last backup with the longer log. */
+  readonly last: BackupManifest
+}
+
+/** null: the manifest cannot be read. */
+export const tryReadManifest = (store: BackupStoreReader, { name }: BackupManifest, signal: AbortSignal) =>
+  loadManifestPair(store, name, signal).then(
+    ({ manifest }) => manifest,
+    onCode(
+      null,
+      'archive-corrupt',
+      'format-unknown',
+      'no-such-backup',
+      'no-such-object',
+      'object-archived',
+      'store-denied',
+    ),
+  )
+
+/** A full backup notes no truncation. It shows one only while the log is still shorter than it was. */
+const listShorterPartitions = (before: ArchiveManifest, after: ArchiveManifest) => {
+  if (parseInstant(before.finished_at ?? before.backup_date) > parseInstant(after.backup_date)) return []
+  const findBefore = createPartitionFinder(before.partitions)
+  return after.partitions.filter((row) => {
+    const old = findBefore(row)
+    if (row.topicId === null || old?.topicId !== row.topicId || row.gaps.some(isGapBackupFault)) return false
+    return BigInt(old.end) > BigInt(row.highWatermark) && BigInt(old.end) > BigInt(old.logStart)
+  })
+}
+
+const listRestartedPartitions = ({ restarts = [], partitions }: ArchiveManifest) => {
+  const topics = new Set(restarts.filter(isTruncationRestart).map(({ topic }) => topic))
+  return partitions.filter(({ topic }) => topics.has(topic))
+}
+
+/** Among the backups of one cluster, back to `within` before the last one. The newest first. Throws the store's errors. */
+export const findTruncatedTopics = async (
+  store: BackupStoreReader,
+  backups: readonly BackupManifest[],
+  within: Millis,
+  signal: AbortSignal,
+): Promise<readonly TruncatedTopic[]> => {
+  const { parents } = linkBackups({ backups, damaged: [] })
+  const history = orderBackups(backups.filter((one) => !isSavedCopy(one)))
+  const since = (history.at(-1)?.at ?? 0) - within
+  // The first format has no restarts, and a merged full backup only repeats its chain.
+  const suspects = history.filter(
+    ({ backup: { type, format, merged }, at }) =>
+      at >= since && (type === 'full' ? merged === undefined : format !== ARCHIVE_FORMAT),
+  )
+  const findPrevious = (full: (typeof history)[number]) => {
+    const earlier = history.slice(0, history.indexOf(full))
+    return (earlier.findLast(({ backup }) => getGeneration(backup) > 0) ?? earlier.at(-1))?.backup
+  }
+  const found = new Map<string, TruncatedTopic>()
+  for (const suspect of suspects.slice(-MAX_COMPARED_BACKUPS).reverse()) {
+    const isFull = suspect.backup.type === 'full'
+    const last = isFull ? findPrevious(suspect) : parents.get(suspect.backup.name)
+    if (last === undefined) continue
+    const after = await tryReadManifest(store, suspect.backup, signal)
+    if (after === null) continue
+    const before = isFull ? await tryReadManifest(store, last, signal) : null
+    const rows = before === null ? listRestartedPartitions(after) : listShorterPartitions(before, after)
+    for (const { topic, topicId } of rows) found.set(`${topic} ${last.name}`, { topic, topicId, last })
+  }
+  return [...found.values()]
+}
+
+export const describeTruncation = ({ topic, last }: TruncatedTopic): string =>
+  `${topic} was truncated after ${last.date}, and ${last.name} has its earlier records`
+
+/** Restores the topic of that backup beside the present one. */
+export const formatRestoreBeside = ({ topic, last }: Pick<TruncatedTopic, 'topic' | 'last'>): string =>
+  kdr('backup', 'restore', last.name, 'all', '--topic', topic, '--topic-prefix', 'earlier.')

@@ -10,7 +10,7 @@ import { plural } from '../../units.ts'
 export type ComparedLog = Pick<ReplicaOnDisk, 'topic' | 'partition' | 'topicId' | 'end'> &
   Partial<Pick<ReplicaOnDisk, 'epoch' | 'epochStart' | 'writtenAt'>>
 
-export interface LackingRecords {
+interface LackingRecords {
   readonly topic: string
   /** Counted in offsets. */
   readonly records: number

@@ -55,10 +55,14 @@ const createColourMarks = (): ColourMarks => {
   return { begin, colour: new RegExp(`${begin}(\\d+)\ufdd1`, 'g') }
 }
 
-export const createPainter = ([on, off]: readonly [on: number, off: number]): ((text: string) => string) => {
+// biome-ignore lint/suspicious/noControlCharactersInRegex: a colour code begins with ESC
+const COLOUR_CODE_PATTERN = /\u001b\[(\d+)m/g
+
+/** Wraps a style of chalk. The text is sanitised first, so only chalk's own codes become marks. */
+export const createPainter = (paint: (text: string) => string): ((text: string) => string) => {
   colourMarks ??= createColourMarks()
   const { begin } = colourMarks
-  return (text) => `${begin}${on}\ufdd1${text}${begin}${off}\ufdd1`
+  return (text) => paint(sanitiseText(text)).replace(COLOUR_CODE_PATTERN, `${begin}$1\ufdd1`)
 }
 
 const replaceColours = (text: string, by: string): string =>

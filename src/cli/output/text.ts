@@ -25,12 +25,6 @@ export interface TextStyle {
 
 const noPaint: Paint = (text) => text
 
-/** The codes that switch a colour on and off. */
-const getColourCodes = (paint: Paint): readonly [on: number, off: number] => {
-  const [on = 0, off = 0] = (paint(' ').match(/\d+/g) ?? []).map(Number)
-  return [on, off]
-}
-
 /** Loads chalk only if the terminal shows colours. */
 export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode'>): Promise<TextStyle> => {
   const symbols = terminal.unicode
@@ -40,14 +34,13 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
     return { ...symbols, green: noPaint, red: noPaint, yellow: noPaint, dim: noPaint, bold: noPaint }
   const { Chalk } = await import('chalk')
   const chalk = new Chalk({ level: 1 })
-  const paint = (colour: Paint): Paint => createPainter(getColourCodes(colour))
   return {
     ...symbols,
-    green: paint(chalk.green),
-    red: paint(chalk.red),
-    yellow: paint(chalk.yellow),
-    dim: paint(chalk.dim),
-    bold: paint(chalk.bold),
+    green: createPainter(chalk.green),
+    red: createPainter(chalk.red),
+    yellow: createPainter(chalk.yellow),
+    dim: createPainter(chalk.dim),
+    bold: createPainter(chalk.bold),
   }
 }
 
@@ -97,7 +90,7 @@ export const printWrapped = (terminal: Terminal, text: string, stream: 'out' | '
   terminal[stream](...wrapText(text, terminal.columns, '', '  '))
 
 /** Prints a result line by line: it may have more lines than a call can take arguments. */
-export const printLines = (terminal: Terminal, lines: readonly string[]): void => {
+export const printLines = (terminal: Pick<Terminal, 'out'>, lines: readonly string[]): void => {
   for (const line of lines) terminal.out(line)
 }
 

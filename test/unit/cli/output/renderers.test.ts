@@ -507,6 +507,10 @@ describe('text', () => {
     expect(clipText('one\ntwo three', 8)).toBe('one two…')
     expect(clipText('short', 8)).toBe('short')
   })
+  it('nests colours, and escapes colour codes in the painted text', async () => {
+    const { red, bold } = await loadTextStyle({ colour: true, unicode: true })
+    expect(toTerminalText(bold(red('a\u001b[8mb')))).toBe('\u001b[1m\u001b[31ma\\x1b[8mb\u001b[39m\u001b[22m')
+  })
   it('aligns columns with and without colour', async () => {
     const { red } = await loadTextStyle({ colour: true, unicode: true })
     expect(

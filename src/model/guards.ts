@@ -20,7 +20,7 @@ export const GUARDS = {
     refuses:
       'a stop or a move of replicas that leaves a partition below min.insync.replicas; ' +
       'a stop while another broker is down or replicas are moving',
-    force: 'partitions with one replica; you type the loss',
+    force: 'brokers that accept no connection; partitions with one replica, for which you type the loss',
   },
   G2: {
     name: 'blank-disk',
@@ -79,7 +79,7 @@ export const GUARDS = {
   'one-writer': {
     name: 'one-writer',
     refuses: 'opening one side of a pair while the other may take writes; failing over from a primary that serves',
-    force: 'only the failover; kdr then fences or stops the primary',
+    force: 'the failover, in which kdr then fences or stops the primary; taking an unfinished move back',
   },
   'mirror-stopped': {
     name: 'mirror-stopped',

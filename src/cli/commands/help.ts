@@ -17,17 +17,20 @@ const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
     ['backup manifest', 'manifest'],
     'The small file beside an archive that lists its contents. An archive without a manifest is not a backup.',
   ],
+  [['bookmark'], "A consumer group's position, saved by kdr protect so that a failover can find it on the standby."],
   [['canary'], 'Records that kdr writes to a topic of its own and reads back, to prove that the cluster works.'],
   [
     ['controller'],
     'The node that elects leaders. In a cluster with ZooKeeper it is one of the brokers; ' +
       'with KRaft it is one of the controllers.',
   ],
+  [['cut'], 'The offsets at which a backup ends, or at which the logs of the standby ended at a failover.'],
   [['drill'], 'A rehearsal: kdr breaks a disposable cluster, recovers it as in an incident, and counts lost records.'],
   [
     ['elr', 'eligible leader replicas'],
     'Replicas that left the ISR but have every committed record (Kafka 4). They may lead without loss.',
   ],
+  [['fence'], 'ACLs or a setting that keep clients away from the idle cluster of a pair, or from a restore.'],
   [['gate'], 'The question before a change. Without a terminal, --allow, --confirm and --accept-loss answer it.'],
   [
     ['guard'],
@@ -59,6 +62,7 @@ const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
     ['min isr', 'min.insync.replicas'],
     'How many replicas in sync a write with acks=all needs. Below it, the partition refuses writes.',
   ],
+  [['move'], 'A failover, planned or not, or a failback. It moves the clients to the other cluster of a pair.'],
   [
     ['node'],
     'A broker, controller, ZooKeeper server or service. A machine of Kubernetes is always called a Kubernetes node.',
@@ -74,6 +78,8 @@ const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   ],
   [['rpo'], 'Recovery point objective: how much may be lost, as a number of records or as a time.'],
   [['rto'], 'Recovery time objective: how long a recovery may take, from its start until it is verified.'],
+  [['seed'], 'To set the offsets at which a mirror begins to copy.'],
+  [['stranded records', 'stranded'], 'Records on the primary that had not reached the standby at a failover.'],
   [
     ['survey'],
     'One look at the whole cluster: nodes, disks, partitions and quorum. ' +

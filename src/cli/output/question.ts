@@ -114,3 +114,9 @@ export const formatGateScreen = (
   const { lines, listed } = listPlan(room - change.length)
   return { lines: [...lines, '', ...change, ...hint], listed, isFolded: change !== whole }
 }
+
+/** The question of a gate that needs a typed answer. */
+export const formatChallenge = ({ challenge, manual }: Gate): string => {
+  const text = challenge?.includes(' ') ? `"${challenge}"` : challenge
+  return `Type ${text} ${manual ? 'when you have done it' : 'to do it'}, Enter to decline:`
+}

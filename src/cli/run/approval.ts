@@ -21,7 +21,7 @@ import { kdr } from '../../model/kdr-command.ts'
 import { plural } from '../../units.ts'
 import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
-import { formatChange, formatGateScreen, formatPlan, type QuestionLayout } from '../output/question.ts'
+import { formatChallenge, formatChange, formatGateScreen, formatPlan, type QuestionLayout } from '../output/question.ts'
 import { type PromptDeps, TerminalPrompt } from './prompt.ts'
 
 /** `--force` still accepts their names, without effect. */
@@ -195,9 +195,7 @@ const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
   const { prompt, gate } = dialog
   // The operator types for the whole statement, so all of it is at least in the scrollback.
   printChangeIfFolded(dialog)
-  const purpose = gate.manual ? 'when you have done it' : 'to do it'
-  const text = gate.challenge?.includes(' ') ? `"${gate.challenge}"` : gate.challenge
-  const ask = openGateQuestion(dialog, `Type ${text} ${purpose}, Enter to decline:`)
+  const ask = openGateQuestion(dialog, formatChallenge(gate))
   for (let left = MAX_ANSWER_ATTEMPTS; left > 0; left -= 1) {
     const answer = await ask(
       left === MAX_ANSWER_ATTEMPTS ? null : `The text does not match; ${plural(left, 'attempt')} left.`,

@@ -60,8 +60,8 @@ const formatFindingLabel = (style: TextStyle, { result, required }: DoctorFindin
   return (required ? style.red : style.yellow)(required ? result.padEnd(7) : 'limited')
 }
 
-const printDoctorReport = (
-  terminal: Terminal,
+export const printDoctorReport = (
+  terminal: Pick<Terminal, 'out' | 'columns'>,
   style: TextStyle,
   { cluster, findings }: DoctorReport,
   missing: readonly DoctorFinding[],

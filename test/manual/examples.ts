@@ -1,0 +1,191 @@
+// The manual's examples of output. Each one plays an incident on a simulated cluster, and prints it with the functions
+// that its command uses.
+import { scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { formatAssessment } from '../../src/cli/commands/assess/output.ts'
+import { formatBackupList, toBackupListRow } from '../../src/cli/commands/backup/output.ts'
+import { createRestoreReporter } from '../../src/cli/commands/backup/restore/restore.ts'
+import {
+  checkBrokersReachable,
+  checkPlatformVisible,
+  checkQuorumVisible,
+} from '../../src/cli/commands/doctor/cluster.ts'
+import { printDoctorReport } from '../../src/cli/commands/doctor/doctor.ts'
+import { formatReadiness } from '../../src/cli/commands/readiness/readiness.ts'
+import { formatChallenge, formatChange, formatPlan } from '../../src/cli/output/question.ts'
+import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
+import { loadTextStyle, wrapText } from '../../src/cli/output/text.ts'
+import { createPairReporter } from '../../src/cli/run/pair.ts'
+import type { RunResultReport } from '../../src/cli/run/session.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { Approver, RunDeps } from '../../src/engine/interaction.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import type { ExitName } from '../../src/errors.ts'
+import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import type { Fault } from '../../src/ports/faults.ts'
+import { SCENARIOS } from '../../src/scenarios/index.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
+import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
+import { hours, minutes, seconds } from '../../src/units.ts'
+import { makeReadyFacts } from '../helpers/readiness.ts'
+import { asKnown, SURVEY_TIME } from '../helpers/survey.ts'
+import { composeRebuild, openBackedUpCluster } from '../simulated/complete-loss-setup.ts'
+import { getDisasters } from '../simulated/disasters.ts'
+import { composeRun, openSimulation } from '../simulated/harness.ts'
+import { SimPair } from '../simulated/pair.ts'
+import { exportManifestFile, openWithSchemas } from '../simulated/registry-setup.ts'
+import { backUpSimulation, composeRestore, openSourceCluster, signal } from '../simulated/restore-setup.ts'
+import type { Simulation } from '../simulated/simulation.ts'
+
+const COLUMNS = 100
+const OMITTED = '…'
+const style = await loadTextStyle({ colour: false, unicode: true })
+const layout = { terminal: { columns: COLUMNS, rows: 40, unicode: true }, style }
+
+interface RunExample {
+  /** The text around the example relies on it. */
+  readonly exit: ExitName
+  /** What to show before the end: the first plan, or the questions about a loss. */
+  readonly shows?: 'plan' | 'loss'
+  readonly report?: Pick<RunResultReport, 'sink' | 'lines'>
+}
+
+/** Runs with an operator who agrees to everything. */
+const showRun = async <Options>(deps: RunDeps<Options>, { exit, shows, report }: RunExample) => {
+  const lines: string[] = []
+  const events: RunEvent[] = []
+  const approver: Approver = {
+    needsPlan: shows !== undefined,
+    ask: async (gate, _, plan) => {
+      if (shows === 'plan' && plan !== undefined && lines.length === 0)
+        lines.push(OMITTED, ...formatPlan(layout, plan).lines)
+      if (shows === 'loss' && gate.effect === 'lose-data')
+        lines.push(OMITTED, ...formatChange(layout, gate, plan), `? ${formatChallenge(gate)} ${gate.challenge}`)
+      return { approved: true, by: 'operator', answer: gate.challenge ?? 'y' }
+    },
+  }
+  const record = (event: RunEvent): void => {
+    deps.events(event)
+    report?.sink(event)
+    events.push(event)
+  }
+  const result = await executeRun({ ...deps, mode: 'interactive', approver, events: record })
+  if (result.exit !== exit) throw new Error(`the example ends with ${result.exit}, not ${exit}: ${result.why}`)
+  const ending = formatRunEnding(
+    events.findLast((event) => event.type === 'run.finished')!,
+    events.find((event) => event.type === 'run.started')!,
+  ).flatMap((line) => wrapText(line, COLUMNS, '', '  '))
+  const all = [...lines, OMITTED, ...(report?.lines() ?? []), '', ...ending]
+  return all.filter((line, at) => line !== '' || all[at - 1] !== OMITTED)
+}
+
+const breakCluster = async (fault: Fault, simulation = openSimulation()): Promise<Simulation> => {
+  await simulation.faults.inject(fault, {}, signal)
+  await simulation.clock.sleep(seconds(30))
+  return simulation
+}
+
+const composeRecovery = async (id: string, simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) =>
+  composeRun(simulation, { scenario: await loadRunbook(SCENARIOS.find((each) => each.id === id)!), ...given }).deps
+
+/** By the name after `example=` in a page. */
+export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>> = {
+  'single-broker': async () =>
+    showRun(await composeRecovery('single-broker', await breakCluster('kill-broker')), { exit: 'ok', shows: 'plan' }),
+
+  'multi-broker': async () =>
+    showRun(await composeRecovery('multi-broker', await breakCluster('kill-two')), { exit: 'ok', shows: 'plan' }),
+
+  quorum: async () =>
+    showRun(await composeRecovery('zookeeper', await breakCluster('stop-zookeeper')), { exit: 'ok', shows: 'plan' }),
+
+  refusal: async () =>
+    showRun(await composeRecovery('single-broker', await breakCluster('kill-two')), { exit: 'refused' }),
+
+  'schema-registry': async () => {
+    const simulation = await openWithSchemas()
+    const { file } = await exportManifestFile(simulation)
+    await breakCluster('lose-schemas', simulation)
+    return showRun(await composeRecovery('schema-registry', simulation, { schemas: file }), {
+      exit: 'ok',
+      shows: 'plan',
+    })
+  },
+
+  'complete-loss': async () => {
+    const cluster = await openBackedUpCluster({ mode: 'kraft' })
+    await cluster.simulation.clock.sleep(minutes(11))
+    getDisasters(cluster.simulation).loseEverything()
+    await cluster.simulation.clock.sleep(seconds(30))
+    return showRun(composeRebuild(cluster).deps, { exit: 'ok', shows: 'loss' })
+  },
+
+  failover: async () => {
+    const pair = await (await new SimPair().warmUp()).losePrimary()
+    return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report: createPairReporter(COLUMNS) })
+  },
+
+  'backup-list': async () => {
+    const { simulation, store } = await openBackedUpCluster()
+    await simulation.clock.sleep(minutes(10))
+    await backUpSimulation(simulation, store, 'incremental')
+    const { backups } = await scanBackupStore(store, signal)
+    return formatBackupList(
+      backups.map((backup) => toBackupListRow(backup)),
+      simulation.clock.now() + minutes(2),
+      COLUMNS,
+    )
+  },
+
+  'trial-restore': async () => {
+    const { simulation, store, name } = await openBackedUpCluster()
+    const { deps } = composeRestore(simulation, store, {
+      name,
+      topics: ['orders'],
+      topicPrefix: 'trial.',
+      groups: false,
+    })
+    return showRun(deps, { exit: 'ok', report: createRestoreReporter(deps.options, COLUMNS) })
+  },
+
+  'incomplete-restore': async () => {
+    const { simulation, store, name } = await openBackedUpCluster()
+    const target = openSimulation({
+      seed: 2,
+      begins: simulation.clock.now(),
+      topics: [{ name: '__consumer_offsets', partitions: 1 }],
+      groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }],
+    })
+    const { deps } = composeRestore(target, store, { name, topics: ['orders'] })
+    return showRun(
+      { ...deps, force: ['CLIENTS'] },
+      { exit: 'backupIncomplete', report: createRestoreReporter(deps.options, COLUMNS) },
+    )
+  },
+
+  assess: async () => {
+    const { ports, write, clock, identity } = await openSourceCluster()
+    const takeSurvey = () => takeSavedSurvey(ports, { cluster: identity.cluster, timeout: minutes(1) }, signal)
+    const against = { kind: 'survey', name: 'before.json', survey: await takeSurvey() } as const
+    await write.restore.deleteTopics(['people'], signal)
+    await clock.sleep(minutes(1))
+    const losses = await assessLosses(ports.kafka, { against, now: await takeSurvey(), restored: [] }, signal)
+    return formatAssessment(losses, { because: null, commands: ports.platform.commands, style, columns: COLUMNS })
+  },
+
+  // Only checks of the cluster: the others depend on the machine.
+  doctor: async () => {
+    const survey = await composeRun(openSimulation()).deps.observe(STANDARD_ASPECTS, null, signal)
+    const findings = [...checkPlatformVisible(survey), ...checkBrokersReachable(survey), checkQuorumVisible(survey)]
+    const lines: string[] = []
+    const terminal = { columns: COLUMNS, out: (...more: readonly string[]) => void lines.push(...more) }
+    printDoctorReport(terminal, style, { cluster: survey.target.cluster, findings }, [])
+    return [OMITTED, ...lines.map((line) => line || OMITTED)]
+  },
+
+  readiness: async () => {
+    const backups = asKnown({ last: { name: 'nightly', at: SURVEY_TIME - hours(30) }, verified: null })
+    return formatReadiness('prod', checkReadiness(makeReadyFacts({ backups }), []), style, COLUMNS, false)
+  },
+}

@@ -201,7 +201,7 @@ export interface WriteStep<T> extends StepDefinition<T> {
    * Such a step is `lose-data`.
    */
   readonly losses?: (target: T) => PossibleLosses
-  /** A step of the team's own. No survey shows whether it ran, so own-step-runner.ts does it. */
+  /** A step of the team's own. No survey shows whether it ran, so own-steps/runner.ts does it. */
   readonly own?: OwnStep
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string

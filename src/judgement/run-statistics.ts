@@ -1,4 +1,4 @@
-// The times and losses of past runs and drills, next to the objectives of the runbook: the last, the median and the
+// The times and losses of past runs and drills, next to the objectives of their scenario: the last, the median and the
 // worst.
 import { compact } from '../collections.ts'
 

@@ -224,7 +224,10 @@ export const listLostSchemas = ({ stored }: RegistryView, earlier: readonly Sche
   )
 }
 
-/** The same for a backup. An id with another meaning counts only in the newest: the operator may have chosen it. */
+/**
+ * Schemas of a backup that the registry has lost. An id with another meaning counts only in the newest backup: the
+ * operator may have chosen that meaning.
+ */
 export const listLostSince = (now: Survey, saved: readonly SchemaKey[], isNewest: boolean): readonly SchemaKey[] => {
   const view = getRegistryView(now)
   if (view?.stored.known !== true) return []
@@ -321,8 +324,8 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       advice: dependency.instead ?? 'repair Kafka first, and leave the registry running',
     }
   const none = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
-  const open = {
-    open:
+  const stillUnknown = {
+    stillUnknown:
       'whether schemas were lost: the schema registry has none. An export from before shows it: ' +
       kdr('recover', 'schema-registry', '--schemas', 'FILE'),
   }
@@ -332,8 +335,8 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       `${plural(view.instances.length, 'instance answers', 'instances answer')}, and there is a leader`,
       by,
     ),
-    ...(view.isUncompared && { open: `whether ${view.topic} has every schema that the registry serves` }),
-    ...(none ? open : {}),
+    ...(view.isUncompared && { stillUnknown: `whether ${view.topic} has every schema that the registry serves` }),
+    ...(none ? stillUnknown : {}),
   }
 }
 

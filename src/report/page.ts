@@ -1,5 +1,4 @@
-// The order and the text of the lessons-learned page, once for Markdown and HTML, and its rendering as Markdown. The
-// headings are those of the runbook's template.
+// The order and the text of the lessons-learned page, once for Markdown and HTML, and its rendering as Markdown.
 import { compact, unique } from '../collections.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'

@@ -1,4 +1,4 @@
-// The lessons-learned page of the runbook as data. Markdown, HTML and JSON show the same.
+// The lessons-learned page as data. Markdown, HTML and JSON show the same.
 import type { Effect } from '../engine/step.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import type { RunVerdict } from '../model/verdict.ts'

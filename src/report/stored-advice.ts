@@ -2,7 +2,7 @@
 // the kdr of a colleague or of a Job with the paths of another machine.
 import { formatKdrCommand, nameCommand } from '../model/kdr-command.ts'
 
-/** A command with plain words only. */
+/** Matches `kdr diagnose --cluster prod`, but no command with a quoted value: `kdr diagnose --config 'a b'`. */
 const COMMAND_PATTERN = new RegExp(
   String.raw`\bkdr ((?:diagnose|doctor|recover (?:topic [\w.-]*\w|(?!topic)[a-z-]+)|runs [a-z]+ \d[\w-]+)` +
     String.raw`(?: --follow| --dry-run| -v| --[a-z-]+ [\w.,:/@=-]*[\w/])*)(?=[,;:.)]*(?: (?!-)|$))`,

@@ -1,6 +1,5 @@
 // Restores topics from a backup: kdr checks everything before it creates anything, loads records while retention and
-// limits are suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has
-// no page for it.
+// limits are suspended, restores the settings, and verifies the result. `kdr backup restore` runs it.
 
 import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'

@@ -1,4 +1,4 @@
-// The types of an archive's manifest. The runbook's shell commands read the first fields (`jq .topics`,
+// The types of an archive's manifest. Commands written for kafka-backup-script.sh read the first fields (`jq .topics`,
 // `jq -r .backup_date`); the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
 import { type AclBinding, type ClientQuota, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'

@@ -1,4 +1,5 @@
-// Archives of the runbook's old script, beside those of kdr. kdr lists, shows, verifies and restores them as LOSSY.
+// Archives of the old kafka-backup-script.sh, beside those of kdr. kdr lists, shows, verifies and restores them as
+// LOSSY.
 
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'

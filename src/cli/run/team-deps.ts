@@ -20,7 +20,10 @@ export interface ResumedRun {
   readonly history: RunHistory
 }
 
-/** A wrong store must not block the recovery of a broker. null: there is none, and drills have none. */
+/**
+ * Finds the store that shares this run; null: there is none, as in a drill. A wrongly configured store goes to
+ * `onError`, because it must not block the recovery of a broker.
+ */
 export const findTeamOfRun = (
   invocation: Invocation,
   cluster: Pick<World, 'name' | 'kind'>,
@@ -39,7 +42,7 @@ export const findTeamOfRun = (
 }
 
 /** A killed run leaves its lock on this machine, also after a colleague has finished it. */
-const skipLeftLock = (lock: RunLock, readHistory: () => Promise<RunHistory>): RunLock => ({
+const takeOverStaleLock = (lock: RunLock, readHistory: () => Promise<RunHistory>): RunLock => ({
   covers: lock.covers,
   inspect: (target) => lock.inspect(target),
   acquire: (target, run, takeOver) =>
@@ -80,7 +83,7 @@ export const buildTeamDeps = async (
   })
   return {
     ...(store && { store }),
-    lock: skipLeftLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
+    lock: takeOverStaleLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
     sharing,
     observe: observeAndLock(world.observe, sharing),
     interrupt: { signal: createSharedSignal(interruption.signal, sharing.lost), cause: () => interruption.cause() },

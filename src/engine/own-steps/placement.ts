@@ -1,4 +1,4 @@
-// Puts a team's own steps into any runbook: before or after the run, a phase or a step. own-step-runner.ts runs them.
+// Puts a team's own steps into any runbook: before or after the run, a phase or a step. ./runner.ts runs them.
 import { compact, pick } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import {

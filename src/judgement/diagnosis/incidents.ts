@@ -93,7 +93,9 @@ const deferToQuorumRecovery = (incidents: readonly Incident[], survey: Survey): 
 }
 
 export const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly string[] =>
-  unique(compact(evaluated.map(({ answer: { holds, because, open } }) => (holds === null ? because : open))))
+  unique(
+    compact(evaluated.map(({ answer: { holds, because, stillUnknown } }) => (holds === null ? because : stillUnknown))),
+  )
 
 /** The larger failure that explains an incident; null: the incident needs a repair of its own. */
 const findCause = (
@@ -135,7 +137,7 @@ export const buildProblemDiagnosis = (
   // The recovery of a service refuses while brokers wait for a repair by hand.
   const isKafkaFirst = own.layer === 'brokers' && own.verdict !== 'at-risk'
   const isByHand =
-    own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own))
+    own.instead !== null && (match.answer.final === true || match.row.blocksAllBrokers === true || isBlocking(own))
   const first = incidents.find(
     ({ next, layer }) => !isByHand && next.length > 0 && (!isKafkaFirst || layer === 'quorum' || layer === 'brokers'),
   )

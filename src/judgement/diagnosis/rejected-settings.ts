@@ -24,7 +24,7 @@ const hasNeverStarted = (node: ClusterNode): boolean =>
 export const rejectedSettingsRule: DiagnosisTableRule = {
   layer: 'brokers',
   verdict: 'multi-broker',
-  everything: true,
+  blocksAllBrokers: true,
   scenario: null,
   instead: 'correct the setting that the log line names, and deploy the brokers again',
   doNot: [],

@@ -56,8 +56,10 @@ const areAllBrokerIdsKnown = ({ survey, status, ids }: DiagnosisFacts): boolean 
  * unused only if the replica lists name no further broker: otherwise a whole cluster may have been scaled down.
  */
 export const listUnidentifiedDeadNodes = (facts: DiagnosisFacts, down: readonly number[]): readonly string[] => {
-  const { absent, unmatched, survey } = facts
-  const candidates = areAllBrokerIdsKnown(facts) ? absent.filter((name) => unmatched.includes(name)) : absent
+  const { uninspectedNodes, nodesWithoutId, survey } = facts
+  const candidates = areAllBrokerIdsKnown(facts)
+    ? uninspectedNodes.filter((name) => nodesWithoutId.includes(name))
+    : uninspectedNodes
   const unmatchedDown = down.filter((id) => findBrokerById(survey, id)?.member.known !== true).length
   return candidates.slice(unmatchedDown)
 }
@@ -68,7 +70,7 @@ export interface RuleResult {
   readonly because: string
   readonly evidence: readonly DiagnosisClue[]
   /** What remains unknown although the rule does not hold. */
-  readonly open?: string
+  readonly stillUnknown?: string
   /**
    * What was examined to exclude the problem, where a check reports that as PASS; null: there was nothing to examine.
    */
@@ -104,7 +106,7 @@ export interface DiagnosisRule {
   /** Clients still work: this rule comes after the rules where they do not. */
   readonly serves?: true
   /** No broker can start. This also holds if no broker ids are known, and its advice comes before the quorum's. */
-  readonly everything?: true
+  readonly blocksAllBrokers?: true
   /** What not to do while the rule holds, the most important first. */
   readonly doNot: readonly DiagnosisWarning[]
   /** For a service: Kafka does not give it what it needs, so its failure is a consequence. */
@@ -137,9 +139,9 @@ export interface DiagnosisFacts {
   /** Brokers that still have replicas but no node. */
   readonly nodeless: readonly number[]
   /** Nodes that run a broker with an unknown id. Each may be a broker that is missing in `ids`. */
-  readonly unmatched: readonly string[]
+  readonly nodesWithoutId: readonly string[]
   /** Broker nodes that do not run and whose disks kdr has not looked at, so their broker ids are not known. */
-  readonly absent: readonly string[]
+  readonly uninspectedNodes: readonly string[]
 }
 
 export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): DiagnosisFacts => {
@@ -150,8 +152,8 @@ export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): 
     ids,
     status: new Map(ids.map((id) => [id, getBrokerStatus(survey, id)])),
     nodeless: ids.filter((id) => isBrokerWithoutNode(survey, id)),
-    unmatched: listUnmatchedBrokerNodes(survey),
-    absent: listNames(
+    nodesWithoutId: listUnmatchedBrokerNodes(survey),
+    uninspectedNodes: listNames(
       filterNodesByRole(survey.members, 'broker').filter((node) => !node.id.known && hasUninspectedDisks(node)),
     ),
   }
@@ -210,25 +212,25 @@ export const mayHaveData = ({ volumes }: ClusterNode): boolean =>
 
 // Describes which brokers are down, for the diagnoses of one and of several brokers.
 
-export const groupBrokersNotUp = ({ status, unmatched, nodeless }: DiagnosisFacts) => {
+export const groupBrokersNotUp = ({ status, nodesWithoutId, nodeless }: DiagnosisFacts) => {
   const listIds = (matches: (broker: BrokerStatus) => boolean) =>
     [...status].filter(([id, broker]) => matches(broker) && !nodeless.includes(id)).map(([id]) => id)
   return {
     down: listIds((broker) => broker.status !== 'up' && broker.status !== 'unknown'),
     unknown: listIds((broker) => broker.status === 'unknown'),
-    unmatched,
+    nodesWithoutId,
   }
 }
 
 export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
-  const { unknown, unmatched } = groupBrokersNotUp(facts)
+  const { unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const getBecause = (id: number): string => facts.status.get(id)?.because ?? ''
   const byReason = groupBy(unknown, (id) => getBecause(id).slice(getBecause(id).lastIndexOf(': ') + 2))
   // A reason that several brokers share, for example a time-out, appears only once.
   const text = [...byReason].flatMap(([reason, ids]) =>
     ids.length === 1 ? ids.map(getBecause) : `kdr cannot tell whether brokers ${joinTruncated(ids)} serve: ${reason}`,
   )
-  return joinTruncated([...text, ...unmatched.map((name) => `the broker id of ${name} is not known`)], 3)
+  return joinTruncated([...text, ...nodesWithoutId.map((name) => `the broker id of ${name} is not known`)], 3)
 }
 
 export const listBrokerEvidence = (
@@ -265,10 +267,11 @@ export const adviseBeforeRestart = (
 
 /** One broker is missing and one stopped node has no id. kdr does not guess that they belong together. */
 export const diagnoseIdlessNode = (facts: DiagnosisFacts): RuleResult | null => {
-  const { down, unknown, unmatched } = groupBrokersNotUp(facts)
+  const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const [broker] = down
   const [node] = listIdlessStoppedNodes(facts.survey)
-  if (broker === undefined || node === undefined || down.length + unknown.length + unmatched.length !== 2) return null
+  if (broker === undefined || node === undefined || down.length + unknown.length + nodesWithoutId.length !== 2)
+    return null
   if (findBrokerById(facts.survey, broker)?.member.known !== false) return null
   const because = `broker ${broker} is down, and ${node.name} is stopped and shows no broker id`
   return {

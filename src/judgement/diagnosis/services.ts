@@ -125,11 +125,11 @@ export const applicationFailureRule: DiagnosisTableRule = {
       return ruleMatches('applications', `${joinTruncated(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
     if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs, or has finished its work`)
     const text = nodes.length === 0 ? 'no application is watched' : `no application of ${nodes.length} has failed`
-    const open = `whether ${joinTruncated(listNames(absent))} should run: there is no such container`
+    const stillUnknown = `whether ${joinTruncated(listNames(absent))} should run: there is no such container`
     return {
       ...ruleExcluded('applications', text, by),
       examined: toEvidence(nodes.length, 'service'),
-      ...(absent.length > 0 && { open }),
+      ...(absent.length > 0 && { stillUnknown }),
     }
   },
 }

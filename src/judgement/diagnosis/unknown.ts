@@ -103,8 +103,8 @@ export const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: Diagnos
   // A lost disk does not show which broker it belonged to. But kdr can still see that all disks are lost.
   if (
     facts.ids.length === 0 &&
-    facts.absent.length === 0 &&
-    !rows.some((row) => row.everything === true && row.evaluate(facts).holds === true)
+    facts.uninspectedNodes.length === 0 &&
+    !rows.some((row) => row.blocksAllBrokers === true && row.evaluate(facts).holds === true)
   )
     return 'nothing to judge by: kdr found no broker'
   return survey.members.known ? null : `kdr could not list the nodes: ${survey.members.why}`

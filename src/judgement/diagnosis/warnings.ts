@@ -69,7 +69,7 @@ export const NO_UNCLEAN_ELECTION: DiagnosisWarning = {
   holds: (facts) =>
     facts.survey.partitions.known
       ? listOfflinePartitions(facts).some(hasStaleReplica)
-      : mayHaveOfflineRecords(facts.survey) && facts.ids.length + facts.absent.length > 1,
+      : mayHaveOfflineRecords(facts.survey) && facts.ids.length + facts.uninspectedNodes.length > 1,
 }
 
 export const NO_PREFERRED_ELECTION: DiagnosisWarning = {

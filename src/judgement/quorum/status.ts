@@ -228,7 +228,14 @@ export const checkQuorumHealth = (now: Survey): readonly HealthCheck[] => {
 // Decides which recovery a metadata quorum needs, by the disks that still have the cluster's metadata: a majority of
 // empty nodes elects one of its own, and all metadata is lost.
 
-export type QuorumRecoveryCase = 'held' | '4a' | '4b' | '4c' | 'kraft' | 'kraft-lost'
+/** The values are stored in journals, and are the ids of branches. */
+export const ZOOKEEPER_CASES = { majorityHasData: '4a', majorityEmpty: '4b', allDataLost: '4c' } as const
+
+export type QuorumRecoveryCase =
+  | 'held'
+  | (typeof ZOOKEEPER_CASES)[keyof typeof ZOOKEEPER_CASES]
+  | 'kraft'
+  | 'kraft-lost'
 
 interface QuorumFailure {
   readonly kind: QuorumStatus['kind']
@@ -300,9 +307,9 @@ const classifyLostQuorum = ({
   const blank = nodes.filter(({ disk }) => disk === 'blank')
   if (kind === 'kraft') return { case: 'kraft', because: `the controller quorum is lost; ${describeDisks(nodes)}` }
   if (blank.length === nodes.length)
-    return { case: '4c', because: 'the ZooKeeper quorum is lost, and no node has its data' }
+    return { case: ZOOKEEPER_CASES.allDataLost, because: 'the ZooKeeper quorum is lost, and no node has its data' }
   return {
-    case: blank.length >= majority ? '4b' : '4a',
+    case: blank.length >= majority ? ZOOKEEPER_CASES.majorityEmpty : ZOOKEEPER_CASES.majorityHasData,
     because: `the ZooKeeper quorum is lost; ${describeDisks(nodes)}`,
   }
 }
@@ -323,7 +330,8 @@ const classifyForeignEnsemble = (
 ): StepResolution<QuorumFailure> => {
   const revived = filterNodesByRole(now.members, 'zookeeper').filter(({ revives }) => revives === 'always')
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
-  if (revived.length === 0) return { target: { kind: 'zookeeper', case: '4c', because, broken, foreign: own } }
+  if (revived.length === 0)
+    return { target: { kind: 'zookeeper', case: ZOOKEEPER_CASES.allDataLost, because, broken, foreign: own } }
   const statefulSets = unique(compact(revived.map(getWorkloadName)))
   return {
     blocked: `${because}: ${joinTruncatedNames(quorum.members)} must not run while kdr replaces the data with a copy`,

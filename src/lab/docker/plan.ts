@@ -37,7 +37,7 @@ export interface DockerLabInput {
   readonly with: readonly LabService[]
 }
 
-/** kdr's default name for a lab: its containers have the runbook's names, without a prefix. */
+/** kdr's default name for a lab: the names of its containers have no prefix. */
 const DEFAULT_LAB_NAME = 'lab'
 
 const getPublishedPorts = (base: number) => ({

@@ -1,4 +1,4 @@
-// Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
+// The scenario in which every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import {
   type DiagnosisRule,
@@ -39,7 +39,7 @@ const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: string } => {
 const allDisksLostRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'complete-loss',
-  everything: true,
+  blocksAllBrokers: true,
   doNot: [KEEP_BACKUPS, NO_NEW_TOPICS],
   evaluate: ({ survey, status }) => {
     if (!survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.why}`)
@@ -79,7 +79,7 @@ const allDisksLostRule: DiagnosisRule = {
 const keptVolumesRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'complete-loss',
-  everything: true,
+  blocksAllBrokers: true,
   doNot: [KEEP_VOLUMES],
   evaluate: ({ survey }) => {
     const kept = valueOr(survey.volumes, []).filter(({ outlivedCluster }) => outlivedCluster)

@@ -1,6 +1,5 @@
-// Runbook page 3: everything is lost, disks included. This list differs from the runbook: kdr proves the loss for every
-// volume, verifies the backup before it creates anything, and starts the applications only when the cluster has its
-// data again.
+// The steps for when everything is lost, disks included. kdr proves the loss for every volume, verifies the backup
+// before it creates anything, and starts the applications only when the cluster has its data again.
 
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart } from '../../engine/step.ts'

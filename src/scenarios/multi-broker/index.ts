@@ -1,4 +1,4 @@
-// Runbook page 2: several brokers are down, and partitions have no leader.
+// The scenario in which several brokers are down, and partitions have no leader.
 
 import {
   adviseBeforeRestart,
@@ -40,7 +40,7 @@ const severalBrokersDownRule: DiagnosisRule = {
   verdict: 'multi-broker',
   doNot: [KEEP_IN_SYNC_BROKERS, KEEP_FAILED_DISKS, NO_UNCLEAN_ELECTION],
   evaluate: (facts) => {
-    const { down, unknown, unmatched } = groupBrokersNotUp(facts)
+    const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
     const total = facts.ids.length
     const unidentified = listUnidentifiedDeadNodes(facts, down)
     if (unidentified.length > 0 && down.length + unidentified.length >= 2) {
@@ -60,8 +60,8 @@ const severalBrokersDownRule: DiagnosisRule = {
       }
     if (diagnoseIdlessNode(facts) !== null) return RULE_NOT_APPLICABLE
     if (
-      down.length + unknown.length + unmatched.length >= 2 ||
-      (down.length === 0 && unknown.length + unmatched.length > 0)
+      down.length + unknown.length + nodesWithoutId.length >= 2 ||
+      (down.length === 0 && unknown.length + nodesWithoutId.length > 0)
     )
       return ruleUnknown(describeUnknownBrokers(facts))
     const few = down.length === 0 ? 'no broker is down' : `only 1 broker of ${total} is down`

@@ -1,6 +1,6 @@
-// Runbook page 2: several brokers are lost. This list follows Kafka's rules where the runbook does not: survivors stay
-// up, and the dead brokers start in the order that their partitions need. Only replicas of the last known ISR are
-// elected, unless all of them provably lost their disks and the operator types the loss.
+// The steps for when several brokers are lost. Survivors stay up, and the dead brokers start in the order that their
+// partitions need. Only replicas of the last known ISR are elected, unless all of them provably lost their disks and
+// the operator types the loss.
 
 import { choose, phase, type RunbookPart } from '../../engine/step.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'

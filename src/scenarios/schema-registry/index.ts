@@ -1,4 +1,4 @@
-// Runbook page 5: the Schema Registry fails, or schemas are lost.
+// The scenario in which the Schema Registry fails, or schemas are lost.
 
 import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_REGISTRY_RUNNING, KEEP_SCHEMAS_TOPIC } from '../../judgement/diagnosis/warnings.ts'

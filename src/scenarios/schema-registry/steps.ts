@@ -1,6 +1,5 @@
-// Runbook page 5: the Schema Registry fails. This list follows the registry's source code where the runbook does not:
-// kdr checks dependencies first, restarts only where that helps, and never registers schemas with new ids, because old
-// records have old ids.
+// The steps for when the Schema Registry fails. kdr checks dependencies first, restarts only where that helps, and
+// never registers schemas with new ids, because old records have old ids.
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'

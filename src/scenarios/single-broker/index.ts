@@ -1,4 +1,4 @@
-// Runbook page 1: one broker is down, the others serve.
+// The scenario in which one broker is down and the others serve.
 
 import {
   adviseBeforeRestart,
@@ -34,9 +34,9 @@ export const oneBrokerDownRule: DiagnosisRule = {
   verdict: 'single-broker',
   doNot: [KEEP_OTHER_BROKERS, KEEP_FAILED_DISKS, NO_UNCLEAN_ELECTION],
   evaluate: (facts) => {
-    const { down, unknown, unmatched } = groupBrokersNotUp(facts)
+    const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
     const [broker] = down
-    if (unknown.length + unmatched.length > 0)
+    if (unknown.length + nodesWithoutId.length > 0)
       return diagnoseIdlessNode(facts) ?? ruleUnknown(describeUnknownBrokers(facts))
     if (broker === undefined && facts.nodeless.length > 0) return diagnoseNodelessBrokers('single-broker', facts)
     if (broker === undefined) return ruleExcluded('single-broker', 'every broker is up', facts.survey.brokers.by)

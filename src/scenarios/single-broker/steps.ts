@@ -1,6 +1,5 @@
-// Runbook page 1: one broker is down, the others serve. This list follows Kafka's rules where the runbook does not:
-// classify the failure before a restart, restart one broker at a time, wait for the old registration and the ISR, and
-// prove the result with records.
+// The steps for when one broker is down and the others serve. They classify the failure before a restart, restart one
+// broker at a time, wait for the old registration and the ISR, and prove the result with records.
 
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'

@@ -1,5 +1,5 @@
-// Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, was recreated, or has lost
-// a node.
+// The scenario in which the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, was recreated, or has
+// lost a node.
 import {
   areAllDisksUninspected,
   type DiagnosisFacts,
@@ -140,14 +140,14 @@ const brokerDetachedRule: DiagnosisRule = {
     if (vanished !== null) return ruleUnknown(`whether the quorum has lost the metadata of this cluster: ${vanished}`)
     const { length } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
-    const open = isEmpty
+    const stillUnknown = isEmpty
       ? {
-          open: `whether topics were lost: the cluster has none. A survey or a backup from before shows it: ${kdr('assess')}`,
+          stillUnknown: `whether topics were lost: the cluster has none. A survey or a backup from before shows it: ${kdr('assess')}`,
         }
       : {}
     if (length === 0) return RULE_NOT_APPLICABLE
     const because = `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`
-    return { ...ruleExcluded('zookeeper', because, survey.coordination.by), ...open }
+    return { ...ruleExcluded('zookeeper', because, survey.coordination.by), ...stillUnknown }
   },
 }
 
@@ -170,7 +170,7 @@ const quorumLostRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
   doNot: [KEEP_BROKERS_RUNNING, NO_EMPTY_QUORUM, KEEP_QUORUM_DISKS, DISTRUST_METADATA],
-  evaluate: ({ survey, status, absent }) => {
+  evaluate: ({ survey, status, uninspectedNodes }) => {
     if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
     const view = survey.coordination.value
     const what = view.kind === 'zookeeper' ? 'ZooKeeper quorum' : 'controller quorum'
@@ -199,7 +199,7 @@ const quorumLostRule: DiagnosisRule = {
     const running = controllers.filter((node) => isRunning(node) === true).length
     if (
       view.kind === 'kraft' &&
-      (areAllDown(status) || (status.size === 0 && absent.length > 0)) &&
+      (areAllDown(status) || (status.size === 0 && uninspectedNodes.length > 0)) &&
       running > controllers.length / 2
     )
       return ruleExcluded(
@@ -257,7 +257,7 @@ const quorumNodeDownRule: DiagnosisRule = {
 }
 
 /** A combined node is also a broker: the rules for brokers report it, and its recovery is that of a broker. */
-const diagnoseControllers = ({ survey, status, unmatched }: DiagnosisFacts, view: KraftView): RuleResult => {
+const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts, view: KraftView): RuleResult => {
   if (!survey.members.known) return ruleUnknown('whether every controller runs')
   const all = filterNodesByRole(survey.members, 'controller')
   const left = listScaledAwayVoters(survey)
@@ -274,7 +274,7 @@ const diagnoseControllers = ({ survey, status, unmatched }: DiagnosisFacts, view
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
   const isQuorumCase = 'target' in classifyQuorumFailure(survey)
   const isFailedBroker = (id: number): boolean =>
-    status.has(id) ? status.get(id)?.status !== 'up' : all.some(({ name }) => unmatched.includes(name))
+    status.has(id) ? status.get(id)?.status !== 'up' : all.some(({ name }) => nodesWithoutId.includes(name))
   const voters = view.voters.value
     .filter(({ id }) => isQuorumCase || !isFailedBroker(id))
     .map((voter) => ({ id: voter.id, active: isVoterActive(view, voter) }))

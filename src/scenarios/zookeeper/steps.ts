@@ -1,9 +1,9 @@
-// Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other
-// than in the runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes
-// with data start before empty ones, and empty ones start one at a time.
+// The steps for when the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. The
+// brokers keep running, except when a copy must replace data that every disk has lost. Nodes with data start before
+// empty ones, and empty ones start one at a time.
 
 import { choose, forEach, phase, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
-import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
+import { checkQuorumHealth, ZOOKEEPER_CASES } from '../../judgement/quorum/status.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -191,19 +191,19 @@ const repairQuorum = (
       const quorum = inputs.failedQuorum.valueOrNull()
       if (quorum === null) return { unknown: 'the quorum could not be read' }
       if (snapshot === null) return { branch: quorum.case, because: quorum.because }
-      if (quorum.case === '4c') return { branch: '4c-restore', because: quorum.because }
+      if (quorum.case === ZOOKEEPER_CASES.allDataLost) return { branch: '4c-restore', because: quorum.because }
       return { branch: quorum.case, because: `${quorum.because}; kdr does not use the copy, because some data is left` }
     },
     branches: [
       { id: 'held', when: 'there is a quorum, and one of its nodes is down', parts: repairAllNodes('held', inputs) },
       {
-        id: '4a',
+        id: ZOOKEEPER_CASES.majorityHasData,
         needsZooKeeper: true,
         when: 'ZooKeeper has lost its quorum, and a majority of its nodes may have their data',
-        parts: repairAllNodes('4a', inputs),
+        parts: repairAllNodes(ZOOKEEPER_CASES.majorityHasData, inputs),
       },
       {
-        id: '4b',
+        id: ZOOKEEPER_CASES.majorityEmpty,
         needsZooKeeper: true,
         when: 'a majority of the ZooKeeper nodes has empty disks, and one has its data',
         parts: [
@@ -232,7 +232,7 @@ const repairQuorum = (
         parts: restoreFromSnapshot(inputs, snapshot, snapshotPlan),
       },
       {
-        id: '4c',
+        id: ZOOKEEPER_CASES.allDataLost,
         needsZooKeeper: true,
         when: 'no ZooKeeper node has its data, and there is no copy',
         parts: [handOverLostEnsemble(inputs)],
@@ -284,7 +284,7 @@ const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions, { findNewes
   const replicasAfter = disks.record('compare-replicas')
   const deadBrokers = reviveDeadBrokers(outage, priorProblems, disks)
   const doubt = () =>
-    quorum.value().case === '4b'
+    quorum.value().case === ZOOKEEPER_CASES.majorityEmpty
       ? describeStaleLeaderRisk(epochsAfter.valueOrNull()?.inDoubt ?? ['every partition'])
       : (rebuild.doubt() ?? confirmed.doubt())
   const loss = createLossMeter(disks, { doubt, atRisk: deadBrokers.atRisk, uncleanSeen: deadBrokers.uncleanSeen })

@@ -117,9 +117,10 @@ const stopNodes = async (world: WriteWorld, { members }: StopTarget, signal: Abo
   const { platform } = world.change
   const first = await world.survey(QUORUM_ASPECTS)
   const leaderId = valueOr(getKraftView(first)?.leaderId ?? asProjected(null), null)
-  const followers = members.filter(
-    (name) => leaderId === null || !isKnownAs(findNodeByName(first, name)?.id ?? asProjected(-1), leaderId),
-  )
+  const followers = members.filter((name) => {
+    const node = findNodeByName(first, name)
+    return leaderId === null || node === undefined || !isKnownAs(node.id, leaderId)
+  })
   for (const set of findScaledSets(first, members)) await platform.workloads?.scale(set, 0, signal)
   for (const names of [followers, ...Array.from({ length: MAX_STOP_ROUNDS }, () => members)]) {
     const now = await world.survey(['members'])
@@ -182,7 +183,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
     },
   })
 
-// Puts the copy on them.
+// Installs the chosen metadata log on each controller.
 
 interface InstallTarget extends NodesTarget {
   readonly source: string

@@ -218,7 +218,7 @@ describe('ZooKeepers', () => {
     expect(view).toMatchObject({ majority: { value: 2 }, quorum: { value: true } })
   })
 
-  it('are no lost quorum in the moment in which one leads and the others do not serve yet', async () => {
+  it('have an unknown quorum during an election', async () => {
     const out = 'This ZooKeeper instance is not currently serving requests'
     const words = (texts: readonly string[]) =>
       new Map(SERVERS.map((server, at) => [server, known(texts[at] ?? '', server)]))

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { listRaisedEpochs, listStaleEpochs } from '../../../../src/judgement/quorum/stale-metadata.ts'
 
-describe('a record that came back', () => {
+describe('restored metadata', () => {
   const before = { 'orders-0': 5, 'orders-1': 5, 'orders-2': 5 }
   it('is behind where its epoch is lower, or there is none', () => {
     expect(listStaleEpochs(before, new Map(Object.entries({ 'orders-0': 4, 'orders-1': 5 })))).toEqual([

@@ -27,14 +27,14 @@ import {
 
 const NAMES = ['zk1', 'zk2', 'zk3'] as const
 
-interface One {
+interface NodeSpec {
   readonly disk: 'intact' | 'blank' | 'unknown'
   readonly state: NodeState
 }
 
 /** An ensemble without a quorum, member by member. */
-const lostWith = (ones: readonly One[]): Survey => {
-  const servers = ones.map((_, at) => ({
+const lostWith = (specs: readonly NodeSpec[]): Survey => {
+  const servers = specs.map((_, at) => ({
     member: `zk${at + 1}`,
     id: asKnown(at + 1),
     mode: asKnown('not-serving' as const),
@@ -45,7 +45,7 @@ const lostWith = (ones: readonly One[]): Survey => {
     servers,
     clusterId: unknown('no quorum', TEST_SOURCE),
   })
-  return ones.reduce((survey, { disk, state }, at) => {
+  return specs.reduce((survey, { disk, state }, at) => {
     const name = `zk${at + 1}`
     const withDisk = changeVolume(survey, name, {
       state: disk === 'unknown' ? unknown('not read', TEST_SOURCE) : asKnown(disk),
@@ -68,33 +68,33 @@ const mayStop = (now: Survey, member: string) =>
 describe('starting a member', () => {
   it('never creates a majority without data, for any set of running nodes', () => {
     fc.assert(
-      fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (ones, name) => {
-        const own = ones[NAMES.indexOf(name)]
+      fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (specs, name) => {
+        const own = specs[NAMES.indexOf(name)]
         fc.pre(own?.state === 'stopped' && own.disk !== 'intact')
-        const now = lostWith(ones)
+        const now = lostWith(specs)
         if (!mayStart(now, name)) return
-        const without = ones.filter(
+        const without = specs.filter(
           ({ disk, state }, at) => disk !== 'intact' && (state !== 'stopped' || NAMES[at] === name),
         )
         expect(without.length).toBeLessThan(2)
         if (own.disk === 'blank')
-          expect(ones.some(({ disk, state }) => disk === 'intact' && state !== 'stopped')).toBe(true)
+          expect(specs.some(({ disk, state }) => disk === 'intact' && state !== 'stopped')).toBe(true)
       }),
     )
   })
 
   it('with data is allowed while the cluster is the same', () => {
     fc.assert(
-      fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (ones, name) => {
-        fc.pre(ones[NAMES.indexOf(name)]?.disk === 'intact')
-        // Two empty ones that run may elect each other before it is up.
-        const empties = ones.filter(({ disk, state }) => disk === 'blank' && state !== 'stopped')
-        expect(mayStart(lostWith(ones), name)).toBe(empties.length < 2)
+      fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (specs, name) => {
+        fc.pre(specs[NAMES.indexOf(name)]?.disk === 'intact')
+        // Two empty specs that run may elect each other before it is up.
+        const empties = specs.filter(({ disk, state }) => disk === 'blank' && state !== 'stopped')
+        expect(mayStart(lostWith(specs), name)).toBe(empties.length < 2)
       }),
     )
   })
 
-  it('happens first for nodes with data, and one at a time for empty ones', () => {
+  it('happens first for nodes with data, and one at a time for empty specs', () => {
     const down = { disk: 'intact', state: 'stopped' } as const
     const up = { disk: 'intact', state: 'running' } as const
     const empty = { disk: 'blank', state: 'stopped' } as const
@@ -213,7 +213,7 @@ describe('stopping a member', () => {
   })
 })
 
-describe('the record that came back', () => {
+describe('restored metadata', () => {
   it('is behind exactly where its epoch is lower than what brokers had, or is not there', () => {
     const epochs = fc.dictionary(fc.constantFrom('orders-0', 'orders-1', 'a-b-2'), fc.nat(5))
     fc.assert(
@@ -241,7 +241,7 @@ describe('the record that came back', () => {
 })
 
 describe('judging the quorum', () => {
-  const stopped = (disk: One['disk']): One => ({ disk, state: 'stopped' })
+  const stopped = (disk: NodeSpec['disk']): NodeSpec => ({ disk, state: 'stopped' })
 
   it.each([
     ['4a', ['intact', 'intact', 'intact']],
@@ -297,7 +297,7 @@ describe('judging the quorum', () => {
 
   it('passes only if every node serves in sync, by srvr alone', () => {
     expect(checkQuorumHealth(makeHealthySurvey())).toMatchObject([{ result: 'PASS' }])
-    const told = (epochs: readonly bigint[], leader: 'leader' | null = 'leader') =>
+    const withEpochs = (epochs: readonly bigint[], leader: 'leader' | null = 'leader') =>
       changeZooKeeper(makeHealthySurvey(), {
         servers: NAMES.map((member, at) => {
           const lastMode = leader === null ? unknown('no answer', TEST_SOURCE) : asKnown(leader)
@@ -311,9 +311,9 @@ describe('judging the quorum', () => {
           }
         }),
       })
-    expect(checkQuorumHealth(told([5n, 5n, 5n]))).toMatchObject([{ result: 'PASS' }])
-    expect(checkQuorumHealth(told([5n, 5n, 5n], null))).toMatchObject([{ result: 'UNKNOWN' }])
-    const behind = told([4n, 5n, 5n])
+    expect(checkQuorumHealth(withEpochs([5n, 5n, 5n]))).toMatchObject([{ result: 'PASS' }])
+    expect(checkQuorumHealth(withEpochs([5n, 5n, 5n], null))).toMatchObject([{ result: 'UNKNOWN' }])
+    const behind = withEpochs([4n, 5n, 5n])
     expect(checkQuorumHealth(behind)).toMatchObject([{ result: 'UNKNOWN' }])
     const quorum = getQuorumStatus(behind)
     expect(quorum.known && isQuorumNodeBack(quorum.value, 'zk1')).toBe(false)
@@ -332,7 +332,7 @@ describe('the disks of controllers', () => {
       changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false) }),
     )
 
-  it('that could not be read are counted separately from lost ones', () => {
+  it('that could not be read are counted separately from lost specs', () => {
     const judged = classifyQuorumFailure(lost(unknown('nothing mounts them', TEST_SOURCE)))
     expect(judged).toMatchObject({
       target: { case: 'kraft', because: expect.stringContaining('the disk of ctl1, ctl2, ctl3 could not be read yet') },

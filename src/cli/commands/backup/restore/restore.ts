@@ -216,7 +216,7 @@ export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name
   }
 }
 
-/** Also that of kdr runs resume, which has no --shard-timeout. */
+/** The flags that restore and resume share. Only a restore has --shard-timeout. */
 type CoordinatorInvocation = Invocation<ApprovalOptions & { readonly shardTimeout?: Millis }>
 
 const openRestoreSession = async (

@@ -17,22 +17,22 @@ const silent = new KdrError('the API server does not answer', { code: 'kubernete
 const invocation = { interruption: { signal: never } } as unknown as Invocation
 
 /** Pods that say these lines. */
-const stage = (
+const setUpPods = (
   lines: readonly object[],
   more: Partial<JobRunner> = {},
   guard: (jobs: JobRunner) => JobRunner = (jobs) => jobs,
 ) => {
-  const there = new Map<string, JobState>()
+  const jobStates = new Map<string, JobState>()
   const created: string[] = []
   const notes: string[] = []
   const jobs = {
-    state: async (job: string) => there.get(job) ?? null,
+    state: async (job: string) => jobStates.get(job) ?? null,
     list: async () => [],
     start: async ({ metadata: { name } }: { readonly metadata: { readonly name: string } }) => {
       created.push(name)
-      there.set(name, 'at-work')
+      jobStates.set(name, 'at-work')
     },
-    remove: async (job: string) => void there.delete(job),
+    remove: async (job: string) => void jobStates.delete(job),
     follow: async (_: string, tell: Parameters<JobRunner['follow']>[1]) => {
       for (const line of lines) tell({ type: 'line', worker: 1, text: JSON.stringify(line) })
       return { complete: true, why: null }
@@ -53,7 +53,7 @@ const stage = (
     (text) => void notes.push(text),
   )
   return {
-    there,
+    jobStates,
     created,
     notes,
     loaders: new RestorePods({ jobs: supervisor, backup: BACKUP, workers: 1 }),
@@ -62,29 +62,31 @@ const stage = (
 
 it('starts no loader if the pods that verify the backup find damage', async () => {
   const problems = [{ what: 'wrong digest', where: BACKUP }]
-  const { loaders, there, created } = stage([{ schema: 'kdr/backup-verification/1', outcome: 'corrupt', problems }])
+  const { loaders, jobStates, created } = setUpPods([
+    { schema: 'kdr/backup-verification/1', outcome: 'corrupt', problems },
+  ])
   await expect(loaders.start(RUN, () => {}, never, true)).rejects.toMatchObject({ code: 'archive-corrupt' })
-  expect([...there]).toEqual([])
+  expect([...jobStates]).toEqual([])
   // A kdr that follows such a Job removes it at its end, and would take it from the restore.
   expect(created).toEqual([expect.not.stringMatching(/^kdr-backup-verify-/)])
 })
 
 it('removes a Job that the API server has created without an answer', async () => {
-  const there: string[] = []
+  const jobNames: string[] = []
   const start: JobRunner['start'] = async (manifest) => {
-    there.push((manifest as { readonly metadata: { readonly name: string } }).metadata.name)
+    jobNames.push((manifest as { readonly metadata: { readonly name: string } }).metadata.name)
     throw silent
   }
-  const { loaders } = stage([], {
+  const { loaders } = setUpPods([], {
     start,
-    remove: async (job) => void there.splice(there.indexOf(job), 1),
+    remove: async (job) => void jobNames.splice(jobNames.indexOf(job), 1),
   })
   await expect(loaders.start(RUN, () => {}, never)).rejects.toBe(silent)
-  expect(there).toEqual([])
+  expect(jobNames).toEqual([])
 })
 
 it('starts pods although kdr cannot list those of other machines', async () => {
-  const { loaders, notes } = stage([{ schema: 'kdr/restore-shard/1' }], {
+  const { loaders, notes } = setUpPods([{ schema: 'kdr/restore-shard/1' }], {
     list: () => Promise.reject(silent),
   })
   await loaders.start(RUN, () => {}, never)
@@ -93,22 +95,22 @@ it('starts pods although kdr cannot list those of other machines', async () => {
 })
 
 it('removes pods that ended while no kdr led them', async () => {
-  const { loaders, there } = stage([{ schema: 'kdr/restore-shard/1' }])
+  const { loaders, jobStates } = setUpPods([{ schema: 'kdr/restore-shard/1' }])
   await loaders.start(RUN, () => {}, never)
-  for (const job of there.keys()) there.set(job, 'complete')
-  const later = stage([], {
-    state: async (job) => there.get(job) ?? null,
-    remove: async (job) => void there.delete(job),
+  for (const job of jobStates.keys()) jobStates.set(job, 'complete')
+  const later = setUpPods([], {
+    state: async (job) => jobStates.get(job) ?? null,
+    remove: async (job) => void jobStates.delete(job),
   }).loaders
   expect(await later.finished(RUN, never)).toBe(true)
   await later.end(invocation)
-  expect([...there]).toEqual([])
+  expect([...jobStates]).toEqual([])
 })
 
 /**
  * A kdr that leads the run, and another one that can take it over. `seen` is called before kdr sees who has the lock.
  */
-const led = async (seen = () => {}) => {
+const startAsCoordinator = async (seen = () => {}) => {
   const table = new SimLockTable()
   const target = { platform: 'kubernetes', cluster: 'prod', identity: 'prod' } as const
   const lock = createSimLock(table, new ProcessLife(1), () => 0)
@@ -119,55 +121,55 @@ const led = async (seen = () => {}) => {
   const lead = new CoordinatorLock({ ...lock, inspect })
   const held = await lead.acquire(target, RUN, null)
   const takeOver = () => createSimLock(table, new ProcessLife(2), () => 0).acquire(target, RUN, RUN)
-  const all = stage([{ type: 'restore.worker' }], {}, (jobs) => lead.guard(jobs))
+  const all = setUpPods([{ type: 'restore.worker' }], {}, (jobs) => lead.guard(jobs))
   await all.loaders.start(RUN, () => {}, never)
   return { ...all, held, takeOver }
 }
 
 it('removes its pods after it has released the lock', async () => {
-  const { loaders, there, held } = await led()
+  const { loaders, jobStates, held } = await startAsCoordinator()
   await held.release()
   await loaders.end(invocation)
-  expect([...there]).toEqual([])
+  expect([...jobStates]).toEqual([])
 })
 
 it('leaves its pods to the kdr that has taken over the run, also when that one has stopped', async () => {
-  const { loaders, there, notes, held, takeOver } = await led()
+  const { loaders, jobStates, notes, held, takeOver } = await startAsCoordinator()
   const other = await takeOver()
   await held.release()
   await other.release()
   await loaders.end(invocation)
-  expect([...there.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
+  expect([...jobStates.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual([`Job kdr-restore-load-a1b2c3 stays: this kdr no longer leads run ${RUN}`])
 })
 
 it('leaves its pods to a kdr that goes on with the run while this one still asks', async () => {
-  const { loaders, there, notes, held, takeOver } = await led()
+  const { loaders, jobStates, notes, held, takeOver } = await startAsCoordinator()
   await held.release()
   await takeOver()
   await loaders.end(invocation)
-  expect([...there.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
+  expect([...jobStates.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual([`Job kdr-restore-load-a1b2c3 stays: simulated@simulated leads run ${RUN} now`])
 })
 
 it('leaves its pods, and says how to remove them, if it cannot see who led the run at its end', async () => {
   let silence = false
-  const { loaders, there, notes, held } = await led(() => {
+  const { loaders, jobStates, notes, held } = await startAsCoordinator(() => {
     if (silence) throw silent
   })
   silence = true
   await held.release()
   silence = false
   await loaders.end(invocation)
-  expect([...there.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
+  expect([...jobStates.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual([
     'kdr could not remove Job kdr-restore-load-a1b2c3: the API server does not answer; remove it: kubectl delete job kdr-restore-load-a1b2c3',
   ])
 })
 
 it('starts new pods, and says so, where those of a killed kdr have given up', async () => {
-  const { loaders, there, created, notes } = stage([{ type: 'restore.worker' }])
-  there.set('kdr-restore-load-a1b2c3', 'failed')
+  const { loaders, jobStates, created, notes } = setUpPods([{ type: 'restore.worker' }])
+  jobStates.set('kdr-restore-load-a1b2c3', 'failed')
   await loaders.start(RUN, () => {}, never)
   expect(created).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual(['the pods of Job kdr-restore-load-a1b2c3 have ended; kdr starts new ones'])
@@ -181,8 +183,8 @@ it('starts new pods where those of a killed kdr give up while it finds them', as
     tell({ type: 'line', worker: 1, text: JSON.stringify(tries === 1 ? unled : { schema: 'kdr/restore-shard/1' }) })
     return tries === 1 ? { complete: false, why: 'PodFailurePolicy' } : { complete: true, why: null }
   }
-  const { loaders, there, created, notes } = stage([], { follow })
-  there.set('kdr-restore-load-a1b2c3', 'at-work')
+  const { loaders, jobStates, created, notes } = setUpPods([], { follow })
+  jobStates.set('kdr-restore-load-a1b2c3', 'at-work')
   await loaders.start(RUN, () => {}, never)
   expect(loaders.done()).toBe(true)
   expect(created).toEqual(['kdr-restore-load-a1b2c3'])
@@ -190,11 +192,11 @@ it('starts new pods where those of a killed kdr give up while it finds them', as
 })
 
 it('removes pods that still compare records when nothing is left to load', async () => {
-  const { loaders, there } = stage([])
-  there.set('kdr-restore-load-a1b2c3', 'at-work')
+  const { loaders, jobStates } = setUpPods([])
+  jobStates.set('kdr-restore-load-a1b2c3', 'at-work')
   expect(await loaders.finished(RUN, never)).toBe(false)
   await loaders.end(invocation)
-  expect([...there]).toEqual([])
+  expect([...jobStates]).toEqual([])
 })
 
 it('finds pods again whose log has lost its first lines', async () => {
@@ -202,12 +204,12 @@ it('finds pods again whose log has lost its first lines', async () => {
     tell({ type: 'line', worker: 1, text: JSON.stringify({ type: 'restore.progress', done: 5 }) })
     return new Promise(() => {})
   }
-  const { loaders } = stage([], { follow, state: async () => 'at-work' })
+  const { loaders } = setUpPods([], { follow, state: async () => 'at-work' })
   await loaders.start(RUN, () => {}, AbortSignal.timeout(1000))
   expect(loaders.done()).toBe(false)
 })
 
 it('lets kdr compare the records itself if it cannot see the pods', async () => {
-  const { loaders } = stage([], { state: () => Promise.reject(silent) })
+  const { loaders } = setUpPods([], { state: () => Promise.reject(silent) })
   expect(await loaders.finished(RUN, never)).toBe(false)
 })

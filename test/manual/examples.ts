@@ -56,7 +56,7 @@ const showRun = async <Options>(deps: RunDeps<Options>, { exit, shows, report }:
   const lines: string[] = []
   const events: RunEvent[] = []
   const approver: Approver = {
-    needsPlan: shows !== undefined,
+    needsPlan: true,
     ask: async (gate, _, plan) => {
       if (shows === 'plan' && plan !== undefined && lines.length === 0)
         lines.push(OMITTED, ...formatPlan(layout, plan).lines)
@@ -123,7 +123,10 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
 
   failover: async () => {
     const pair = await (await new SimPair().warmUp()).losePrimary()
-    return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report: createPairReporter(COLUMNS) })
+    const { sink, lines } = createPairReporter(COLUMNS)
+    // The command adds where applications can write, from a survey after the run.
+    const report = { sink, lines: () => [...lines(), OMITTED] }
+    return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report })
   },
 
   'backup-list': async () => {

@@ -123,10 +123,7 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
 
   failover: async () => {
     const pair = await (await new SimPair().warmUp()).losePrimary()
-    const { sink, lines } = createPairReporter(COLUMNS)
-    // The command adds where applications can write, from a survey after the run.
-    const report = { sink, lines: () => [...lines(), OMITTED] }
-    return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report })
+    return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report: createPairReporter(COLUMNS) })
   },
 
   'backup-list': async () => {

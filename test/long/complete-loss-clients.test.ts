@@ -10,13 +10,13 @@ import { APPLICATION_ACLS, beginOutage, RECOVER, RESUME } from '../real/live-cli
 it.each([true, false])('takes one resume without ACLs; automatic topic creation: %s', async (createsTopics) => {
   const node = await startLosableNode([`auto.create.topics.enable=${createsTopics}`])
   const outage = await beginOutage(node, [])
-  const stopped = expectExit(await node.kdr(RECOVER), 6)
-  // Without automatic creation, kdr may load a topic before its producer finds it.
+  // Without automatic creation, kdr may load the topics before the clients find them.
+  const stopped = expectExit(await node.kdr(RECOVER), createsTopics ? 6 : [0, 6])
   const [, held] = /all topics are restored except (.*?) Stop the producers/.exec(flattenOutput(stopped)) ?? []
   if (createsTopics) expect(held).toContain('java-ledger')
   await outage.apps.stop()
   // 20: a consumer came early, and reads some records twice.
-  expectExit(await node.kdr(RESUME), [0, 20])
+  if (stopped.code === 6) expectExit(await node.kdr(RESUME), [0, 20])
   await outage.expectRestored()
   await outage.restartClients()
   await outage.waitForClients()

@@ -11,8 +11,8 @@ updates:
       # kdr uses the internals of this exact version.
       - dependency-name: kafkajs
       # The types are those of the oldest supported Node.
-      - dependency-name: '@types/node'
-        update-types: ['version-update:semver-major']
+      - dependency-name: "@types/node"
+        update-types: ["version-update:semver-major"]
   - package-ecosystem: github-actions
     directory: /
     schedule:

@@ -15,17 +15,15 @@ import { readConfigFile } from './read-file.ts'
 import type { SecretSource, TlsPem, UserCredentials } from './references.ts'
 import type { ClusterSection, ConfigFileContent } from './schema.ts'
 
-// Editors, PowerShell and spreadsheets save the file as UTF-8 or UTF-16, with or without a byte-order mark. kdr does
-// not guess any other encoding.
-
 interface ConfigFileText {
   readonly path: string
   readonly text: string
 }
 
 /**
- * Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if the text begins with a plain
- * character.
+ * Editors, PowerShell and spreadsheets save the file as UTF-8 or UTF-16, with or without a byte-order mark. kdr does
+ * not guess any other encoding. Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if
+ * the text begins with a plain character.
  */
 const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
   const [first, second] = bytes

@@ -10,9 +10,6 @@ import { kdr } from '../model/kdr-command.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
 import { formatDidYouMean } from './suggest.ts'
 
-// Turns one YAML document into plain values. Merge keys and `x-…` templates work as in compose files; empty values are
-// left out. Reports problems that the parser would silently ignore.
-
 const require = createRequire(import.meta.url)
 /** Loaded with the first file: it is large, and many commands have none. */
 const loadYaml = (): typeof import('yaml') => require('yaml')
@@ -147,7 +144,11 @@ const explainSyntaxError = (text: string, line: number): string | null =>
 
 const MARKDOWN_FENCE_PATTERN = /^\s*(?:```|~~~)/m
 
-/** The only non-empty document of the file, or the problems of the file. */
+/**
+ * Turns one YAML document into plain values. Merge keys and `x-…` templates work as in compose files; empty values are
+ * left out. Reports problems that the parser would silently ignore. The only non-empty document of the file, or the
+ * problems of the file.
+ */
 const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] => {
   const counter = new (loadYaml().LineCounter)()
   const all = loadYaml().parseAllDocuments(text, {

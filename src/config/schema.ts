@@ -38,9 +38,6 @@ import {
   zooKeeperServersSchema,
 } from './value-schemas.ts'
 
-// Broker addresses are often copied with their protocol: `SASL_SSL://kafka-1:9093`. The protocol says whether a
-// connection needs TLS and a login. If kdr ignored it, it could send a password over a plain connection.
-
 /**
  * Kafka's protocols (SecurityProtocol). Any other name is a listener's name, and only the brokers know its protocol.
  */
@@ -65,6 +62,10 @@ const listenerSchema = v.pipe(
   v.check(({ address }) => isHostPort(address), 'expected host:port'),
 )
 
+/**
+ * Broker addresses are often copied with their protocol: `SASL_SSL://kafka-1:9093`. The protocol says whether a
+ * connection needs TLS and a login. If kdr ignored it, it could send a password over a plain connection.
+ */
 const listenersSchema = v.pipe(
   commaListSchema(listenerSchema, 'expected a list of host:port'),
   v.minLength(1, 'expected at least one host:port'),

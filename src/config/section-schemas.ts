@@ -19,8 +19,6 @@ import {
   textSchema,
 } from './value-schemas.ts'
 
-// `platform`: what runs the nodes of a cluster, and how to reach that.
-
 const dockerSchema = strictObjectSchema({
   project: textSchema('a compose project'),
   host: v.optional(textSchema('a value as in DOCKER_HOST')),

@@ -26,9 +26,6 @@ import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Millis, seconds } from '../units.ts'
 import { DRILL_TOPIC, type DrillLedger } from './ledger.ts'
 
-// Prepares a drill that loses schemas. Registers versions with references, a soft-deleted version and settings, writes
-// records with their schema ids, and exports the manifest that an operator would have.
-
 const ORDERS_SUBJECT = `${DRILL_TOPIC}-value`
 /**
  * Time for all instances to have the same schemas: followers read them from the topic a moment after the leader has
@@ -157,7 +154,11 @@ export interface PreparedDrill<O> {
   clear(signal: AbortSignal): Promise<void>
 }
 
-/** `saveFile` writes a file for the run and returns its path. Throws `nothing-to-break` (exit usage). */
+/**
+ * Prepares a drill that loses schemas. Registers versions with references, a soft-deleted version and settings, writes
+ * records with their schema ids, and exports the manifest that an operator would have. `saveFile` writes a file for the
+ * run and returns its path. Throws `nothing-to-break` (exit usage).
+ */
 export const prepareDrillSchemas =
   (deps: RunDeps<RecoveryOptions>, saveFile: (name: string, text: string) => string) =>
   async (healthy: Survey): Promise<PreparedDrill<RecoveryOptions>> => {

@@ -32,15 +32,16 @@ import {
   type WriteStep,
 } from './step.ts'
 
-// Runs the guards of a step on one survey. The first refusal that is not forced stops the step. Guards for quorums and
-// empty disks cannot be forced, so naming them has no effect.
-
 interface GuardResults {
   readonly refused: GuardRefusal | null
   /** Refusals that the operator has forced by name. */
   readonly forced: readonly GuardRefusal[]
 }
 
+/**
+ * Runs the guards of a step on one survey. The first refusal that is not forced stops the step. Guards for quorums and
+ * empty disks cannot be forced, so naming them has no effect.
+ */
 export const runGuards = (
   step: WriteStep<unknown>,
   now: Survey,

@@ -20,9 +20,6 @@ import type { Journal } from './journal.ts'
 import type { RunState } from './run-state.ts'
 import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
-// Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run
-// shows other numbers. It asks the cluster for nothing. A report draws these numbers over the time of the run.
-
 type ClusterSample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sampled' }>, 'type'>
 
 /**
@@ -67,6 +64,10 @@ const isEveryBrokerDown = (members: Survey['members']): boolean => {
 
 export type ClusterSampler = ReturnType<typeof createSampler>
 
+/**
+ * Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run
+ * shows other numbers. It asks the cluster for nothing. A report draws these numbers over the time of the run.
+ */
 export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void) => {
   let previous: Pick<Survey, 'partitions' | 'rights' | 'contents' | 'members'> | null = null
   let now: ClusterSample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }

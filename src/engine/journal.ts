@@ -11,9 +11,6 @@ import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEn
 import { mapStrings } from './journal-values.ts'
 import { REDACTED, UNAMBIGUOUS_SECRET_CHARS } from './redact.ts'
 
-// Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line,
-// so the last line, and the line right before a break, must be checked directly.
-
 type FieldCheck = (value: unknown) => boolean
 type FieldChecks = Readonly<Record<string, FieldCheck>>
 
@@ -175,7 +172,11 @@ const isShallow = (value: unknown, left = MAX_NESTING_DEPTH): boolean => {
   return left > 0 && Object.values(value).every((item) => isShallow(item, left - 1))
 }
 
-/** For types that only a newer kdr has, checks just the fields that all lines have. */
+/**
+ * Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line,
+ * so the last line, and the line right before a break, must be checked directly. For types that only a newer kdr has,
+ * checks just the fields that all lines have.
+ */
 const isJournalLine = (value: unknown): boolean =>
   isPlainObject(value) &&
   typeof value['type'] === 'string' &&

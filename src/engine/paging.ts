@@ -11,16 +11,16 @@ import type { RunContext } from './context.ts'
 import type { RunEvent } from './events.ts'
 import { readRunEnd } from './old-journals.ts'
 
-// Delivers one message to one channel. PagerDuty, Opsgenie and Slack all ask for a retry after 429, 5xx and network
-// errors.
-
 const ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
 /** The pause doubles after each attempt. */
 const BACKOFF_MS = { first: seconds(1), longest: seconds(30) } as const
 /** A service that takes messages but never answers in time would otherwise get the same one for hours. */
 const RETRY_TIMEOUT_MS: Millis = minutes(15)
 
-/** Sends messages with retries, until `endWithin` sets a deadline for all of them. */
+/**
+ * Sends messages with retries, until `endWithin` sets a deadline for all of them. PagerDuty, Opsgenie and Slack all ask
+ * for a retry after 429, 5xx and network errors.
+ */
 export class RetryingPageSender {
   readonly #clock: Clock
   /** Ends the long pauses once there is a deadline. */

@@ -39,12 +39,10 @@ import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
 import { judgeCompletedRun, judgeHaltedRun } from './verdict.ts'
 
-// Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
-// does not repeat marks that were already reported.
-
 /**
- * Starts to watch and returns a function that stops it. The watch also ends with the last proof of the recovery, like
- * the RTO clock.
+ * Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
+ * does not repeat marks that were already reported. Starts to watch and returns a function that stops it. The watch
+ * also ends with the last proof of the recovery, like the RTO clock.
  */
 const watchRto = (context: RunContext): (() => void) => {
   const { deps, past, journal } = context

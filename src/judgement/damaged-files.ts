@@ -34,8 +34,6 @@ import { isTopicTiered } from './loss/tiering.ts'
 import { usesKraft } from './quorum/identity.ts'
 import { getKraftView, hasDied, listBrokersOnNodes, listDamageLines } from './survey-views.ts'
 
-// The files.
-
 /** One damage on the disks of a node. Journals store it. */
 export interface DamageFinding {
   /** The id of its row. */

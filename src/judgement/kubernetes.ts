@@ -6,8 +6,6 @@ import { filterNodesByRole, type ManagingTool } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import type { PlatformPermission } from '../ports/platform.ts'
 
-// Permissions that a principal lacks, as a Kubernetes Role that grants them. Pure text: an administrator applies it.
-
 /** Permissions that kdr could not check count as missing too, because the Role then grants them for certain. */
 export const listMissingPermissions = (permissions: readonly PlatformPermission[]): readonly PlatformPermission[] =>
   permissions.filter(({ allowed }) => !isKnownTrue(allowed))

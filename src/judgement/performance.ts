@@ -20,9 +20,6 @@ import {
   unknownCheck,
 } from './findings.ts'
 
-// Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a
-// busy group always has some records ahead of it.
-
 export interface LagSample {
   readonly at: Instant
   readonly groups: readonly GroupProgress[]
@@ -149,7 +146,10 @@ const checkRebalances = (samples: readonly LagSample[]): CheckOutcome => {
   return passCheck(toEvidence(all.length, 'consumer group'), text, skipCheck('the cluster has no consumer groups'))
 }
 
-/** `samples`: oldest first, or the reason why there are none. */
+/**
+ * Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a
+ * busy group always has some records ahead of it. `samples`: oldest first, or the reason why there are none.
+ */
 export const checkConsumerLag = (samples: readonly LagSample[] | { readonly why: string }): readonly GradedCheck[] => {
   const rows = [
     { id: 'group-offsets', title: 'No committed offset is beyond the end of its partition', source: LAG_SOURCE },

@@ -1,4 +1,5 @@
-// Disk faults: fills the disk of one node, empties it, or damages its files.
+// Disk faults: fills the disk of one node, empties it, or damages its files. A fault never fills the machine's disk. It
+// fills a small tmpfs, mounted over the broker's data directory. Mounting needs root on Linux.
 import {
   closeSync,
   existsSync,
@@ -26,9 +27,6 @@ import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
 import { MIB } from '../units.ts'
 import { waitForFaultEffect } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
-
-// A fault never fills the machine's disk. It fills a small tmpfs, mounted over the broker's data directory. Mounting
-// needs root on Linux.
 
 /** Mounting needs this Linux capability. */
 const CAP_SYS_ADMIN = 1n << 21n

@@ -46,9 +46,6 @@ import { getLabPairFile, listPairFolders, toStandbyName } from './standby/pair-f
 import { completeLabMirror, grantLabLogin, requireFreeStandbyName, requireSameStandby } from './standby/set-up.ts'
 import { buildPairProfile, getKafkaRelease, KAFKA_RELEASES, LAB_PROFILE_SPECS } from './versions.ts'
 
-// Removes a lab completely, even if it is half-started or damaged, or has lost its state file. It uses
-// SIGKILL, because a graceful stop is slow without the other nodes, and the data is thrown away.
-
 /**
  * Recognises the lab's processes by a node's properties file or start script inside its folder, never by a stored
  * process id.
@@ -95,7 +92,10 @@ const killLabProcesses = async (folder: string): Promise<number> => {
   return killed.size
 }
 
-/** Removes processes, folder and ports of a lab, and of the other lab of its pair. */
+/**
+ * Removes processes, folder and ports of a lab and of the other lab of its pair, even if it is half-started or has lost
+ * its state file. It uses SIGKILL: a graceful stop is slow without the other nodes, and the data is thrown away.
+ */
 const removeProcessLab = async (named: string): Promise<{ readonly killed: number }> => {
   let killed = 0
   for (const folder of listPairFolders(named)) {

@@ -4,9 +4,6 @@ import { isUnknownBecause, type Known, known, unknown, unknownBecause, valueOr }
 import type { NodeRole, NodeVolume } from './node.ts'
 import { isProbeTopic } from './partitions.ts'
 
-// Decides by file names whether a node's data directories have data: a server that starts on an empty disk also writes
-// files, and none of them is data. An empty or missing directory proves a loss only if it is a separate disk.
-
 /**
  * Contents of ZooKeeper's `version-2`. `begun`: the files of a server that started empty (db.autocreate,
  * ZOOKEEPER-3644).
@@ -107,6 +104,10 @@ export interface DataDirListing {
   readonly unread?: string
 }
 
+/**
+ * File names show whether a node's data directories have data: a server that starts on an empty disk also writes files,
+ * and none of them is data. An empty or missing directory proves a loss only if it is a separate disk.
+ */
 export interface DataDirStatus {
   readonly state: DataDirState
   /** Set for the directory of the controller's log: whether the log is there. Omitted if the log belongs elsewhere. */

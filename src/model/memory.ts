@@ -3,9 +3,6 @@ import v8 from 'node:v8'
 import { MessageChannel } from 'node:worker_threads'
 import { KIB, MIB } from '../units.ts'
 
-// Reusable memory for reading and writing megabytes at a time: leaving Buffers of that size to the garbage collector
-// costs more than all the copying. The memory is shared, so a worker thread can hash its content without a copy.
-
 export interface Slab {
   readonly bytes: Buffer
   /** Gives the memory back; call it once. After that the memory may have other content. */
@@ -92,6 +89,10 @@ export const allocatePageAligned = (bytes: number): Buffer => {
 /** Sizes are rounded up to a multiple of this, so that returned memory fits the next request. */
 const SLAB_STEP_BYTES = MIB
 
+/**
+ * Reusable memory for reading and writing megabytes at a time: leaving Buffers of that size to the garbage collector
+ * costs more than all the copying. The memory is shared, so a worker thread can hash its content without a copy.
+ */
 export class SlabPool {
   /** The one that has been idle longest comes first. */
   readonly #free: Buffer[] = []

@@ -2,8 +2,6 @@
 // views, created on demand. Kafka's rules for min ISR and for who may lead are here, too.
 import { type Known, mapKnown, unknown } from './known.ts'
 
-// Lists of broker ids, each stored once. A cluster has few different ones, but each of its partitions has four.
-
 interface IdTrieNode {
   list: number | null
   readonly next: Map<number, IdTrieNode>
@@ -11,6 +9,7 @@ interface IdTrieNode {
 
 const createTrieNode = (): IdTrieNode => ({ list: null, next: new Map() })
 
+/** Lists of broker ids, each stored once. A cluster has few different ones, but each of its partitions has four. */
 class BrokerIdListPool {
   readonly #all: (readonly number[])[] = []
   readonly #root = createTrieNode()

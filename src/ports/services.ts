@@ -6,8 +6,6 @@ import type { SchemaVersion, SubjectConfig } from '../model/schema-registry.ts'
 import type { Connector } from '../model/survey.ts'
 import type { Instant, Millis } from '../units.ts'
 
-// ZooKeeper: four-letter words and znodes. The KRaft quorum answers through the Kafka port.
-
 export interface ZNode {
   readonly data: Buffer
   /** The transaction that created it. For a broker's registration this is the incarnation. */

@@ -6,9 +6,10 @@ import { buildReportBlocks, formatReportTitle, formatUtcTimestamp, type ReportBl
 import { type IncidentReport, type ReportSample, sumSpanSeconds } from './report-data.ts'
 import { findPeakSample, isBlindSample, isOutageSample, listSamplePeriods, type SampleMeasure } from './samples.ts'
 
-// HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup:
-// nothing from a journal can become an element by mistake.
-
+/**
+ * HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup:
+ * nothing from a journal can become an element by mistake.
+ */
 interface HtmlMarkup {
   readonly markup: string
 }

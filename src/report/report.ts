@@ -35,9 +35,6 @@ import {
 import { listSamples } from './samples.ts'
 import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions } from './timeline.ts'
 
-// First drafts of what to learn from a run: contributing factors, detection gaps, action items and prevention. Each one
-// follows from the journal. People know more, so the page has blanks for their own.
-
 type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
 
 /** What was already wrong, as the run noted it before it changed anything; null: nothing. */

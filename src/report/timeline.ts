@@ -26,9 +26,6 @@ import {
 } from './journal-summary.ts'
 import type { IncidentReport, PhaseTime, ReportDecision, RtoUsage, TimelineEntry } from './report-data.ts'
 
-// The cause comes from the steps that read before anything is changed. kdr sees how something failed, and seldom why:
-// people add that.
-
 /** Steps that say what was wrong. The first of them in this list is the cause, the others are evidence. */
 const DIAGNOSTIC_STEP_IDS = [
   'classify-failure',
@@ -51,6 +48,10 @@ export const getStepDetail = (line: StepResultLine): string => {
   return line.step === 'classify-failure' ? text.replace(/^[a-z-]+: /, '') : text
 }
 
+/**
+ * The cause comes from the steps that read before anything is changed. kdr sees how something failed, and seldom why:
+ * people add that.
+ */
 export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport['cause'] => {
   const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
   const changed =

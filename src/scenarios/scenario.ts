@@ -23,8 +23,6 @@ import { assignBrokersToIdlessNodes } from '../survey/brokers.ts'
 import type { ProjectedDisaster } from '../survey/projection-disasters.ts'
 import type { Millis } from '../units.ts'
 
-// The options of all scenarios. Each scenario reads those that concern it.
-
 /**
  * An application to start once Kafka has its data. The order of the list is the start order: each waits until the one
  * before is ready.
@@ -62,6 +60,7 @@ export interface RebuildOptions {
   readonly goneNodes: readonly string[]
 }
 
+/** The options of all scenarios. Each scenario reads those that concern it. */
 export interface RecoveryOptions {
   /** The broker to recover if several are possible; null: the one that is down. */
   readonly broker: number | null

@@ -19,9 +19,6 @@ import { type Millis, minutes } from '../units.ts'
 import { readInWave, readKnown, type SurveyContext, unknownNotAsked, type WaveScope } from './requests.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
-// Metadata is read in full, or only for what a wait is about. In a large cluster all of it takes seconds, even if every
-// broker is healthy.
-
 /** As long as Kafka's own tools wait for an answer (default.api.timeout.ms). */
 const MAX_METADATA_WAIT_MS = minutes(1)
 
@@ -78,7 +75,7 @@ const mergePartialMetadata = (table: PartitionTable, { rows }: PartialMetadata):
   return table.map((row) => now.find(row) ?? row)
 }
 
-/** Metadata as far as the requested aspects need it. */
+/** Metadata as far as the requested aspects need it. In a large cluster all of it takes seconds. */
 export const readSurveyMetadata = async (context: SurveyContext): Promise<Known<MetadataView>> => {
   const { base, wants, ports } = context
   if (!wants(...FULL_METADATA_ASPECTS, 'log-dirs')) return unknownNotAsked('Metadata')

@@ -28,9 +28,6 @@ import {
 import { type HeldAppMarker, readRebuildMarkers, removeMarker, writeHeldMarker } from './rebuild-markers.ts'
 import type { ComposeSnapshot } from './volumes.ts'
 
-// Finds the services that use a cluster: Schema Registry and Connect by their configuration, and
-// programs whose environment, command or `depends_on` names one of the brokers.
-
 /** A service of a compose project. */
 export interface ProjectService {
   readonly project: string

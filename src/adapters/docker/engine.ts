@@ -14,12 +14,11 @@ import { openProgramStream } from '../system/programs.ts'
 import { socketError } from '../system/streams.ts'
 import { type DockerEndpoint, invalidEndpointError } from './endpoint.ts'
 
-// Reaches an engine over ssh as docker itself does: through the ssh command, so that its known hosts,
-// keys and ~/.ssh/config apply. (docker-modem's built-in client accepts any host key.)
-
 /**
- * ssh takes ssh://user@host:port. A path after the port is the engine's socket on that host, as for a
- * rootless engine (docker/cli, connhelper); a shell there reads it.
+ * Reaches an engine over ssh as docker itself does: through the ssh command, so that its known hosts, keys and
+ * ~/.ssh/config apply. (docker-modem's built-in client accepts any host key.) ssh takes ssh://user@host:port. A path
+ * after the port is the engine's socket on that host, as for a rootless engine (docker/cli, connhelper); a shell there
+ * reads it.
  */
 export const buildDialStdioArgs = (host: string): readonly string[] => {
   const [, target = host, socket = ''] = /^(ssh:\/\/[^/]+)(\/.*)?$/.exec(host) ?? []

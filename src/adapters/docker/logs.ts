@@ -9,9 +9,6 @@ import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './conta
 import { type DockerEngine, demuxFrames, readStreamUpTo } from './engine.ts'
 import { type ComposeSnapshot, listServiceVolumes } from './volumes.ts'
 
-// The engine's past events. It keeps only the last 256 (moby, daemon/events), which health checks can
-// fill within a minute: a missing event may still have happened.
-
 type DockerPlatformEvents = Awaited<ReturnType<PlatformReader['events']>>
 
 /** 256 events are some hundred KiB. */
@@ -70,7 +67,10 @@ const describeEvent = ({ type, action, attributes }: EngineEvent): string => {
   return `${name}${action}${about}${action in details ? ` (${details[action]})` : ''}`.trim()
 }
 
-/** Events of the project's containers, and of their networks and volumes. */
+/**
+ * Past events of the project's containers, networks and volumes. The engine keeps only the last 256 (moby,
+ * daemon/events), which health checks can fill within a minute: a missing event may still have happened.
+ */
 export const listProjectEvents = async (
   { engine, containers, services }: ComposeSnapshot,
   project: string,

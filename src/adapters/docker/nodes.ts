@@ -37,10 +37,6 @@ import {
 import { findPreviousExit } from './logs.ts'
 import type { ComposeSnapshot } from './volumes.ts'
 
-// Docker gives each starting container the first free address of its network, and Java caches DNS answers for 30 s. So
-// a broker that starts soon after others have stopped can get the address of one of them. A controller that looks for
-// that one then reaches the wrong broker and stays connected to it, and the right one never joins.
-
 /** networkaddress.cache.ttl of Java. */
 const JAVA_DNS_TTL_MS: Millis = seconds(30)
 
@@ -51,7 +47,12 @@ const hasFixedAddress = ({ inspected }: DockerContainer): boolean =>
       name === 'host' || Boolean((IPAMConfig as { readonly IPv4Address?: string } | null)?.IPv4Address),
   )
 
-/** If this container starts now, how long a node may still look for one broker at the address of another. */
+/**
+ * If this container starts now, how long a node may still look for one broker at the address of another. Docker gives
+ * each starting container the first free address of its network, and Java caches DNS answers for 30 s. So a broker that
+ * starts soon after others have stopped can get the address of one of them. A controller that looks for that one then
+ * reaches the wrong broker and stays connected to it, and the right one never joins.
+ */
 export const computeStaleDnsWindow = (
   container: DockerContainer,
   all: readonly DockerContainer[],

@@ -41,8 +41,6 @@ import {
 } from './units.ts'
 import { isMasked, isRetiredZooKeeper, isUnusedUnit } from './unused-units.ts'
 
-// The data folders of one host, read with one script: names, identity files and free space.
-
 /**
  * For each folder: its names, or why they cannot be read; whether it is the root of a file system of its own; small
  * files; space. For root, `-w` is false only where the file system is read-only.

@@ -33,8 +33,6 @@ import { getEventTime } from './read/snapshot.ts'
 import { getResource, listResources, requestPodLog } from './resources.ts'
 import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest, withRequestTimeout } from './retry.ts'
 
-// Tails the logs of workers by polling, and returns each line once.
-
 /** The kubelet counts whole seconds, and answers late. */
 const LOG_OVERLAP_MS: Millis = 3000
 
@@ -71,7 +69,10 @@ export const takeNewLogLines = (text: string, cursor: Pick<PodLogCursor, 'stamp'
 
 type PodLogTail = (pod: V1Pod, signal: AbortSignal) => Promise<readonly string[]>
 
-/** Empty for a pod that has not run, or whose log the kubelet no longer has. */
+/**
+ * Tails the logs of workers by polling, and returns each line once. Empty for a pod that has not run, or whose log the
+ * kubelet no longer has.
+ */
 const openLogTail = (client: KubeClient): PodLogTail => {
   const cursors = new Map<string, PodLogCursor>()
   return async (pod, signal) => {

@@ -12,9 +12,6 @@ import { runProgram } from '../system/programs.ts'
 import type { RawKubeconfig } from './api-server.ts'
 import { isRunningInPod, type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
 
-// Gets credentials from a login program that the kubeconfig names (EKS, GKE, AKS, OIDC), as client-go
-// does (plugin/pkg/client/auth/exec): one program at a time, at the user's terminal.
-
 /** The `exec` entry of a kubeconfig. */
 interface ExecPluginConfig {
   readonly apiVersion?: string
@@ -73,7 +70,11 @@ const parseExecCredential = (entry: ExecPluginConfig, stdout: string): KubeCrede
   throw execPluginError(entry, 'printed neither a token nor a certificate')
 }
 
-/** The program's questions and device codes go to the terminal; kdr reads only its standard output. */
+/**
+ * Gets credentials from a login program that the kubeconfig names (EKS, GKE, AKS, OIDC), as client-go does
+ * (plugin/pkg/client/auth/exec): one program at a time, at the user's terminal. The program's questions and device
+ * codes go to the terminal; kdr reads only its standard output.
+ */
 const runExecPlugin = async (entry: ExecPluginConfig, context: ExecPluginContext): Promise<KubeCredentials> => {
   const { command, args, env, interactiveMode = 'IfAvailable' } = entry
   const interactive = interactiveMode !== 'Never' && context.atTerminal

@@ -13,9 +13,6 @@ import { targetLockedError } from '../system/file-lock.ts'
 import { KDR_FIELD_MANAGER, type KubeAction, type KubeClient, kubeUnreachableError, openKubeClient } from './client.ts'
 import { nullIfNotFound } from './objects.ts'
 
-// A lock as a coordination.k8s.io Lease stores it: the holder in annotations, the fence in
-// leaseTransitions, and the time of the last renewal by the API server's own clock.
-
 /** Roughly as long as kube-controller-manager's leases: three renewals may fail before the lease counts as given up. */
 export const LEASE_DURATION_MS: Millis = seconds(30)
 
@@ -60,7 +57,10 @@ export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
 
 const getLeaseFence = (lease: V1Lease): number => lease.spec?.leaseTransitions ?? 0
 
-/** The lease as this holder writes it, based on `before` if there was one. */
+/**
+ * The Lease as this holder writes it, based on `before` if there was one: the holder in annotations, the fence in
+ * leaseTransitions. The time of the last renewal comes from the API server's own clock.
+ */
 export const buildHeldLease = (
   holder: LockHolder,
   name: string,

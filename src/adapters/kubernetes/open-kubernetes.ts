@@ -61,8 +61,6 @@ import { probeHang } from './strimzi/hang-probe.ts'
 import { createStrimziWriter, prepareStrimziStart } from './strimzi/operator-writer.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
-// The read half: nothing here changes the cluster.
-
 const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedPod): KubectlNode['scale'] => {
   if (statefulSet === null)
     return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }

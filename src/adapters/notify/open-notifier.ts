@@ -8,8 +8,7 @@ import { type Millis, seconds } from '../../units.ts'
 import { postViaProxy } from '../http/proxy.ts'
 import { type ProgramEnv, runProgram } from '../system/programs.ts'
 
-// The request that each service expects. A message to a pager opens one alert, or resolves one.
-
+/** The request that each service expects. A message to a pager opens one alert, or resolves one. */
 interface PageRequest {
   readonly url: string
   readonly headers?: Readonly<Record<string, string>>

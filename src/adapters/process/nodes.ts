@@ -20,9 +20,6 @@ import {
   WILDCARD_LISTENER_HOSTS,
 } from './volumes.ts'
 
-// Finds what would end a broker's start at once, measured on this machine: a port in use, a directory that another
-// process uses or that this user cannot write. The last log is no proof: its causes may have been repaired since.
-
 /** This machine answers at once, or not at all. */
 const CONNECT_TIMEOUT_MS: Millis = 500
 
@@ -96,7 +93,11 @@ const findUnusableDirectory = async (paths: readonly string[]): Promise<WaitingR
 
 const PROCESS_TABLE_SOURCE = 'process table'
 
-/** null, too, when the node has started meanwhile: then it holds its ports and directories itself. */
+/**
+ * Finds what would end a broker's start at once, measured on this machine: a port in use, a directory that another
+ * process uses or that this user cannot write. The last log is no proof: its causes may have been repaired since. null,
+ * too, when the node has started meanwhile: then it holds its ports and directories itself.
+ */
 const getWaitingReason = async (
   node: ProcessNode,
   properties: ReadonlyMap<string, string>,

@@ -35,8 +35,6 @@ import { assignZooKeeperIds, planNewClusterFormat, replaceClusterIdArg } from '.
 import { getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 import { readNodeProperties, readProcessVolumes, resolveLogDirs } from './volumes.ts'
 
-// The disks of a cluster that is rebuilt: which are new, and which may hold the old cluster's data.
-
 interface ProcessDisk {
   readonly node: ProcessNode
   readonly volume: NodeVolume

@@ -23,8 +23,6 @@ import type { UnusedVolume } from '../../model/rebuild.ts'
 import { isInsideFolder, keepsClusterData } from '../system/platforms.ts'
 import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 
-// Where a node keeps its data: by its own properties file, which Kafka itself reads, else by the state file.
-
 /** Hosts of a listener that binds every address. */
 export const WILDCARD_LISTENER_HOSTS = new Set(['', '0.0.0.0', '[::]'])
 
@@ -39,6 +37,7 @@ interface ProcessLogDirs {
   readonly metadata: string | null
 }
 
+/** Where a node keeps its data: by its own properties file, which Kafka itself reads, else by the state file. */
 export const resolveLogDirs = (
   properties: ReadonlyMap<string, string>,
   node: Pick<ProcessNode, 'dataDirs' | 'home'>,

@@ -4,9 +4,10 @@ import process from 'node:process'
 import type { Clock } from '../../ports/clock.ts'
 import type { Instant, Millis } from '../../units.ts'
 
-// Random numbers from a seed. Every stream has a name, so that more draws from one stream never change
-// another, and a run is always the same for its seed.
-
+/**
+ * Random numbers from a seed. Every stream has a name, so that more draws from one stream never change another, and a
+ * run is always the same for its seed.
+ */
 export interface SeededRandom {
   /** From 0 (included) to 1 (excluded). */
   next(): number

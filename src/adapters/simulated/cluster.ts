@@ -31,8 +31,6 @@ import {
   type SimTopic,
 } from './state.ts'
 
-// ACLs, quotas, SCRAM users and committed offsets. They are stored to be read and restored, but not enforced.
-
 /** `resource`: CLUSTER, TOPIC or GROUP. */
 export type SimAuthorizer = (resource: string, name: string, operation: string) => boolean
 
@@ -62,7 +60,7 @@ const toQuotaKey = ({ entity }: ClientQuota): string =>
     .sort()
     .join()
 
-/** Adds ACLs as Kafka does: the same ACL twice counts once. */
+/** Adds ACLs as Kafka does: the same ACL twice counts once. Storing an ACL does not enforce it. */
 export const addSimAcls = (acls: Map<string, AclBinding>, bindings: readonly AclBinding[]): void => {
   for (const acl of bindings) acls.set(toAclKey(acl), acl)
 }

@@ -13,14 +13,15 @@ import type { SimPortContext } from './port-calls.ts'
 import { listSimRegistries } from './registry.ts'
 import { isInOrdinalRange, isNodeUp, type SimApplication, type SimApplicationOptions, type SimNode } from './state.ts'
 
-// Programs that use the simulated cluster: the registries, and applications that write a record once they
-// reach it. An application creates its topic if missing, as real ones do with auto.create.topics.enable.
-
 const PLATFORM_SOURCE = 'simulated platform'
 const APP_STARTUP_MS = 1500
 /** How long a client needs to find its brokers again. */
 const RECONNECT_DELAY_MS = 400
 
+/**
+ * Programs that use the simulated cluster: the registries, and applications that write a record once they reach it. An
+ * application creates its topic if missing, as real ones do with auto.create.topics.enable.
+ */
 export const createSimApplications = (
   options: readonly SimApplicationOptions[],
   registries: number,

@@ -17,9 +17,6 @@ import type { SimPortContext } from './port-calls.ts'
 import { hasNoPod, isInSecondLogDir, type SimNode, type SimPartition } from './state.ts'
 import { SIM_LAST_ZXID } from './zookeeper.ts'
 
-// Disks that a fault has filled: what is on them, what Kafka would delete itself, and volume claims that can grow, as
-// on Kubernetes.
-
 export const SIM_DISK_BYTES = { total: 64 * GIB, usable: 48 * GIB }
 const PARTITION_BYTES = GIB
 

@@ -17,9 +17,6 @@ import { getSimHighWatermark, getSimMinIsr, replicateToIsr } from './controller.
 import { connectToBroker, getSimLastStable, waitForAppend, waitForSimState } from './kafka-client.ts'
 import type { ReplicaLog, SimBatch, SimPartition, SimRecord } from './state.ts'
 
-// Which batches a leader accepts and which it refuses (LogValidator, ProduceRequest, ProducerAppendInfo),
-// as measured on real brokers: in ZooKeeper mode those of 3.5, in KRaft mode those of 4.
-
 /** message.max.bytes. */
 const MAX_MESSAGE_BYTES = 1_048_588
 /** message.timestamp.after.max.ms of Kafka 4 (KIP-1030). */
@@ -272,7 +269,9 @@ const produceBatch = async (
 }
 
 /**
- * Rejects if a leader is silent or gone, after all requests have ended. Its batches may or may not have been stored.
+ * Which batches a leader accepts and which it refuses (LogValidator, ProduceRequest, ProducerAppendInfo), as measured
+ * on real brokers: in ZooKeeper mode those of 3.5, in KRaft mode those of 4. Rejects if a leader is silent or gone,
+ * after all requests have ended. Its batches may or may not have been stored.
  */
 export const produceSimBatches = async (
   cluster: SimCluster,

@@ -10,9 +10,6 @@ import type { InputFileReader } from '../../ports/world.ts'
 import { formatBytes, MIB } from '../../units.ts'
 import { type ChunkCollector, readTarEntries } from './tar.ts'
 
-// Collects the content of a ZooKeeper file in no more memory than it needs: a server preallocates each log with 64 MiB
-// of zeros.
-
 /** How many bytes may still be kept, for all files together. */
 interface CopyMemoryBudget {
   left: number
@@ -31,7 +28,10 @@ const chargeBudget = (budget: CopyMemoryBudget, bytes: number): void => {
 
 const ZEROS = Buffer.alloc(MIB)
 
-/** Leaves out the zeros at the end: the last entry ends with a byte that is not zero (`EOR`, 0x42). */
+/**
+ * Collects the content of a ZooKeeper file in no more memory than it needs: a server preallocates each log with 64 MiB
+ * of zeros. Leaves out the zeros at the end: the last entry ends with a byte that is not zero (`EOR`, 0x42).
+ */
 const createLogCollector = (budget: CopyMemoryBudget): ChunkCollector => {
   const parts: Buffer[] = []
   let zeros = 0

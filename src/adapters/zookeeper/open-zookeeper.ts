@@ -12,8 +12,6 @@ import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames, type Tl
 import { ANONYMOUS_ZK_LOGIN, ZK_LOGIN_ERROR_CODE, type ZooKeeperLogin } from './login.ts'
 import { createAbortDispatcher, openZkSession, type ZkSession } from './session.ts'
 
-// Four-letter words: one connection for each word, with the answer until the server closes it.
-
 type ZkDial = (host: string, port: number) => Duplex
 
 /** `host:port`, with the port after the last colon. An IPv6 address loses its brackets, as sockets need it. */
@@ -31,7 +29,8 @@ const interpretWordAnswer = (word: string, answer: string, by: string): Known<st
 }
 
 /**
- * Asks one server. After any error or abort, the answer is unknown, so that the answers of other servers still count.
+ * Four-letter words: one connection for each word, with the answer until the server closes it. Asks one server. After
+ * any error or abort, the answer is unknown, so that the answers of other servers still count.
  */
 const sendFourLetterWord = (
   word: string,

@@ -48,10 +48,6 @@ import type {
 } from './options.ts'
 import { readRecordsIntoArchive } from './read-records.ts'
 
-// Cleanup after earlier backups that were killed. A backup that had only its manifest file left to write becomes a
-// backup after all. The temporary files of an unfinished one are deleted. The caller must hold the lock of the store,
-// so no other backup is running.
-
 /**
  * The names of a backup's files (`chooseBackupName`). A merge may be running: it cleans up after killed ones itself.
  */
@@ -88,7 +84,11 @@ const relistCompleteArchives = async (
 /** Reports the text that `work` returns, or its error: a failed cleanup does not harm the new backup. */
 type CleanupRunner = (work: () => Promise<string | null>) => Promise<void>
 
-/** `files`: the names that no other process may be writing. Throws the errors of a store that cannot be used. */
+/**
+ * A backup that had only its manifest file left to write becomes a backup after all. The temporary files of an
+ * unfinished one are deleted. The caller must hold the lock of the store, so no other backup is running. `files`: the
+ * names that no other process may be writing. Throws the errors of a store that cannot be used.
+ */
 export const cleanUpKilledBackups = async (
   { ports: { store, clock }, report, signal }: BackupContext,
   files = BACKUP_FILE_PATTERN,

@@ -13,14 +13,15 @@ import type { PartitionReadPlan } from './end-offsets.ts'
 import { type BackupEventListener, type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 import type { FetchMemoryHold } from './segments.ts'
 
-// A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may
-// exceed it.
-
 interface MemoryWaiter {
   readonly bytes: number
   readonly wake: () => void
 }
 
+/**
+ * A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may
+ * exceed it.
+ */
 export class FetchMemoryLimiter {
   readonly #limit: number
   #used = 0

@@ -12,10 +12,6 @@ import type { GroupPositionCounters } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from './options.ts'
 
-// An unclean election can truncate a log while kdr reads it. If the log then grows again, it looks complete, but the
-// backup mixes records from before and after the election. So kdr asks the leader at the end where the old leader epoch
-// ended.
-
 /** The answer for a deleted topic. The records that kdr read before are right. */
 const UNKNOWN_TOPIC_ERROR = 'UNKNOWN_TOPIC_OR_PARTITION'
 
@@ -66,7 +62,11 @@ const findTruncationGap = ({ end, leaderEpoch }: PartitionBackup, epochEnd: Know
   return { from, to: end, why }
 }
 
-/** Adds a gap to each partition whose log was truncated, or may have been. */
+/**
+ * An unclean election can truncate a log while kdr reads it. If the log then grows again, it looks complete, but the
+ * backup mixes records from before and after the election. So kdr asks the leader at the end where the old leader epoch
+ * ended. Adds a gap to each partition whose log was truncated, or may have been.
+ */
 export const markTruncatedPartitions = async (
   ports: CreateBackupPorts,
   partitions: PartitionBackupRows,

@@ -5,10 +5,6 @@ import { type ParsedSegmentPath, parseSegmentPath } from './layout.ts'
 import type { ArchiveManifest, ArchiveSegment, ManifestEntry, PartitionBackup } from './manifest.ts'
 import { numberColumn, PackedRows } from './packed-rows.ts'
 
-// Connects the two lists of a manifest: the segments of the partitions, and the entries of the archive. Each segment
-// must have its entry, and each entry its segment. Both lists have the segments of a partition in the order of their
-// offsets, so one pass is enough, and kdr needs no map of millions of paths.
-
 export interface IndexedEntry {
   readonly entry: ManifestEntry
   /** null for entries of `metadata/`. */
@@ -51,7 +47,10 @@ const findSegmentIndex = (segments: readonly ArchiveSegment[], offset: bigint): 
   return -1
 }
 
-/** A partition whose segments kdr connects. */
+/**
+ * A partition whose segments kdr connects with the entries of the archive, one to one. Both lists are in the order of
+ * the offsets, so one pass is enough, and kdr needs no map of millions of paths.
+ */
 interface SegmentCursor {
   readonly segments: readonly ArchiveSegment[]
   readonly dropped: boolean

@@ -4,9 +4,6 @@ import { buildSegmentPath, parseSegmentPath } from './layout.ts'
 import type { ArchivedGroupOffset, ArchiveSegment, ManifestEntry, OffsetGap, PartitionBackup } from './manifest.ts'
 import { SCRATCH_PAGE_BYTES, type ScratchMemory, type ScratchPage, sharedScratchMemory } from './scratch.ts'
 
-// A lazy array creates its items only while the caller uses them. A backup can have millions of rows: an array with all
-// of them would take gigabytes, and kdr needs only one at a time.
-
 const DIGIT_ZERO = 0x30
 const DIGIT_NINE = 0x39
 
@@ -18,8 +15,10 @@ const parseArrayIndex = (key: string | symbol): number => {
 }
 
 /**
- * Works like a read-only array. `at` creates an item each time, so two reads return equal items, not the same one.
- * Methods that return an array make one with all their items.
+ * A lazy array creates its items only while the caller uses them. A backup can have millions of rows: an array with all
+ * of them would take gigabytes, and kdr needs only one at a time. Works like a read-only array. `at` creates an item
+ * each time, so two reads return equal items, not the same one. Methods that return an array make one with all their
+ * items.
  */
 export const createLazyArray = <T>(length: number, at: (index: number) => T): readonly T[] => {
   const has = (index: number): boolean => index >= 0 && index < length

@@ -13,9 +13,6 @@ import {
   type TopicCoverage,
 } from './inventory.ts'
 
-// The topics of one cluster by the names that people use. A recreated topic is another topic: the old one gets its id
-// in the name, `orders@4XDbSfC2TmqXgYqv0o2hDw`.
-
 export interface TopicCopies {
   /** The copies by topic, the newest first. */
   readonly copies: ReadonlyMap<string, readonly StoredChain[]>
@@ -29,6 +26,10 @@ export interface TopicCopies {
 
 const getNewestPointTime = (chain: StoredChain, key: string): number => chain.copies.get(key)?.[0]?.at ?? 0
 
+/**
+ * The topics of one cluster by the names that people use. A recreated topic is another topic: the old one gets its id
+ * in the name, `orders@4XDbSfC2TmqXgYqv0o2hDw`.
+ */
 export const indexTopicCopies = (chains: readonly StoredChain[]): TopicCopies => {
   const copies = new Map<string, StoredChain[]>()
   const known = new Map<string, TopicCoverage>()

@@ -28,9 +28,6 @@ import { withStoreLock } from '../write/store-lock.ts'
 import { assignShardsBySize } from './balance.ts'
 import { toShardedPlanName, toShardFileName } from './shard-files.ts'
 
-// Rack affinity: the shards that can read a partition within their own rack, from its leader, or from a follower if the
-// brokers allow that (KIP-392). Traffic between zones is slow, and costs money.
-
 /** The rack of each shard; null: not known. */
 export type ShardRacks = readonly (string | null)[]
 
@@ -61,7 +58,11 @@ const findRackAwareBrokers = async (
   return new Set(names.filter((broker) => RACK_AWARE_SELECTOR_PATTERN.test(selectorOf(broker))).map(Number))
 }
 
-/** null: no shard is known to share a rack with a broker. */
+/**
+ * Rack affinity: the shards that can read a partition within their own rack, from its leader, or from a follower if the
+ * brokers allow that (KIP-392). Traffic between zones is slow, and costs money. null: no shard is known to share a rack
+ * with a broker.
+ */
 export const readRackAffinity = async (
   ports: RackAffinityPorts,
   { topics, plans }: PlannedPartitions,

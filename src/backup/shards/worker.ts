@@ -20,8 +20,6 @@ import { type BackupShardResult, backUpShard } from './read-shard.ts'
 import { sealBackup } from './seal.ts'
 import { bindJobToBackup, findJobBackup, hasShardFile, removeStaleJobBindings } from './shard-files.ts'
 
-// Each worker reports its rack to worker 1 before that plans the backup, in the name of an empty file.
-
 /** The workers start at about the same time. One that starts later gets any partitions. */
 const RACK_WAIT_TIMEOUT_MS: Millis = seconds(20)
 const POLL_INTERVAL_MS: Millis = seconds(1)
@@ -30,7 +28,10 @@ const RACK_WAIT_NOTICE_MS: Millis = seconds(3)
 
 const buildRackPrefix = (jobToken: string): string => `${JOB_MARKERS_FOLDER}${jobToken}-rack.`
 
-/** The file may exist: this worker reported its rack before it was restarted. */
+/**
+ * Each worker reports its rack to worker 1 before that plans the backup, in the name of an empty file. The file may
+ * exist: this worker reported its rack before it was restarted.
+ */
 export const publishRack = (store: BackupStore, jobToken: string, shard: number, rack: string, signal: AbortSignal) =>
   putIfAbsent(store, `${buildRackPrefix(jobToken)}${shard}.${encodeURIComponent(rack)}`, '\n', signal)
 

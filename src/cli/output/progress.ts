@@ -7,10 +7,9 @@ import type { PinnedFooter } from '../screen.ts'
 import type { Terminal } from '../terminal.ts'
 import { clipText, formatThousands, printWrapped, type TextStyle } from './text.ts'
 
-// A busy line shows what kdr is doing when a command that usually answers at once takes longer than 1 s.
-
 const BUSY_DELAY_MS: Millis = 1000
 
+/** A busy line shows what kdr is doing when a command that usually answers at once takes longer than 1 s. */
 export interface BusyLine {
   update(doing: string): void
   close(): void

@@ -30,9 +30,6 @@ import {
   listFailedLogDirs,
 } from './status.ts'
 
-// Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the
-// platform waits for.
-
 const IMAGE_ERROR_PATTERN = /ImagePull|ErrImage|InvalidImage|ImageInspect|no such image|manifest unknown/i
 const VOLUME_ERROR_PATTERN = /FailedMount|FailedAttachVolume|VolumeBinding|PersistentVolumeClaim|unbound/i
 const CONTAINER_CONFIG_PATTERN = /CreateContainerConfigError|RunContainerError|CreateContainerError/
@@ -88,7 +85,10 @@ const adviseOnVolume = ({ name, volumes }: ClusterNode): string => {
         `in sync, then delete volume claim ${lost.join(', ')} and pod ${name}: the broker starts on an empty volume`
 }
 
-/** What the platform says that it waits for. */
+/**
+ * Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the
+ * platform waits for. What the platform says that it waits for.
+ */
 const classifyByWaitingReason: FailureRule = ({ node }) => {
   if (!node.waiting.known || node.waiting.value === null) return null
   const { reason, message } = node.waiting.value

@@ -39,9 +39,6 @@ import {
 import type { EarlierTopics } from '../quorum/forgotten-topics.ts'
 import { findUnreadWorkload } from '../survey-views.ts'
 
-// Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not
-// known.
-
 /** No broker runs, and kdr has looked at none of their disks. */
 export const areAllDisksUninspected = (brokers: readonly ClusterNode[]): boolean =>
   brokers.some(hasUninspectedDisks) &&

@@ -13,8 +13,6 @@ import {
 } from '../schema-registry.ts'
 import { type DiagnosisFacts, type DiagnosisWarning, doesBrokerAnswer, isKafkaUnusable, mayHaveData } from './rules.ts'
 
-// Brokers.
-
 const isUp = ({ status }: DiagnosisFacts, id: number): boolean => status.get(id)?.status === 'up'
 
 const mayBrokersHaveData = ({ survey }: DiagnosisFacts): boolean =>

@@ -40,9 +40,6 @@ import {
 } from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
-// G1: a stop must leave every partition at min.insync.replicas. Stopping a broker that is out of service takes nothing
-// away, and neither does a start: both need not wait for other brokers or for a reassignment.
-
 const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
   const unmatched = listUnmatchedBrokerNodes(now)
   const others = listSurveyedBrokerIds(now).filter((id) => id !== target.broker)
@@ -167,7 +164,10 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   )
 }
 
-/** Before a broker that may serve stops. */
+/**
+ * G1: a stop must leave every partition at min.insync.replicas. Stopping a broker that is out of service takes nothing
+ * away, and neither does a start: both need not wait for other brokers or for a reassignment.
+ */
 export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: MIN_ISR_GUARD, check: checkRestart })
 
 /** Before a node of the quorum stops: the partitions of a combined node count too. */

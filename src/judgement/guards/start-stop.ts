@@ -43,9 +43,6 @@ import {
 } from './partitions.ts'
 import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from './platform.ts'
 
-// G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is
-// lost. A combined node of that quorum still starts, because it brings the quorum back.
-
 const adviseOtherVoter = (): string =>
   `bring another node of the quorum back first: ${formatQuorumCommand('kraft')}; ` +
   'if there is none, restart this one by hand'

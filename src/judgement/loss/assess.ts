@@ -21,9 +21,6 @@ import {
   type RestoredPartitionReport,
 } from './partition.ts'
 
-// Consumer groups whose committed offset does not lead to their next record: it is outside the log, or after new unread
-// records.
-
 /**
  * `beyond-end`: the consumers use their reset policy, or skip new records once the log has grown past the offset.
  * `skips`: the log has grown past it. `before-start`: records were deleted unread. `missing`: the group has lost its
@@ -31,6 +28,10 @@ import {
  */
 type GroupOffsetProblem = 'beyond-end' | 'skips' | 'before-start' | 'missing'
 
+/**
+ * Consumer groups whose committed offset does not lead to their next record: it is outside the log, or after new unread
+ * records.
+ */
 export interface GroupAssessment {
   readonly group: string
   readonly topic: string

@@ -22,9 +22,6 @@ import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '..
 import { isBrokerUp } from '../brokers/status.ts'
 import { isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 
-// Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan
-// respects racks, and never leaves fewer replicas than min.insync.replicas needs.
-
 export interface ReplicaMove {
   readonly topic: string
   readonly partition: number
@@ -101,8 +98,9 @@ const describeTooFewLeft = (replicas: number, minIsr: number): string =>
   `${replicas} replicas would be left, but min.insync.replicas is ${minIsr}: add a broker first`
 
 /**
- * Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read:
- * check `partitions.known` first.
+ * Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan
+ * respects racks, and never leaves fewer replicas than min.insync.replicas needs. Pure. Partitions that are already
+ * moving away are not planned again. Also empty if the partitions could not be read: check `partitions.known` first.
  */
 export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
   const brokers = valueOr(now.brokers, [])

@@ -17,16 +17,17 @@ import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
-// How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from
-// ZooKeeper, or which KRaft controllers grant.
-
 /** Kafka's own defaults (KIP-537, KIP-631). */
 const SESSION_TIMEOUT_SETTINGS = {
   zookeeper: { key: 'zookeeper.session.timeout.ms', otherwise: seconds(18) },
   kraft: { key: 'broker.session.timeout.ms', otherwise: seconds(9) },
 } as const
 
-/** The longest session time-out in the known configurations, at least the default. */
+/**
+ * How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from
+ * ZooKeeper, or which KRaft controllers grant. The longest session time-out in the known configurations, at least the
+ * default.
+ */
 export const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
   const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
   const timeouts = valueOr(nodes, []).flatMap(({ configured }) =>

@@ -25,10 +25,6 @@ import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 import { findOrphanedFolders } from './forgotten-topics.ts'
 
-// Whether the quorum still knows its cluster. Controllers on new disks are formatted with the old cluster id and elect
-// a leader, so neither the id nor a majority proves it. The brokers then have the last copies of the metadata, and a
-// broker that starts gives its copy up.
-
 /** Brokers that are registered and answer. */
 export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
   valueOr(brokers, [])
@@ -88,7 +84,12 @@ const findLostTopicsProof = (now: Survey): string | null => {
   return exit !== undefined && hasNoTopic(now) ? `there is no topic, but ${exit}` : null
 }
 
-/** Why the cluster is not known to be healthy, although its quorum has a leader; null: nothing speaks against it. */
+/**
+ * Why the cluster is not known to be healthy, although its quorum has a leader; null: nothing speaks against it.
+ * Controllers on new disks are formatted with the old cluster id and elect a leader, so neither the id nor a majority
+ * proves that the quorum knows its cluster. The brokers then have the last copies of the metadata, and a broker that
+ * starts gives its copy up.
+ */
 export const findMetadataDoubt = (now: Survey): string | null => {
   const detached = listDetachedBrokers(now)
   if (detached.length > 0)

@@ -29,9 +29,6 @@ import {
   unknownReadiness,
 } from './check.ts'
 
-// Topics whose records a single failure would lose or block: too few replicas, a min ISR that protects nothing, unclean
-// elections.
-
 /** Topics in which the services beside Kafka keep their state, as their images and charts name them. */
 const SERVICE_TOPIC_PATTERN = /^_schemas$|connect[-_.](?:cluster[-_.])?(?:configs?|offsets?|status(?:es)?)$/i
 /** With more, a command is too long to read or paste. */

@@ -29,9 +29,6 @@ import {
 } from './check.ts'
 import { MAX_ITEMS_PER_COMMAND } from './cluster.ts'
 
-// What fails with one machine or one zone: brokers on the same machine, replicas in one rack, a quorum that cannot lose
-// a node.
-
 /** Nodes that store data and are not scaled down. */
 const listActiveDataNodes = (survey: Survey): Known<readonly ClusterNode[]> =>
   mapKnown(survey.members, () => listDataNodes(survey).filter((node) => !isWaitingFor(node, 'ScaledDown')))

@@ -19,8 +19,6 @@ import { PAIR_READINESS_CHECKS } from './pair.ts'
 import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 import { RESTORE_READINESS_CHECKS } from './restore.ts'
 
-// What a recovery would rely on, and whether it was tested recently: backups, their verification, and drills.
-
 /** `3 d 4 h`, `2 h 5 min`: an age that people can compare with a schedule. */
 const formatAge = (age: Millis): string => {
   const [d, h, min] = [

@@ -21,8 +21,6 @@ import {
   unknownReadiness,
 } from './check.ts'
 
-// Many machines have only the public key and cannot open a backup, so what is unknown here is of low severity.
-
 const checkRestoreTime = ({ restore }: ReadinessFacts): ReadinessAnswer => {
   if (restore === undefined) return null
   if (!restore.known) return unknownReadiness(restore.why, restore.hint, 'low')
@@ -68,6 +66,7 @@ const checkHeldRetention = ({ heldRetention }: ReadinessFacts): ReadinessAnswer 
   )
 }
 
+/** Many machines have only the public key and cannot open a backup, so what is unknown here is of low severity. */
 export const RESTORE_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'restore-time', title: 'Time of a restore', severity: 'high', evaluate: checkRestoreTime },
   { id: 'restore-space', title: 'Disk space for a restore', severity: 'high', evaluate: checkRestoreSpace },

@@ -5,10 +5,10 @@ import { pollUntilTrue } from '../../adapters/system/clock.ts'
 import { KdrError } from '../../errors.ts'
 import { MIB } from '../../units.ts'
 
-// Empties the volumes of a stopped container from another container of the same image: outside of
-// containers, only the engine's host can reach volumes.
-
-/** Throws `not-wiped`. */
+/**
+ * Empties the volumes of a stopped container from another container of the same image: outside of containers, only the
+ * engine's host can reach volumes. Throws `not-wiped`.
+ */
 export const wipeContainerVolumes = async (
   { docker, call }: DockerEngine,
   { id, name, inspected }: DockerContainer,

@@ -14,8 +14,6 @@ import { ensureKafkaJars, type LabTask, requireJava } from '../kafka-runtime.ts'
 import type { LabUpOptions } from '../setup-claims.ts'
 import type { KafkaRelease } from '../versions.ts'
 
-// Builds an image from the folder that a recipe fills: packs it, imports it, and labels it with the recipe's checksum.
-
 const RECIPE_LABEL = 'kdr.recipe'
 
 /** null when the engine has no such image. */

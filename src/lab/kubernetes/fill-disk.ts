@@ -26,9 +26,6 @@ import {
   waitForPodGone,
 } from './fault-actions.ts'
 
-// A small disk in memory on one Kubernetes node, made only through the API: an emptyDir of limited size in a pod of its
-// own. The disk exists as long as that pod.
-
 const DISK_CONTAINER = 'disk'
 
 interface DiskPodPlacement {
@@ -37,6 +34,10 @@ interface DiskPodPlacement {
   readonly image: string
 }
 
+/**
+ * A small disk in memory on one Kubernetes node, made only through the API: an emptyDir of limited size in a pod of its
+ * own. The disk exists as long as that pod.
+ */
 interface MemoryDisk {
   readonly bytes: number
   /** Its folder on the Kubernetes node. */

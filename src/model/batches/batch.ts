@@ -4,10 +4,6 @@ import { createRequire } from 'node:module'
 import { KdrError } from '../../errors.ts'
 import { MAX_INSTANT } from '../../units.ts'
 
-// CRC-32C, the checksum of record batches, and CRC-32, that of gzip members. In JavaScript they would take longer than
-// everything else that kdr does to a batch, and zlib takes twice as long as this native library, which is loaded on
-// first use.
-
 type NativeCrc = Readonly<Record<'crc32' | 'crc32c', (bytes: Uint8Array, before?: number) => number>>
 
 /** Castagnoli's polynomial, with the lowest power in the highest bit. */
@@ -16,6 +12,11 @@ const POLYNOMIAL_ONE = 0x80000000
 
 let nativeCrc: NativeCrc | undefined
 
+/**
+ * CRC-32C, the checksum of record batches, and CRC-32, that of gzip members. In JavaScript they would take longer than
+ * everything else that kdr does to a batch, and zlib takes twice as long as this native library, which is loaded on
+ * first use.
+ */
 const loadNativeCrc = (): NativeCrc => {
   nativeCrc ??= createRequire(import.meta.url)('@node-rs/crc32') as NativeCrc
   return nativeCrc

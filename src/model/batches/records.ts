@@ -13,9 +13,6 @@ import {
 } from './batch.ts'
 import { compressRecords, decompressRecords } from './compression.ts'
 
-// Zigzag varints in records, without BigInt where a number is exact, because every record has about six of them. The
-// format is that of org.apache.kafka.common.utils.ByteUtils.
-
 export const INT32_LIMIT = 0x80000000
 /** Seven bytes of a varint are 49 bits, which a number holds exactly. */
 const EXACT_VARINT_BYTES = 7
@@ -99,6 +96,10 @@ const isInt32 = (value: Long): value is number => value >= -INT32_LIMIT && value
 const zigzag32 = (value: number): number => ((value << 1) ^ (value >> 31)) >>> 0
 const zigzag64 = (value: Long): bigint => BigInt.asUintN(64, (BigInt(value) << 1n) ^ (BigInt(value) >> 63n))
 
+/**
+ * Zigzag varints in records, without BigInt where a number is exact, because every record has about six of them. The
+ * format is that of org.apache.kafka.common.utils.ByteUtils.
+ */
 export const sizeOfVarint = (value: Long): number => {
   let length = 1
   if (isInt32(value)) for (let rest = zigzag32(value); rest >= 0x80; rest >>>= 7) length += 1

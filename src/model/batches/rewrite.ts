@@ -19,9 +19,6 @@ import {
   writeBatchHeader,
 } from './records.ts'
 
-// Changes a stored batch so that Kafka accepts it from a producer, without touching its records. The checksum is
-// adjusted and not computed again, so the target still detects damage that happened on the way from the source's disk.
-
 /** Kafka rejects any other base offset (INVALID_RECORD). */
 const PRODUCE_BASE_OFFSET = 0n
 const NO_LEADER_EPOCH = -1
@@ -29,6 +26,8 @@ const NO_LEADER_EPOCH = -1
 const PATCHED_RANGE = { from: BATCH_FIELD_OFFSET.attributes, to: BATCH_FIELD_OFFSET.count }
 
 /**
+ * Changes a stored batch so that Kafka accepts it from a producer, without touching its records. The checksum is
+ * adjusted and not computed again, so the target still detects damage that happened on the way from the source's disk.
  * Changes the batch in place. Not for batches with gaps or log append time: Kafka would refuse them or store wrong
  * values, so those are written again.
  */

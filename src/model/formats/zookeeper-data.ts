@@ -6,9 +6,6 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { formatBytes, type Instant, MIB } from '../../units.ts'
 import type { NodeFile } from '../disks.ts'
 
-// A chroot is the znode under which one Kafka cluster stores everything, so that several clusters can share an ensemble
-// (zookeeper.connect=zk-1:2181,zk-2:2181/kafka). '' is the root.
-
 interface ZooKeeperConnect {
   /** `host:port` */
   readonly servers: readonly string[]
@@ -35,7 +32,10 @@ export const parseZooKeeperConnect = (text: string): ZooKeeperConnect => {
   return { servers, chroot: slash < 0 ? '' : normalizeChroot(text.slice(slash).trim()) }
 }
 
-/** A Kafka cluster in an ensemble. */
+/**
+ * A chroot is the znode under which one Kafka cluster stores everything, so that several clusters can share an ensemble
+ * (zookeeper.connect=zk-1:2181,zk-2:2181/kafka). '' is the root.
+ */
 export interface KafkaChroot {
   readonly chroot: string
   readonly clusterId: string

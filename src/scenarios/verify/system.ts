@@ -33,14 +33,15 @@ import {
   type VerifyPartReport,
 } from './report.ts'
 
-// A cluster with ZooKeeper of which kdr reaches only the brokers. They answer from memory even if the quorum is lost,
-// so their answers count only with a proof: a topic cannot be created without a quorum and a controller.
-
 export type KafkaMetadataReader = Pick<KafkaReader, 'metadata' | 'quorum'>
 
 const PROVEN_QUORUM_SOURCE = 'Metadata, after kdr has created a topic'
 
-/** Returns the same survey if it needs no proof, or if the canary proves nothing. */
+/**
+ * A cluster with ZooKeeper of which kdr reaches only the brokers. They answer from memory even if the quorum is lost,
+ * so their answers count only with a proof: a topic cannot be created without a quorum and a controller. Returns the
+ * same survey if it needs no proof, or if the canary proves nothing.
+ */
 const inferQuorumFromCanary = async (now: Survey, kafka: KafkaMetadataReader, signal: AbortSignal): Promise<Survey> => {
   const { canary, coordination, brokers } = now
   const isQuorumKnown = coordination.known && coordination.value.quorum.known

@@ -53,9 +53,6 @@ import {
 } from './repair-node.ts'
 import { resolveRunningNode, SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 
-// Nodes of the quorum that exited after their start: their logs say why. A ZooKeeper with a truncated transaction log
-// (after a full disk, for example) exits at every start. If the others have quorum, the leader sends it all data again.
-
 interface CorruptDataTarget extends QuorumGuardTarget {
   readonly line: string
 }
@@ -224,7 +221,11 @@ const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
   ])
 }
 
-/** Runs after every node that has its data was started. */
+/**
+ * Nodes of the quorum that exited after their start: their logs say why. A ZooKeeper with a truncated transaction log
+ * (after a full disk, for example) exits at every start. If the others have quorum, the leader sends it all data again.
+ * Runs after every node that has its data was started.
+ */
 export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
   forEach({
     id: 'exited-members',

@@ -18,9 +18,6 @@ import {
 } from '../protocol/layout.ts'
 import { WireReader } from '../protocol/wire.ts'
 
-// Records of the controllers' log, as far as they concern partitions, their replicas and their settings.
-// Layouts: Kafka's metadata/src/main/resources/common/metadata, 3.0 to 4.3.
-
 interface ImagePartition {
   readonly replicas: readonly number[]
   readonly isr: readonly number[]
@@ -33,6 +30,10 @@ interface ImagePartition {
 /** Fields that are missing stay unchanged. */
 type ImagePartitionChange = Partial<Omit<ImagePartition, 'leaderEpoch'>>
 
+/**
+ * Records of the controllers' log, as far as they concern partitions, their replicas and their settings. Layouts:
+ * Kafka's metadata/src/main/resources/common/metadata, 3.0 to 4.3.
+ */
 type MetadataRecord =
   | { readonly kind: 'topic'; readonly name: string; readonly id: string }
   | { readonly kind: 'topic-removed'; readonly id: string }

@@ -38,9 +38,6 @@ import {
 import type { ResponseOf } from '../protocol/message.ts'
 import { readCapabilities } from './capabilities.ts'
 
-// Metadata silently leaves out topics that the principal may not describe. This proves that nothing was
-// left out, or says why that cannot be proved.
-
 const SAMPLES_PER_REQUEST = 1000
 /**
  * A broker's answers for a name that the principal may describe: it exists, does not exist, has no leader, or is
@@ -133,8 +130,9 @@ export const hasBuiltInAuthorizer = async (
 const NO_ACL_REQUEST = { error: -1, patterns: [] }
 
 /**
- * Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. A service
- * may show neither: there kdr must be allowed to describe a topic of any name.
+ * Metadata silently leaves out topics that the principal may not describe. This proves that nothing was left out, or
+ * says why that cannot be proved. Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers'
+ * disks must prove it. A service may show neither: there kdr must be allowed to describe a topic of any name.
  */
 const proveNoTopicHidden = (
   cluster: ClusterClient,

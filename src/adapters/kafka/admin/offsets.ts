@@ -25,10 +25,6 @@ import {
 import { getKafkaErrorName } from '../protocol/error-codes.ts'
 import { readCapabilities } from './capabilities.ts'
 
-// Finds the epoch of a log's last record on brokers before Kafka 3.0. They cannot return the latest record (KIP-734),
-// only the first one from a given time on, with its epoch. So this is a binary search for the latest time that still
-// has a record.
-
 const FAR_FUTURE_MS = 2n ** 53n
 /**
  * For about 50 requests, one after the other. A record that is not found by then stays unknown, and holds up no survey.
@@ -55,7 +51,11 @@ const narrowSearch = (search: TimestampSearch, lookup: OffsetLookup): TimestampS
   return { ...search, to: computeMidpoint(search), found: 'why' in search.found ? lookup : search.found }
 }
 
-/** Results in the given order. The callback answers in that order, too; offset -1 means an empty log. */
+/**
+ * Finds the epoch of a log's last record on brokers before Kafka 3.0. They cannot return the latest record (KIP-734),
+ * only the first one from a given time on, with its epoch. So this is a binary search for the latest time that still
+ * has a record. Results in the given order. The callback answers in that order, too; offset -1 means an empty log.
+ */
 const searchLatestRecords = async (
   partitions: readonly TopicPartition[],
   listOffsets: (rows: readonly (TopicPartition & { readonly timestamp: bigint })[]) => Promise<readonly OffsetLookup[]>,

@@ -42,9 +42,6 @@ import type { WireMessage } from '../protocol/message.ts'
 import { readCapabilities } from './capabilities.ts'
 import { hasBuiltInAuthorizer } from './metadata.ts'
 
-// What this principal may do with the cluster, topics and groups, by the brokers' own decision
-// (KIP-430). Without an authorizer, it may do everything.
-
 const NAMES_PER_REQUEST = 1000
 /**
  * Without permission to describe a resource, the principal may do nothing that implies it: READ, WRITE, DELETE, ALTER.
@@ -120,7 +117,10 @@ const inferPrincipal = ({ sasl, tls }: Pick<LinkSettings, 'sasl' | 'tls'>): stri
   return tls === null || tls.cert === null ? 'User:ANONYMOUS' : null
 }
 
-/** Throws `no-broker-answered`. */
+/**
+ * What this principal may do with the cluster, topics and groups, by the brokers' own decision (KIP-430). Without an
+ * authorizer, it may do everything. Throws `no-broker-answered`.
+ */
 export const readKafkaPermissions = async (
   cluster: ClusterClient,
   settings: Pick<LinkSettings, 'sasl' | 'tls'>,

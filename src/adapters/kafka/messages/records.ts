@@ -22,8 +22,6 @@ import {
 import { defineMessage, type WireMessage } from '../protocol/message.ts'
 import { type WireReader, WireWriter } from '../protocol/wire.ts'
 
-// Where logs start and end: ListOffsets v7 and OffsetForLeaderEpoch v4.
-
 /** Only the leader answers a consumer (-1). Any replica answers a debugging consumer (-2), for its own log. */
 export const CONSUMER_REPLICA_ID = -1
 export const DEBUGGING_REPLICA_ID = -2

@@ -16,8 +16,6 @@ import { formatLabelSelector } from '../read/roster.ts'
 import { getResource, listResourcePage } from '../resources.ts'
 import { type PodPort, PodTunnel, tunnelError } from './tunnel.ts'
 
-// Which pod or service a name inside the cluster stands for, by the rules of its DNS.
-
 /**
  * The pod's own name below its headless service; `subdomain` null: a bare pod name, which DNS does not know but people
  * type.

@@ -1,5 +1,7 @@
-// Reads a node's disks and id, which are only visible inside its pod or in its log. Both are cached for an
-// incarnation: kdr surveys every few seconds, and a command in a pod costs it CPU.
+// Reads a node's disks and id, which are only visible inside its pod or in its log. Both are cached for an incarnation:
+// kdr surveys every few seconds, and a command in a pod costs it CPU. A node's id by observation: from its disk, else
+// its own log, else its container's environment. From the ordinal only where the pod says so: pod kafka-2 may be broker
+// 3.
 import { performance } from 'node:perf_hooks'
 import type { V1Container, V1Pod } from '@kubernetes/client-node'
 import { errorMessage, hasCode } from '../../../errors.ts'
@@ -18,9 +20,6 @@ import { createOwnSettingsReader } from './own-settings.ts'
 import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
-
-// A node's id by observation: from its disk, else its own log, else its container's environment. From
-// the ordinal only where the pod says so: pod kafka-2 may be broker 3.
 
 /**
  * Where brokers and controllers print their own id: in the configuration that they log at start, and in

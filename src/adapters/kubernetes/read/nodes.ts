@@ -44,9 +44,6 @@ import {
 } from './roster.ts'
 import { type KubeSnapshot, listObjectEvents, takeKubeSnapshot } from './snapshot.ts'
 
-// Every name by which clients inside the cluster may know a node, so that kdr recognises what a broker
-// advertises in any spelling.
-
 interface PodNetworkIdentity {
   readonly pod: string
   /** The StatefulSet's governing service, which is the pod's subdomain; null: the pod has no DNS name of its own. */
@@ -97,7 +94,10 @@ const listPorts = (roles: readonly NodeRole[], container: V1Container | undefine
   return declared.length === 0 ? (DEFAULT_PORTS[role] ?? []) : found
 }
 
-/** `host:port`, the full name first. For a pod without a DNS name, the IP address first. */
+/**
+ * Every name by which clients inside the cluster may know a node, so that kdr recognises what a broker advertises in
+ * any spelling. `host:port`, the full name first. For a pod without a DNS name, the IP address first.
+ */
 export const listPodAddresses = (
   identity: PodNetworkIdentity,
   roles: readonly NodeRole[],

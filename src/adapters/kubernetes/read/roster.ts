@@ -10,9 +10,6 @@ import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsE
 import { findMainContainer, getMainContainer, getPodName, hasPodEnded, isPodReady, type PodWaitReason } from './pods.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
-// Label selectors, as kubectl writes them and as objects carry them. kdr finds nodes, and the pods that
-// a PodDisruptionBudget covers, only by labels, never by name.
-
 export type KubeLabels = Readonly<Record<string, string>>
 
 interface LabelRequirement {
@@ -21,6 +18,10 @@ interface LabelRequirement {
   readonly values: readonly string[]
 }
 
+/**
+ * Label selectors, as kubectl writes them and as objects carry them. kdr finds nodes, and the pods that a
+ * PodDisruptionBudget covers, only by labels, never by name.
+ */
 type LabelSelector = readonly LabelRequirement[]
 
 const LABEL_KEY_SOURCE = String.raw`[A-Za-z0-9][\w./-]*`

@@ -35,8 +35,6 @@ import {
 } from '../workload-writes.ts'
 import { isClusterWorkload, type ScalableKubeWorkload } from './statefulsets.ts'
 
-// Workloads by the operator's names: `deployment/billing`, with the namespace before it if it is not the cluster's own.
-
 const KIND_ALIASES: Readonly<Record<string, 'Deployment' | 'StatefulSet'>> = {
   deployment: 'Deployment',
   deployments: 'Deployment',
@@ -52,7 +50,10 @@ interface KubeWorkloadName {
   readonly name: string
 }
 
-/** A bare name means a Deployment. null: the text names nothing that kdr can scale. */
+/**
+ * Workloads by the operator's names: `deployment/billing`, with the namespace before it if it is not the cluster's own.
+ * A bare name means a Deployment. null: the text names nothing that kdr can scale.
+ */
 export const parseWorkloadName = (text: string, defaultNamespace: string): KubeWorkloadName | null => {
   const parts = text.split('/')
   const name = parts.pop() ?? ''

@@ -26,10 +26,6 @@ import { getHeldReplicas, HELD_REPLICAS_ANNOTATION } from './applications.ts'
 import { badDeploymentError } from './manifests.ts'
 import { isClusterWorkload } from './statefulsets.ts'
 
-// The patch that `kubectl apply` sends for an object that exists. It sets what the manifest says, removes what only the
-// last applied manifest said, and keeps what others have added. The API server's OpenAPI document says which lists are
-// merged, and by which key.
-
 interface OpenApiSchema {
   readonly $ref?: string
   readonly allOf?: readonly OpenApiSchema[]
@@ -210,8 +206,10 @@ const readOpenApi = (client: KubeClient, apiVersion: string, signal: AbortSignal
 }
 
 /**
- * null: nothing to change. A custom resource, and a kind without a schema, gets a JSON merge patch, which replaces each
- * list.
+ * The patch that `kubectl apply` sends for an object that exists. It sets what the manifest says, removes what only the
+ * last applied manifest said, and keeps what others have added. The API server's OpenAPI document says which lists are
+ * merged, and by which key. null: nothing to change. A custom resource, and a kind without a schema, gets a JSON merge
+ * patch, which replaces each list.
  */
 const buildThreeWayPatch = async (
   client: KubeClient,

@@ -35,8 +35,6 @@ import {
   type StatefulSetScale,
 } from './statefulsets.ts'
 
-// Volumes without a claim that once belonged to a claim of this cluster: they may still hold all its data.
-
 /** Failed: the claim is gone, and Kubernetes could not delete the volume. */
 const UNBOUND_PHASES = ['Released', 'Available', 'Failed']
 const VOLUMES_SOURCE = 'PersistentVolumes'
@@ -73,7 +71,10 @@ const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnboundVolu
   }
 }
 
-/** Throws `forbidden` where kdr may not list volumes. */
+/**
+ * Volumes without a claim that once belonged to a claim of this cluster: they may still hold all its data. Throws
+ * `forbidden` where kdr may not list volumes.
+ */
 export const listUnboundVolumes = async (
   client: KubeClient,
   selectors: RoleSelectors,

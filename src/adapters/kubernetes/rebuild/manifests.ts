@@ -7,10 +7,6 @@ import { shellQuote } from '../../../model/escaping.ts'
 import { formatBytes, MIB } from '../../../units.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest } from '../objects.ts'
 
-// Reads YAML and JSON as kubectl does. Its YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<`
-// merges, but dates and `1:30` stay text (resolve.go and decode.go of go-yaml v2). js-yaml parses, because it accepts
-// the loose indentation that kubectl accepts and the package `yaml` refuses.
-
 const YAML_KEYWORDS = new Map<string, boolean | null>([
   ...'y Y yes Yes YES true True TRUE on On ON'.split(' ').map((word) => [word, true] as const),
   ...'n N no No NO false False FALSE off Off OFF'.split(' ').map((word) => [word, false] as const),
@@ -136,7 +132,10 @@ const splitJsonDocuments = (text: string): readonly string[] => {
 }
 
 /**
- * Every document that is not empty. Throws an Error that names the line but does not quote it: it may contain a secret.
+ * Reads YAML and JSON as kubectl does. Its YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<`
+ * merges, but dates and `1:30` stay text (resolve.go and decode.go of go-yaml v2). js-yaml parses, because it accepts
+ * the loose indentation that kubectl accepts and the package `yaml` refuses. Every document that is not empty. Throws
+ * an Error that names the line but does not quote it: it may contain a secret.
  */
 export const parseKubectlYaml = (bytes: Buffer): readonly unknown[] => {
   // Files that were joined with `---` each keep their byte order mark.

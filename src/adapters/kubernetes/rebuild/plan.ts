@@ -37,9 +37,6 @@ import {
   type StatefulSetScale,
 } from './statefulsets.ts'
 
-// The difference between two versions of an object, one line for each setting, without secrets and
-// without the API server's own fields.
-
 const KDR_ANNOTATION_PREFIX = 'kdr.dev/'
 const SECRET_PATTERN = /passw|secret|token|credential|jaas|api[-_.]?key|private[-_.]?key/i
 const HIDDEN_VALUE = '(hidden)'
@@ -79,7 +76,10 @@ const toSettingsMap = (object: unknown): ReadonlyMap<string, string> => {
   )
 }
 
-/** Empty: no difference. */
+/**
+ * The difference between two versions of an object, one line for each setting, without secrets and without the API
+ * server's own fields. Empty: no difference.
+ */
 export const diffKubeObjects = (before: unknown, after: unknown): readonly string[] => {
   const [old, now] = [toSettingsMap(before), toSettingsMap(after)]
   const isSecret = old.get('kind') === 'Secret'

@@ -28,6 +28,8 @@ export interface LogDir {
   readonly error: string | null
   readonly usableBytes: number | null
   readonly totalBytes: number | null
+  /** It takes no new replica (`cordoned.log.dirs`, Kafka 4.3). */
+  readonly isCordoned?: boolean
 }
 
 export interface SurveyedBroker {

@@ -37,6 +37,12 @@ interface ReassignmentPlan {
   readonly lost: readonly string[]
 }
 
+/** Kafka gives no new replica to a broker whose working log directories are all cordoned (KIP-1066). */
+export const isBrokerCordoned = ({ logDirs }: SurveyedBroker): boolean => {
+  const working = valueOr(logDirs, []).filter(({ error }) => error === null)
+  return working.length > 0 && working.every(({ isCordoned }) => isCordoned)
+}
+
 export interface ReplicaPlacement {
   readonly racks: ReadonlyMap<number, string | null>
   /** The number of replicas on each broker. */
@@ -104,9 +110,9 @@ const describeTooFewLeft = (replicas: number, minIsr: number): string =>
  */
 export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
   const brokers = valueOr(now.brokers, [])
-  const live = brokers.filter(
-    ({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id),
-  )
+  const live = brokers
+    .filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id))
+    .filter((broker) => !isBrokerCordoned(broker))
   const rows = listPartitionRows(now)
   const table = valueOr(now.partitions, null)
   const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))

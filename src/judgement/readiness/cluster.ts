@@ -15,7 +15,7 @@ import {
 import { listSurveyedBrokerIds, nameVerdict } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedBy, joinTruncatedIds, listNames } from '../findings.ts'
-import { placeReplica } from '../plans/reassignment.ts'
+import { isBrokerCordoned, placeReplica } from '../plans/reassignment.ts'
 import { planThrottleRemoval } from '../plans/stalled-replicas.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
 import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
@@ -74,10 +74,11 @@ const createReplicaAssigner = (
   const racks = new Map(brokers.map(({ id, rack }) => [id, rack]))
   const load = new Map(brokers.map(({ id }) => [id, 0]))
   for (const { replicas } of table.rows()) for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1)
+  const candidates = brokers.filter((broker) => !isBrokerCordoned(broker)).map(({ id }) => id)
   return ({ replicas }) => {
     const all = [...replicas]
     while (all.length < required) {
-      const next = placeReplica({ racks, load }, racks.keys(), all)
+      const next = placeReplica({ racks, load }, candidates, all)
       if (next === undefined) break
       all.push(next)
     }

@@ -50,7 +50,7 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
     resolve: async (world) => {
       const { gone } = outage.value()
       if (gone.length === 0) return { nothing: 'no broker is given up' }
-      const now = await world.survey(MOVE_ASPECTS)
+      const now = await world.survey([...MOVE_ASPECTS, 'log-dirs'])
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       if (!now.throttles.known) return { unknown: `existing throttles could not be read: ${now.throttles.why}` }
       const { moves, stuck, lost } = planReassignment(now, gone)

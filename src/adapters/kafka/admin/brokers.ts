@@ -96,6 +96,7 @@ const readBrokerLogDirs = (
       error: dir.error === 0 ? null : getKafkaErrorName(dir.error),
       usableBytes: toByteCount(dir.usableBytes),
       totalBytes: toByteCount(dir.totalBytes),
+      ...(dir.isCordoned && { isCordoned: true }),
     }))
     return known(rows, by)
   })

@@ -236,7 +236,9 @@ const askCapabilities = async (cluster: ClusterClient, signal: AbortSignal) => {
   }
   const lacking = addWithheld(unoffered, { errors, granted, isConfluentCloud })
   const isService = isConfluentCloud || hasServiceSign(lacking)
-  const sizeless = lacking.logDirs ?? explainUnoffered(versions, pick(DescribeLogDirs, ['name', 'key', 'version']))
+  // Version 4 is the first with the size of a disk.
+  const sizeless =
+    lacking.logDirs ?? explainUnoffered(versions, { ...pick(DescribeLogDirs, ['name', 'key']), version: 4 })
   if (isService && sizeless !== null) lacking.diskSizes = sizeless
   // Guards that start and stop nodes need the quorum itself.
   if (selfRun) delete lacking.quorum

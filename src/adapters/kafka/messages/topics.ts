@@ -112,13 +112,19 @@ const CLUSTER_AUTHORIZATION_FAILED = 31
 const defineDescribeLogDirs = (version: number) => {
   // From 3.3 on, the response has the free space (KIP-827). -1: the broker does not know.
   const space = version >= 4 ? i64 : readWith(() => -1n)
-  const dir = struct({ error: i16, path: str, topics: LOG_DIR_TOPICS, totalBytes: space, usableBytes: space }).map(
-    ({ topics, ...rest }) => ({
-      ...rest,
-      topics: topics.map(({ name }) => name),
-      sizes: topics.map(({ sizes }) => sizes),
-    }),
-  )
+  const isCordoned = version >= 5 ? bool : readWith(() => false)
+  const dir = struct({
+    error: i16,
+    path: str,
+    topics: LOG_DIR_TOPICS,
+    totalBytes: space,
+    usableBytes: space,
+    isCordoned,
+  }).map(({ topics, ...rest }) => ({
+    ...rest,
+    topics: topics.map(({ name }) => name),
+    sizes: topics.map(({ sizes }) => sizes),
+  }))
   // Before 3.2 a broker has no error field here: it refuses by returning no directory.
   const error: WireLayout<never, number | null> = version >= 3 ? i16 : readWith(() => null)
   return defineMessage({
@@ -137,8 +143,8 @@ const defineDescribeLogDirs = (version: number) => {
  * `all` lists every topic with a replica there, `none` only the directories. Error 31 without DESCRIBE on the cluster.
  */
 export const DescribeLogDirs = {
-  ...defineDescribeLogDirs(4),
-  older: { ...defineDescribeLogDirs(3), older: defineDescribeLogDirs(2) },
+  ...defineDescribeLogDirs(5),
+  older: { ...defineDescribeLogDirs(4), older: { ...defineDescribeLogDirs(3), older: defineDescribeLogDirs(2) } },
 }
 
 /** All partitions with an active reassignment (KIP-455). `timeout` is the broker's, in ms. */

@@ -240,6 +240,22 @@ describe('reassignment', () => {
     )
   })
 
+  it.each([
+    [[true, true], 4],
+    [[true, false], 3],
+  ])('with the cordons %j on the directories of broker 3, takes broker %i', (cordons, taken) => {
+    const dirs = cordons.map((isCordoned, at) => ({
+      path: `/${at}`,
+      error: null,
+      usableBytes: 9,
+      totalBytes: 9,
+      isCordoned,
+    }))
+    const survey = changeBroker(five(), 3, { logDirs: asKnown(dirs) })
+    const { moves } = planReassignment(withRows(survey, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]), [5])
+    expect(moves).toMatchObject([{ after: [1, 2, taken] }])
+  })
+
   it('prefers a rack that the partition lacks', () => {
     const racked = [1, 2, 3, 4].reduce((survey, id) => changeBroker(survey, id, { rack: id < 4 ? 'a' : 'b' }), five())
     const { moves } = planReassignment(withRows(racked, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]), [5])

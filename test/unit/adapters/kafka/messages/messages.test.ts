@@ -193,11 +193,21 @@ describe('answers', () => {
           .array(name === 'held' ? [0] : [], (row, partition) => row.i32(partition).i64(1n).i64(0n).bool(false).tags())
           .tags(),
       )
-      each.i64(-1n).i64(10n).tags()
+      each.i64(-1n).i64(10n).bool(true).tags()
     })
     expect(decoded(DescribeLogDirs, answer.tags())).toEqual({
       error: 0,
-      dirs: [{ error: 56, path: '/d', topics: ['held'], sizes: [[0, 1]], totalBytes: -1n, usableBytes: 10n }],
+      dirs: [
+        {
+          error: 56,
+          path: '/d',
+          topics: ['held'],
+          sizes: [[0, 1]],
+          totalBytes: -1n,
+          usableBytes: 10n,
+          isCordoned: true,
+        },
+      ],
     })
   })
 

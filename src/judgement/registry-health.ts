@@ -36,8 +36,8 @@ const checkInstancesAnswer = (now: Survey): CheckOutcome => {
   if (unreadable.length > 0 || view.instances.length === 0)
     return unknownCheck(joinTruncated(unreadable) || 'no instance')
   const problem = findRegistryLeaderProblem(view)
-  if (problem === undefined) return unknownCheck('the leader of the registry')
-  if (problem !== null) return failCheck(problem)
+  if (!problem.known) return unknownCheck('the leader of the registry')
+  if (problem.value !== null) return failCheck(problem.value)
   return passCheck(
     toEvidence(view.instances.length, 'instance'),
     `${view.instances.length} instances answer, one of them leads`,

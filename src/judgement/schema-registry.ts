@@ -4,7 +4,7 @@ import { compact, groupBy, unique } from '../collections.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { kdr } from '../model/kdr-command.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, valueOr } from '../model/known.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeSettings } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../model/partitions.ts'
 import {
@@ -159,13 +159,13 @@ const getConfiguredUrl = ({ configured }: ClusterNode): string | null => {
     : `${scheme.toLowerCase()}://${host}:${port}`
 }
 
-/** Why writes fail, as the group reports it; null: there is a leader that answers; undefined: not known. */
-export const findRegistryLeaderProblem = (view: RegistryView): string | null | undefined => {
-  if (!view.leader.known) return undefined
-  const leader = view.leader.value
-  if (leader === null) return `group ${view.group} has no leader`
-  if (isKnownFalse(leader.answers)) return `the leader ${leader.url} does not answer`
-  return leader.answers.known ? null : undefined
+/** Why writes fail, as the group reports it; null: there is a leader that answers. */
+export const findRegistryLeaderProblem = (view: RegistryView): Known<string | null> => {
+  if (!view.leader.known) return view.leader
+  const { value: leader, by } = view.leader
+  if (leader === null) return known(`group ${view.group} has no leader`, by)
+  if (!leader.answers.known) return unknown('kdr cannot tell whether the leader answers', by)
+  return known(leader.answers.value ? null : `the leader ${leader.url} does not answer`, by)
 }
 
 const isStillStarting = (now: Survey, { startedAt }: ClusterNode): boolean =>
@@ -188,10 +188,8 @@ const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInst
     return isStillStarting(now, node)
       ? null
       : { instance, member: node, because: 'the instance runs but does not answer' }
-  const problem = findRegistryLeaderProblem(view)
-  return typeof problem === 'string' && isKnownTrue(instance.reads)
-    ? { instance, member: node, because: problem }
-    : null
+  const problem = valueOr(findRegistryLeaderProblem(view), null)
+  return problem !== null && isKnownTrue(instance.reads) ? { instance, member: node, because: problem } : null
 }
 
 /** Instances that need a restart, first those that serve nothing. The others continue to serve reads. */
@@ -301,14 +299,11 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       by,
     )
   const problem = findRegistryLeaderProblem(view)
-  if (typeof problem === 'string')
-    return ruleMatches(verdict, `${problem}: reads still work from memory, writes fail`, view.leader.by)
+  if (problem.known && problem.value !== null)
+    return ruleMatches(verdict, `${problem.value}: reads still work from memory, writes fail`, view.leader.by)
   const unreadable = view.instances.filter(({ reads }) => !reads.known).map(({ url }) => url)
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} answers`)
-  if (problem === undefined) {
-    const why = view.leader.known ? 'kdr cannot tell whether the leader answers' : view.leader.why
-    return ruleUnknown(`whether the schema registry has a leader: ${why}`)
-  }
+  if (!problem.known) return ruleUnknown(`whether the schema registry has a leader: ${problem.why}`)
   const importing = view.instances.filter(({ mode }) => isKnownAs(mode, 'IMPORT')).map(({ url }) => url)
   if (importing.length > 0)
     return ruleMatches(

@@ -280,9 +280,9 @@ export const checkRegistryServing = (now: Survey): StepProgress => {
   if (view === null) return { state: 'unknown', detail: 'the registry could not be read' }
   const silent = listSilentUrls(view)
   if (silent.length > 0) return { state: 'under-way', detail: `${silent.join(', ')} does not answer yet` }
-  const problem = findRegistryLeaderProblem(view)
+  const problem = valueOr(findRegistryLeaderProblem(view), 'the leader of the registry could not be read')
   if (problem === null) return { state: 'done', detail: `${view.instances.length} instances answer, one of them leads` }
-  return { state: 'under-way', detail: problem ?? 'the leader of the registry could not be read' }
+  return { state: 'under-way', detail: problem }
 }
 
 export const waitForRegistry = (id: string): Step =>

@@ -20,12 +20,12 @@ import {
 } from '../model/saved-survey.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes, parseInstant, plural } from '../units.ts'
+import { countSchema } from './format/count-schema.ts'
 import { computeMaxJsonBytes, decodeJsonText, parseChecksummedJson, rfc3339TimeSchema } from './format/json.ts'
 import type { ArchiveManifest, PartitionBackup } from './format/manifest.ts'
 import { compareByPartition } from './offsets.ts'
 import { listStoredNames, putSmallObject, readWholeObject } from './small-objects.ts'
 
-const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
 const offsetSchema = v.pipe(v.string(), v.regex(/^\d{1,19}$/, 'must be an offset'))
 const offsetColumnSchema = v.array(v.nullable(offsetSchema))
 

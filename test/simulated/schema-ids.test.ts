@@ -1,6 +1,6 @@
 // No schema id gets a second meaning unnoticed: in a recovery, a restore, a verification and a diagnosis.
 import { describe, expect, it } from 'vitest'
-import { findSchemaBackup } from '../../src/backup/read/saved-schemas.ts'
+import { findSchemaBackup } from '../../src/backup/choose/schema-backup.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'

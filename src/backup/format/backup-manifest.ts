@@ -6,6 +6,7 @@ import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/formats/checksum.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { MIB } from '../../units.ts'
+import { countSchema } from './count-schema.ts'
 import { parseChecksummedJson, rfc3339TimeSchema } from './json.ts'
 import { ARCHIVE_FORMATS, type ArchiveManifest, type ArchivePartFile, type BackupManifest } from './manifest.ts'
 
@@ -20,11 +21,6 @@ export const parseManifestFileName = (object: string): string | null =>
     ? object.slice(0, -MANIFEST_SUFFIX.length)
     : null
 
-const countSchema = v.pipe(
-  v.number('expected a whole number'),
-  v.safeInteger('expected a whole number'),
-  v.minValue(0, 'expected no negative number'),
-)
 const sha256Schema = v.pipe(
   v.string('expected a SHA-256'),
   v.regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 in lower-case hexadecimal'),

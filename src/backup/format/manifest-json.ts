@@ -5,13 +5,13 @@ import { KdrError } from '../../errors.ts'
 import { limitHeapGrowth } from '../../model/memory.ts'
 import { MIB, parseInstant } from '../../units.ts'
 import { mergeRecordSchema } from './backup-manifest.ts'
+import { countSchema } from './count-schema.ts'
 import { addDamageLocation, corruptArchiveError } from './errors.ts'
 import { parseStrictJson, StreamingJsonParser } from './json.ts'
 import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
 import { ARCHIVE_FORMATS, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
 import { createArchivedOffsetRows, createEntryRows, PartitionBackupRows, packOffsets } from './packed-rows.ts'
 
-const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0))
 const integerSchema = v.pipe(v.number(), v.safeInteger())
 /** An offset of 63 bits, as in Kafka. */
 const offsetSchema = v.pipe(

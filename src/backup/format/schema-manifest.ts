@@ -11,9 +11,9 @@ import {
   type SchemaVersion,
   toVersionKey,
 } from '../../model/schema-registry.ts'
+import { countSchema } from './count-schema.ts'
 import { parseChecksummedJson } from './json.ts'
 
-const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
 const referenceSchema = v.strictObject({ name: v.string(), subject: v.string(), version: countSchema })
 const versionSchema = v.strictObject({
   subject: v.pipe(v.string(), v.nonEmpty()),

@@ -158,7 +158,9 @@ export class StoreUpkeep {
     // An archive that stays keeps its parent. Children come first in the list.
     const listRemovable = async (): Promise<readonly BackupRemoval[]> => {
       const staying = new Set<string | null>(this.#kept.keys())
-      return (await list()).filter(({ name, parent }) => !(staying.has(name) && staying.add(parent)))
+      const removals = await list()
+      for (const { name, parent } of removals) if (staying.has(name)) staying.add(parent)
+      return removals.filter(({ name }) => !staying.has(name))
     }
     if ((await listRemovable()).length === 0) return
     await withDeletionLock(store, { holder: options.holder, lease: DELETION_LEASE_MS }, signal, async (held) => {

@@ -1,17 +1,12 @@
 // The schemas that backups have: in their export, and in their copy of the registry's topic.
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
-import { isKnownAs } from '../../model/known.ts'
-import { DEFAULT_REGISTRY_TOPIC_AND_GROUP, type SchemaKey } from '../../model/schema-registry.ts'
-import { listManifestRecords, type SchemaRecord, toSchemaKey } from '../../model/schemas/records.ts'
-import type { Survey } from '../../model/survey.ts'
-import { hours, parseInstant } from '../../units.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
+import { listManifestRecords, type SchemaRecord } from '../../model/schemas/records.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
 import { toSchemaManifest } from '../format/schema-manifest.ts'
 import type { OpenedStore } from '../recover/incarnations.ts'
 import { readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
-import { scanBackupStore } from './catalog.ts'
-import { isSavedCopy } from './chain-ids.ts'
 import { openArchive } from './read-archive.ts'
 
 export const getBackupSchemasTopic = ({ schemas }: Pick<BackupMetadata, 'schemas'>): string =>
@@ -36,39 +31,3 @@ export const readStoredRecords = async (partitions: readonly StoredPartition[], 
 /** null: the backup has no export. */
 export const readBackupSchemas = async ({ store, keyring }: OpenedStore, name: string, signal: AbortSignal) =>
   toSchemaManifest((await (await openArchive(store, name, keyring, signal)).metadata(signal)).schemas)
-
-/** How long compaction keeps the tombstone that tells a deletion from a loss (delete.retention.ms). */
-const TOMBSTONE_RETENTION_MS = hours(24)
-
-/**
- * The newest backup of this cluster with schemas that the registry has lost, otherwise its newest one. Backups go on
- * after a loss, so kdr also searches those of the last day. There, only ids count that the registry does not know.
- */
-export const findSchemaBackup = async (
-  opened: OpenedStore,
-  { clusterId, takenAt }: Survey,
-  listLost: (saved: readonly SchemaKey[], isNewest: boolean) => readonly SchemaKey[],
-  signal: AbortSignal,
-) => {
-  const names = (await scanBackupStore(opened.store, signal)).backups
-    .filter((one) => !isSavedCopy(one) && isKnownAs(clusterId, one.cluster_id))
-    .filter(
-      (_, at, { [at + 1]: next }) => next === undefined || takenAt - parseInstant(next.date) < TOMBSTONE_RETENTION_MS,
-    )
-    .map(({ name }) => name)
-  const compare = async (at: number) => {
-    const backup = names[at] ?? ''
-    const saved = (await readBackupSchemas(opened, backup, signal))?.versions.map(toSchemaKey) ?? []
-    return { backup, versions: listLost(saved, at === names.length - 1) }
-  }
-  if (names.length === 0) return undefined
-  let found = await compare(names.length - 1)
-  let [before, after] = [-1, found.versions.length > 0 ? 0 : names.length - 1]
-  while (before + 1 < after) {
-    const at = before < 0 ? 0 : Math.floor((before + after) / 2)
-    const older = await compare(at)
-    if (older.versions.length === 0) after = at
-    else [found, before] = [older, at]
-  }
-  return found
-}

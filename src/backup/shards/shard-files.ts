@@ -7,6 +7,7 @@ import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts
 import { days, hours, type Instant, type Millis } from '../../units.ts'
 import type { BackupEventListener, CreateBackupPorts } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
+import { countSchema } from '../format/count-schema.ts'
 import { rfc3339TimeSchema } from '../format/json.ts'
 import { archiveManifestSchema, inconsistentApplicationSchema } from '../format/manifest-json.ts'
 import { hasObject, listStoredNames, listStoredObjects, putSmallObject, removeIfPermitted } from '../small-objects.ts'
@@ -42,7 +43,6 @@ export const listShardFiles = async (
 
 // The files of an older kdr have no checksum, so these schemas check every field that kdr uses.
 
-const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0))
 const positiveSchema = v.pipe(countSchema, v.minValue(1))
 const stringsSchema = v.array(v.string())
 const offsetSchema = v.pipe(

@@ -1,5 +1,7 @@
 // Text layout for a terminal: wrapping, tables, Markdown pages, symbols with an ASCII fallback. Every status is a word
 // or a symbol; colour only repeats it.
+
+import { joinTruncated } from '../../collections.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import { splitOutsideCommands } from '../../model/kdr-command.ts'
 import { formatInstant, type Instant } from '../../units.ts'
@@ -147,8 +149,7 @@ export const formatTable = (cells: readonly (readonly string[])[], gap = '  '): 
 }
 
 /** `a, b and 12 more`. The journal has the whole list. */
-export const joinWithLimit = (items: readonly string[], limit = 12): string =>
-  items.length <= limit ? items.join(', ') : `${items.slice(0, limit).join(', ')} and ${items.length - limit} more`
+export const joinWithLimit = (items: readonly string[], limit = 12): string => joinTruncated(items, limit)
 
 // On a terminal, the text of a Markdown page is wrapped. Commands stay whole, so that they can be copied. A file or a
 // pipe gets the page as it is.

@@ -1,8 +1,9 @@
 // Compares the Schema Registry with the backups, for `kdr diagnose` and `kdr recover schema-registry --backup`.
 import fs from 'node:fs'
 import { join } from 'node:path'
+import { findSchemaBackup } from '../../backup/choose/schema-backup.ts'
 import { serializeSchemaManifest } from '../../backup/format/schema-manifest.ts'
-import { findSchemaBackup, readBackupSchemas } from '../../backup/read/saved-schemas.ts'
+import { readBackupSchemas } from '../../backup/read/saved-schemas.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import { usageError } from '../../errors.ts'

@@ -1,0 +1,47 @@
+// Chooses the backup from which lost schemas come back.
+
+import { isKnownAs } from '../../model/known.ts'
+import type { SchemaKey } from '../../model/schema-registry.ts'
+import { toSchemaKey } from '../../model/schemas/records.ts'
+import type { Survey } from '../../model/survey.ts'
+import { hours, parseInstant } from '../../units.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
+import { readBackupSchemas } from '../read/saved-schemas.ts'
+import type { OpenedStore } from '../recover/incarnations.ts'
+
+/** How long compaction keeps the tombstone that tells a deletion from a loss (delete.retention.ms). */
+const TOMBSTONE_RETENTION_MS = hours(24)
+
+/**
+ * The newest backup of this cluster with schemas that the registry has lost, otherwise its newest one. Backups go on
+ * after a loss, so kdr also searches those of the last day. There, only ids count that the registry does not know.
+ */
+export const findSchemaBackup = async (
+  opened: OpenedStore,
+  { clusterId, takenAt }: Survey,
+  listLost: (saved: readonly SchemaKey[], isNewest: boolean) => readonly SchemaKey[],
+  signal: AbortSignal,
+) => {
+  const names = (await scanBackupStore(opened.store, signal)).backups
+    .filter((one) => !isSavedCopy(one) && isKnownAs(clusterId, one.cluster_id))
+    .filter(
+      (_, at, { [at + 1]: next }) => next === undefined || takenAt - parseInstant(next.date) < TOMBSTONE_RETENTION_MS,
+    )
+    .map(({ name }) => name)
+  const compare = async (at: number) => {
+    const backup = names[at] ?? ''
+    const saved = (await readBackupSchemas(opened, backup, signal))?.versions.map(toSchemaKey) ?? []
+    return { backup, versions: listLost(saved, at === names.length - 1) }
+  }
+  if (names.length === 0) return undefined
+  let found = await compare(names.length - 1)
+  let [before, after] = [-1, found.versions.length > 0 ? 0 : names.length - 1]
+  while (before + 1 < after) {
+    const at = before < 0 ? 0 : Math.floor((before + after) / 2)
+    const older = await compare(at)
+    if (older.versions.length === 0) after = at
+    else [found, before] = [older, at]
+  }
+  return found
+}

@@ -1,6 +1,7 @@
 // What a command module declares and gets. Each module below commands/ exports `spec` (its flags and help) and `run`
 // (its action).
 import type { Command } from 'commander'
+import type { EventSink } from '../engine/events.ts'
 import type { ExitName } from '../errors.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import { CLUSTER_FLAGS, type CommonOptions, type Flag, type FlagTable, type OptionsOf } from './flags.ts'
@@ -19,6 +20,8 @@ export interface Invocation<Options = CommonOptions> {
   readonly program: Command
   /** It names a second cluster, beside the one that the operator's command is about. */
   readonly isOtherCluster?: boolean
+  /** Gets the events of the run, for a command that starts one run after another. */
+  readonly onRunEvent?: EventSink
 }
 
 export interface CommandSpec {

@@ -36,6 +36,7 @@ interface RunProgressState {
 const trackRunEvent = (state: RunProgressState, event: RunEvent): void => {
   if (event.type === 'run.started') {
     state.run = event.run
+    state.finished = false
     state.resumeCommand = formatResumeCommand(event)
   }
   if (event.type === 'step.started') state.title = event.title

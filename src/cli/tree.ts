@@ -124,8 +124,8 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/diagnose/diagnose.ts'),
   ],
   [
-    'recover <scenario> [name]',
-    `recover the cluster: ${SCENARIO_IDS_TEXT}; asks before every change`,
+    'recover [scenario] [name]',
+    `find what is broken and recover it, or run one of ${SCENARIO_IDS_TEXT}; asks before every change`,
     () => import('./commands/recover/recover.ts'),
   ],
   [
@@ -263,7 +263,7 @@ export const buildCommandTree = (version: string, dispatch: CommandDispatcher): 
     })
     .addHelpText(
       'after',
-      '\nIn an incident: run kdr diagnose, then the command that it prints.\n' +
+      '\nIn an incident: run kdr recover. It diagnoses, and asks before every change.\n' +
         'More: kdr help <command>, kdr help guards, kdr help words, kdr help exit-codes',
     )
   for (const command of addSubcommands(program, COMMANDS, dispatch).commands)

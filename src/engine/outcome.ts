@@ -72,12 +72,14 @@ export const wrapStepError = (kind: StepFailure['kind'], why: string, error: unk
     ? new StepFailure(kind, why, error.hint, error.exit === 'failed' ? null : error.exit)
     : new StepFailure(kind, why)
 
-const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set([
+/** Each of them promises that kdr has changed nothing. */
+export const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set([
   'usage',
   'declined',
   'approvalMissing',
   'refused',
   'locked',
+  ...Object.values(SIGNAL_EXITS),
 ])
 
 /** How this failure ends a run. `changed`: the run may have changed the target. */

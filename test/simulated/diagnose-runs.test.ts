@@ -11,7 +11,7 @@ import { hours, seconds } from '../../src/units.ts'
 import { selectForTest } from '../helpers/selection.ts'
 import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
 import { runCommand } from './follow-next.ts'
-import { composeRun, openSimulation } from './harness.ts'
+import { composeRealRun, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
@@ -22,16 +22,6 @@ const breakMore = async (simulation: Simulation, fault: Fault, broker = 2): Prom
   return simulation
 }
 const openBroken = () => breakMore(openSimulation(), 'kill-broker')
-
-/** The journal of a real cluster: kdr resumes no run on a simulated one. */
-const composeRealRun = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
-  const { ports } = simulation
-  const identity = async (signal: AbortSignal) => ({
-    ...(await ports.platform.identity(signal)),
-    platform: 'process' as const,
-  })
-  return composeRun(simulation, { ports: { ...ports, platform: { ...ports.platform, identity } }, ...given }).deps
-}
 
 /** Kills kdr at its first question. */
 const crashRun = async (world: Simulation): Promise<string> => {

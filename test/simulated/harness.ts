@@ -61,6 +61,16 @@ export const composeRun = (
   return { deps, events }
 }
 
+/** The journal of a real cluster: kdr resumes no run on a simulated one. */
+export const composeRealRun = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
+  const { ports } = simulation
+  const identity = async (signal: AbortSignal) => ({
+    ...(await ports.platform.identity(signal)),
+    platform: 'process' as const,
+  })
+  return composeRun(simulation, { ports: { ...ports, platform: { ...ports.platform, identity } }, ...given }).deps
+}
+
 export const makeGrantApprover = (cluster: string, ...allow: ('restart' | 'change' | 'stop')[]) =>
   createGrantApprover({ allow, confirm: cluster, acceptLoss: [] }, cluster)
 

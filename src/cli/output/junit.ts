@@ -16,6 +16,7 @@ export interface JunitReport {
   readonly sink: (event: RunEvent) => void
   /** The document up to this point of the run. */
   readonly text: () => string
+  readonly listCases: () => readonly JunitCase[]
 }
 
 const escapeXml = (text: string): string =>
@@ -93,7 +94,8 @@ export const createJunitReport = (): JunitReport => {
     settle(key, event.forced ? 'skipped' : 'failure', `${event.forced ? 'forced: ' : ''}${event.because}`)
     cases.set(key, { ...at(key), name: `${event.guard} before ${event.key}`, group: `${suite()}.guards` })
   }
-  return { sink, text: () => formatJunitXml(suite(), [...cases.values()]) }
+  const listCases = () => [...cases.values()]
+  return { sink, listCases, text: () => formatJunitXml(suite(), listCases()) }
 }
 
 export const writeJunit = (file: string, text: string): void =>

@@ -43,13 +43,14 @@ const listScenarioFlags = ({ flags, rebuilds }: Scenario): readonly string[] => 
 ]
 
 /** Rejects flags of other scenarios before the survey, because they would have no effect. Throws `usageError`. */
-export const validateScenarioFlags = (scenario: Scenario, given: ScenarioFlagValues): void => {
-  const { id, rebuilds } = scenario
-  const own = listScenarioFlags(scenario)
+export const validateScenarioFlags = (scenario: Scenario | null, given: ScenarioFlagValues): void => {
+  const { id, rebuilds } = scenario ?? {}
+  const own = scenario === null ? [] : listScenarioFlags(scenario)
+  const hint =
+    scenario === null ? 'name the scenario, or leave out the flag' : `flags of ${id}: ${own.join(', ') || 'none'}`
   for (const flag of Object.keys(given).map(toFlagName)) {
     const owners = ALL_SCENARIOS.filter((other) => listScenarioFlags(other).includes(flag)).map((other) => other.id)
-    if (owners.length > 0 && !own.includes(flag))
-      throw usageError(`${flag} applies to ${owners.join(', ')} only`, `flags of ${id}: ${own.join(', ') || 'none'}`)
+    if (owners.length > 0 && !own.includes(flag)) throw usageError(`${flag} applies to ${owners.join(', ')} only`, hint)
   }
   // Only scenarios that rebuild a cluster take names of nodes.
   const name = given.gone?.find((each) => typeof each === 'string')

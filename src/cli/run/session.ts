@@ -176,6 +176,7 @@ export const openRunSession = async (
     remember,
     report.sink,
     interruption.watch,
+    invocation.onRunEvent ?? SILENT_RENDERER.sink,
     renderer.sink,
     promptRenderer.sink,
     junit?.sink ?? SILENT_RENDERER.sink,

@@ -70,7 +70,7 @@ const formatDiagnosisLogLine = ({ diagnosis, survey, run, command, mirror }: Dia
 }
 
 /** Scripts run `next` with the flags of a recovery, so it never follows or resumes a run: that is `run.next`. */
-const toDiagnosisJson = (view: DiagnosisView): unknown => {
+export const toDiagnosisJson = (view: DiagnosisView): unknown => {
   const { cluster, survey, diagnosis, impact, openRun, doNot, mirror } = view
   const { next, instead } = openRun === null ? view : buildDiagnosisView(view, survey, diagnosis, null, mirror)
   const { verdict, brokers, because, evidence, compound, incidents, notSeen } = diagnosis
@@ -216,7 +216,7 @@ const surveyForDiagnosis = async ({ observe, ports }: World, signal: AbortSignal
   return volumes === null ? survey : { ...survey, volumes: known(volumes, 'volumes of the platform') }
 }
 
-const diagnoseOnce = async (
+export const diagnoseOnce = async (
   world: World,
   invocation: Invocation,
   runs: RunHistoryWatch,

@@ -1,4 +1,4 @@
-// kdr recover <scenario>: runs the recovery, or its dry run.
+// kdr recover [scenario]: runs the recovery, or its dry run.
 import { resolve } from 'node:path'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
@@ -100,6 +100,7 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
 }
 
 export const run = async (given: RecoverInvocation): Promise<ExitName> => {
+  if (given.args[0] === undefined) return (await import('./loop.ts')).runRecoveryLoop(given, recover)
   if (!given.options.assumeFailure) return recover(given)
   if (!given.options.dryRun) throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
   const { assumeFailure } = await import('./assume-failure.ts')

@@ -95,7 +95,10 @@ const describeScenario = (word: string): CommandVariant | undefined => {
 }
 
 export const spec = defineCommand({
-  arguments: { name: 'topic: the name of the topic' },
+  arguments: {
+    scenario: 'without it, kdr diagnoses and recovers until the cluster is healthy or needs a person',
+    name: 'topic: the name of the topic',
+  },
   flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS), ...REBUILD_FLAGS },
   moreHelp: () =>
     [
@@ -104,6 +107,8 @@ export const spec = defineCommand({
       ...ALL_SCENARIOS.flatMap(formatScenarioRows),
     ].join('\n'),
   examples: [
+    'kdr recover',
+    'kdr recover --namespace kafka --dry-run',
     'kdr recover single-broker --cluster prod --dry-run',
     'kdr recover multi-broker --cluster prod --dry-run --assume-failure',
     'kdr recover multi-broker --cluster prod',

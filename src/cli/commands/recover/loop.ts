@@ -1,0 +1,222 @@
+// kdr recover without a scenario: connects the recovery loop to the diagnosis and the named recoveries, and prints how
+// it has ended.
+
+import { setTimeout as sleep } from 'node:timers/promises'
+import { compact, omitUndefined } from '../../../collections.ts'
+import type { RunEvent } from '../../../engine/events.ts'
+import { NOTHING_CHANGED_EXITS } from '../../../engine/outcome.ts'
+import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { formatKdrCommand, kdr } from '../../../model/kdr-command.ts'
+import { nameNextCommand } from '../../../model/survey.ts'
+import {
+  type DiagnosedState,
+  findRunEnd,
+  hasCompleted,
+  type RecoveryAttempt,
+  type RecoveryEnd,
+  type RecoveryLoopResult,
+  type RecoveryRequest,
+  recoverUntilHealthy,
+} from '../../../scenarios/recovery-loop.ts'
+import type { InvocationOf } from '../../invocation.ts'
+import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
+import { openBusyLine } from '../../output/progress.ts'
+import { formatRunEnding } from '../../output/run-messages.ts'
+import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
+import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
+import { validateScenarioFlags } from '../../run/scenario.ts'
+import { watchRunHistory } from '../../run/team-history.ts'
+import type { Terminal } from '../../terminal.ts'
+import { withWorld } from '../../wiring/world.ts'
+import { diagnoseOnce, toDiagnosisJson } from '../diagnose/diagnose.ts'
+import { formatDiagnosis, formatVerdict } from '../diagnose/screen.ts'
+import type { DiagnosisView } from '../diagnose/view.ts'
+import { run as resumeRun } from '../runs/resume.ts'
+import type { spec } from './spec.ts'
+
+type LoopInvocation = InvocationOf<typeof spec>
+type ViewedState = DiagnosedState & { readonly view: DiagnosisView }
+
+interface LoopSession {
+  readonly invocation: LoopInvocation
+  readonly style: TextStyle
+  /** Runs a named scenario. */
+  readonly recover: (invocation: LoopInvocation) => Promise<ExitName>
+  /** What each run would have printed for `--output json`. */
+  readonly documents: unknown[]
+}
+
+export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
+  const { survey, diagnosis, next, openRun } = view
+  return {
+    view,
+    survey,
+    diagnosis,
+    next,
+    openRun: openRun && {
+      id: openRun.id,
+      scenario: openRun.summary?.started?.scenario ?? null,
+      mayWork: openRun.state === 'running' || openRun.state === 'unknown',
+    },
+  }
+}
+
+/** Each diagnosis finds the cluster again: a recovery may have replaced its nodes. */
+const diagnose = async ({ invocation, style }: LoopSession): Promise<ViewedState> => {
+  const runs = await watchRunHistory(invocation, { quick: true })
+  const view = await withWorld(invocation, 'read', (world) => {
+    const busy = openBusyLine(invocation.terminal, style)
+    busy.update(`diagnosing ${world.name}`)
+    return diagnoseOnce(world, invocation, runs, invocation.interruption.signal).finally(busy.close)
+  }).finally(runs.close)
+  return toDiagnosedState(view)
+}
+
+const printNotes = ({ invocation: { terminal } }: LoopSession, ...lines: readonly string[]): void => {
+  if (!terminal.quiet && terminal.format !== 'ndjson') for (const line of lines) printWrapped(terminal, line)
+}
+
+const describeState = ({ diagnosis, survey }: DiagnosedState): string =>
+  `Diagnosis: ${formatVerdict(diagnosis, survey)}: ${diagnosis.because}`
+
+const runRecovery = async (session: LoopSession, { scenario, broker, resume }: RecoveryRequest, state: ViewedState) => {
+  const { invocation, recover, documents } = session
+  const { terminal } = invocation
+  const { junit: _, ...options } = invocation.options
+  const { run, mirror, survey } = state.view
+  const named = ['recover', scenario, ...(broker === null ? [] : ['--broker', String(broker)])]
+  const command = resume === null ? formatKdrCommand(nameNextCommand(named, survey)) : kdr('runs', 'resume', resume)
+  const failover = mirror?.choices.at(-1)
+  printNotes(
+    session,
+    '',
+    ...compact([
+      describeState(state),
+      run,
+      failover && `Instead, you can fail over (${failover.loss}): ${formatKdrCommand(failover.command)}`,
+      `${options.dryRun ? 'Would run' : 'Running'}: ${command}`,
+    ]),
+    '',
+  )
+  const events: RunEvent[] = []
+  const own = {
+    ...invocation,
+    options: { ...options, ...(broker !== null && { broker }) },
+    // Not a copy: the size of the terminal may change.
+    terminal:
+      terminal.format === 'json'
+        ? (Object.create(terminal, { json: { value: (each: unknown) => documents.push(each) } }) as Terminal)
+        : terminal,
+    onRunEvent: (event: RunEvent) => void (event.type === 'step.progress' || events.push(event)),
+  }
+  const running =
+    resume === null || options.dryRun ? recover({ ...own, args: [scenario] }) : resumeRun({ ...own, args: [resume] })
+  return { exit: await running, events }
+}
+
+const END_TEXTS: Readonly<Record<RecoveryEnd, string>> = {
+  healthy: 'The cluster is healthy',
+  'by-hand': 'NOT RECOVERED: the cluster needs a repair by hand',
+  decision: 'NOT RECOVERED: kdr does not start the next command by itself',
+  unknown: 'NOT RECOVERED: kdr sees too little of the cluster',
+  locked: 'NOT RECOVERED: another run may be working on the cluster',
+  'no-progress': 'NOT RECOVERED: another recovery would find the same failure',
+  'run-stopped': 'NOT RECOVERED: the last run has stopped',
+  'dry-run': 'After this recovery, kdr would diagnose again',
+}
+
+const findRunStart = ({ events }: RecoveryAttempt) => events.find((event) => event.type === 'run.started') ?? null
+
+/** The last `Next:` on the screen is the one to follow. */
+const printEnding = (
+  { invocation: { terminal }, style }: LoopSession,
+  { end, state, attempts }: RecoveryLoopResult<ViewedState>,
+): void => {
+  const print = (...lines: readonly string[]) => {
+    for (const line of lines) printWrapped(terminal, line, 'out')
+  }
+  const last = attempts.at(-1)
+  const finished = last && findRunEnd(last)
+  if (end === 'run-stopped') return
+  if (last !== undefined) print('')
+  print(`${END_TEXTS[end]}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
+  if (end === 'no-progress' && finished !== undefined && last !== undefined)
+    if (hasCompleted(last))
+      print(
+        describeState(state),
+        'Next: find the cause in the log of that node: it has failed again after its recovery',
+      )
+    else print(...formatRunEnding(finished, findRunStart(last)))
+  else if (last === undefined || (end !== 'healthy' && end !== 'dry-run'))
+    printLines(terminal, formatDiagnosis(state.view, style, terminal))
+}
+
+const formatLoopJunit = ({ end, exit, attempts }: RecoveryLoopResult<ViewedState>): string =>
+  formatJunitXml('recover', [
+    ...attempts.flatMap(({ events }) => {
+      const report = createJunitReport()
+      for (const event of events) report.sink(event)
+      return report.listCases()
+    }),
+    {
+      name: 'recover',
+      group: 'recover',
+      seconds: 0,
+      result: exit === 'ok' ? 'passed' : 'failure',
+      message: `${END_TEXTS[end]}; ${EXIT_CODES[exit].means}`,
+    },
+  ])
+
+/** The exit code of an error may promise that nothing has changed, although an earlier run has. */
+const toErrorAfterChange = (error: unknown): unknown =>
+  error instanceof KdrError && NOTHING_CHANGED_EXITS.has(error.exit)
+    ? new KdrError(error.message, {
+        code: error.code,
+        exit: 'stopped',
+        cause: error,
+        ...omitUndefined({ hint: error.hint }),
+      })
+    : error
+
+export const runRecoveryLoop = async (
+  invocation: LoopInvocation,
+  recover: LoopSession['recover'],
+): Promise<ExitName> => {
+  const { terminal, options, interruption } = invocation
+  if (options.assumeFailure)
+    throw usageError('--assume-failure needs a scenario', kdr('recover', 'SCENARIO', '--dry-run', '--assume-failure'))
+  validateScenarioFlags(null, options)
+  parseForcedGuards(invocation)
+  parseGrants(invocation)
+  if (options.junit !== undefined) writeUnfinishedJunit(options.junit)
+  const session: LoopSession = { invocation, recover, style: await loadTextStyle(terminal), documents: [] }
+  let awaited = ''
+  const result = await recoverUntilHealthy({
+    diagnose: () => diagnose(session),
+    run: (request, state) => runRecovery(session, request, state),
+    wait: (duration, state) => {
+      if (awaited !== state.diagnosis.verdict)
+        printNotes(session, describeState(state), 'kdr waits to see whether this passes.')
+      awaited = state.diagnosis.verdict
+      return sleep(duration, undefined, { signal: interruption.signal })
+    },
+    now: () => performance.now(),
+    takeOver: options.takeOver ?? null,
+    isDryRun: options.dryRun === true,
+  }).catch((error: unknown) => {
+    throw interruption.acted() ? toErrorAfterChange(error) : error
+  })
+  const { end, exit, state } = result
+  if (options.junit !== undefined) writeJunit(options.junit, terminal.redact(formatLoopJunit(result)))
+  if (terminal.format === 'text') printEnding(session, result)
+  else
+    terminal.json({
+      schema: 'kdr/recovery/1',
+      cluster: state.view.cluster,
+      end,
+      exitCode: EXIT_CODES[exit].code,
+      ...(terminal.format === 'json' && { runs: session.documents }),
+      diagnosis: toDiagnosisJson(state.view),
+    })
+  return exit
+}

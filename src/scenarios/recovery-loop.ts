@@ -1,0 +1,197 @@
+// The loop of `kdr recover` without a scenario: diagnose, run the recovery that fits, diagnose again. It changes nothing
+// itself. Each run has its own questions, guards and journal.
+
+import { sumBy } from '../collections.ts'
+import type { RunEvent } from '../engine/events.ts'
+import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
+import { isRunFinal } from '../engine/run-state.ts'
+import { EXIT_CODES, type ExitName } from '../errors.ts'
+import { isKnownAs, valueOr } from '../model/known.ts'
+import type { Diagnosis, Survey } from '../model/survey.ts'
+import { SIGNAL_EXITS } from '../model/verdict.ts'
+import { type Millis, minutes, seconds } from '../units.ts'
+import { SCENARIOS } from './index.ts'
+
+export interface DiagnosedState {
+  readonly survey: Survey
+  readonly diagnosis: Diagnosis
+  /** The arguments after `kdr` that kdr diagnose advises, with the open run taken into account. */
+  readonly next: readonly string[]
+  /** The run that holds the lock or waits for a resume. `mayWork`: kdr has not seen that it has ended. */
+  readonly openRun: { readonly id: string; readonly scenario: string | null; readonly mayWork: boolean } | null
+}
+
+export interface RecoveryRequest {
+  readonly scenario: string
+  readonly broker: number | null
+  /** The run to continue; null: a new one. */
+  readonly resume: string | null
+}
+
+export interface RecoveryLoopDeps<State extends DiagnosedState> {
+  diagnose(): Promise<State>
+  run(request: RecoveryRequest, state: State): Promise<{ exit: ExitName; events: readonly RunEvent[] }>
+  /** The cluster may be about to settle. */
+  wait(duration: Millis, state: State): Promise<void>
+  now(): Millis
+  /** `--take-over` */
+  readonly takeOver: string | null
+  readonly isDryRun: boolean
+}
+
+/**
+ * - `by-hand`: no command repairs what is left.
+ * - `decision`: a person must type the command: a rebuild, a failover, or taking a lock.
+ * - `no-progress`: the advised recovery has already run on this state.
+ * - `run-stopped`: a run lacks an approval, or a person has stopped it.
+ * - `dry-run`: kdr has shown the first recovery, and cannot know the state after it.
+ */
+export type RecoveryEnd =
+  | 'healthy'
+  | 'by-hand'
+  | 'decision'
+  | 'unknown'
+  | 'locked'
+  | 'no-progress'
+  | 'run-stopped'
+  | 'dry-run'
+
+export interface RecoveryAttempt {
+  readonly request: RecoveryRequest
+  readonly stateKey: string
+  readonly exit: ExitName
+  readonly events: readonly RunEvent[]
+}
+
+export interface RecoveryLoopResult<State> {
+  readonly end: RecoveryEnd
+  readonly exit: ExitName
+  /** The last diagnosis. After `run-stopped`, it is older than that run. */
+  readonly state: State
+  readonly attempts: readonly RecoveryAttempt[]
+}
+
+/** Nodes that keep crashing show a new state each time. */
+const MAX_RUNS = 10
+/** An election, or a session that expires, takes less than `unchanged`. */
+const SETTLE_MS = { poll: seconds(3), unchanged: seconds(45), total: minutes(10) } as const
+
+const listPartitionRows = ({ partitions }: Survey) => (partitions.known ? [...partitions.value.rows()] : [])
+
+const countMissingReplicas = (survey: Survey): number =>
+  sumBy(listPartitionRows(survey), ({ replicas, isr }) => replicas.length - isr.length)
+
+const listRunningNodes = ({ members }: Survey): readonly string[] =>
+  valueOr(members, []).flatMap(({ name, state }) => (isKnownAs(state, 'running') ? [name] : []))
+
+/** Without times and restart counts: a start that failed again is no change. */
+const computeStateKey = ({ survey, diagnosis }: DiagnosedState): string =>
+  JSON.stringify([
+    diagnosis.incidents.map(({ layer, verdict, brokers }) => [layer, verdict, brokers]),
+    listRunningNodes(survey).toSorted(),
+    listPartitionRows(survey).filter(({ leader }) => leader < 0).length,
+  ])
+
+const readFlag = (words: readonly string[], flag: string): string | null =>
+  words.includes(flag) ? (words[words.indexOf(flag) + 1] ?? null) : null
+
+/** The recovery that kdr may start by itself, or why there is none. */
+const chooseRecovery = (state: DiagnosedState, takeOver: string | null): RecoveryRequest | RecoveryEnd => {
+  const { openRun, diagnosis } = state
+  const { verdict } = diagnosis
+  if (openRun?.mayWork && openRun.id !== takeOver) return 'locked'
+  const { next } = openRun?.mayWork ? diagnosis : state
+  if (next.length === 0) return verdict === 'healthy' || verdict === 'unknown' ? verdict : 'by-hand'
+  const resumed = next[0] === 'runs' ? openRun : null
+  const scenario = SCENARIOS.find(({ id }) => id === (resumed === null ? next[1] : resumed.scenario))
+  if (scenario === undefined || scenario.rebuilds === true) return 'decision'
+  if (![null, takeOver].includes(readFlag(next, '--take-over'))) return 'decision'
+  const broker = readFlag(next, '--broker')
+  return { scenario: scenario.id, broker: broker === null ? null : Number(broker), resume: resumed?.id ?? null }
+}
+
+/** During an election kdr sees too little, and replicas that catch up need no command. */
+const maySettle = ({ survey, diagnosis: { verdict }, next, openRun }: DiagnosedState): boolean =>
+  next.length === 0 &&
+  openRun?.mayWork !== true &&
+  listRunningNodes(survey).length > 0 &&
+  (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) > 0))
+
+const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
+  const began = deps.now()
+  const seen = new Set<string>()
+  for (let changedAt = began; ; ) {
+    const state = await deps.diagnose()
+    const [key, now] = [`${computeStateKey(state)} ${countMissingReplicas(state.survey)}`, deps.now()]
+    if (!seen.has(key)) changedAt = now
+    seen.add(key)
+    if (!maySettle(state) || now - changedAt >= SETTLE_MS.unchanged || now - began >= SETTLE_MS.total) return state
+    await deps.wait(SETTLE_MS.poll, state)
+  }
+}
+
+export const findRunEnd = ({ events }: RecoveryAttempt) => events.findLast((event) => event.type === 'run.finished')
+
+export const hasCompleted = (attempt: RecoveryAttempt): boolean => {
+  const end = findRunEnd(attempt)
+  return end !== undefined && isRunFinal(end)
+}
+
+const hasActed = ({ events }: RecoveryAttempt): boolean => events.some(({ type }) => type === 'step.intent')
+
+/** The cluster has become healthy after a run failed. That run has yet to verify it, and to count the loss. */
+const findUnverifiedRun = (attempts: readonly RecoveryAttempt[]): RecoveryRequest | null => {
+  const last = attempts.findLast((each) => hasCompleted(each) || hasActed(each))
+  const resume = last && findRunEnd(last)?.run
+  return last === undefined || resume === undefined || hasCompleted(last) ? null : { ...last.request, resume }
+}
+
+const DECIDING_EVENTS: readonly RunEvent['type'][] = ['step.failed', 'failure.answered', 'gate.asked', 'step.skipped']
+
+/** Another run must not get around a No, a missing grant, or the operator's choice to stop or to skip. */
+const mayContinueAfter = (attempt: RecoveryAttempt): boolean => {
+  const cause = findRunEnd(attempt)?.verdict?.cause
+  if (cause && cause in SIGNAL_EXITS) return false
+  if (hasCompleted(attempt)) return true
+  const last = attempt.events.findLast(({ type }) => DECIDING_EVENTS.includes(type))
+  return last?.type === 'step.failed' || (last?.type === 'failure.answered' && last.by === 'policy')
+}
+
+/** A new run may follow the resume of an old one: it plans for today's failure. */
+const isRepetition = ({ scenario, broker, resume }: RecoveryRequest, earlier: RecoveryAttempt): boolean =>
+  resume === null
+    ? earlier.request.resume === null && earlier.request.scenario === scenario && earlier.request.broker === broker
+    : resume === findRunEnd(earlier)?.run
+
+const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
+
+const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): ExitName => {
+  const last = attempts.findLast((each) => findRunEnd(each)?.verdict?.cause !== 'nothing-to-recover')
+  // A diagnosis is no verification: after a run that has failed, even `healthy` keeps the exit of that run.
+  const exit = last === undefined || hasCompleted(last) ? (END_EXITS[end] ?? 'refused') : last.exit
+  if (exit === 'ok') {
+    const exits = attempts.filter(hasCompleted).map((each) => each.exit)
+    return exits.toSorted((a, b) => EXIT_CODES[b].code - EXIT_CODES[a].code)[0] ?? exit
+  }
+  return attempts.some(hasActed) && NOTHING_CHANGED_EXITS.has(exit) ? 'stopped' : exit
+}
+
+export const recoverUntilHealthy = async <State extends DiagnosedState>(
+  deps: RecoveryLoopDeps<State>,
+): Promise<RecoveryLoopResult<State>> => {
+  const attempts: RecoveryAttempt[] = []
+  for (;;) {
+    const state = await (deps.isDryRun ? deps.diagnose() : diagnoseSettled(deps))
+    const finish = (end: RecoveryEnd) => ({ end, exit: decideExit(end, attempts), state, attempts })
+    const chosen = chooseRecovery(state, deps.takeOver)
+    const request = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
+    if (typeof request === 'string') return finish(request)
+    const stateKey = computeStateKey(state)
+    const isRepeated = attempts.some((each) => each.stateKey === stateKey && isRepetition(request, each))
+    if (isRepeated || attempts.length === MAX_RUNS) return finish('no-progress')
+    const attempt = { request, stateKey, ...(await deps.run(request, state)) }
+    attempts.push(attempt)
+    if (deps.isDryRun) return { ...finish('dry-run'), exit: attempt.exit }
+    if (!mayContinueAfter(attempt)) return finish('run-stopped')
+  }
+}

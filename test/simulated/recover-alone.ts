@@ -1,0 +1,36 @@
+import { toDiagnosedState } from '../../src/cli/commands/recover/loop.ts'
+import { resolveScenario } from '../../src/cli/run/scenario.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { RunDeps } from '../../src/engine/interaction.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { recoverUntilHealthy } from '../../src/scenarios/recovery-loop.ts'
+import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import { seconds } from '../../src/units.ts'
+import { readDiagnosisView } from './diagnose-screen.ts'
+import { composeRealRun } from './harness.ts'
+import type { Simulation } from './simulation.ts'
+
+/** `given` applies to every run. */
+export const recoverAlone = (simulation: Simulation, given: Partial<RunDeps<RecoveryOptions>> = {}) =>
+  recoverUntilHealthy({
+    diagnose: async () => toDiagnosedState(await readDiagnosisView(simulation)),
+    run: async ({ scenario, broker, resume }) => {
+      const events: RunEvent[] = []
+      const deps = composeRealRun(simulation.beside(), {
+        scenario: await loadRunbook(resolveScenario(scenario)),
+        pace: { poll: seconds(5), heartbeat: seconds(60) },
+        mode: 'scripted',
+        ...given,
+        ...(broker !== null && { broker }),
+        events: (event) => {
+          events.push(event)
+          given.events?.(event)
+        },
+      })
+      return { exit: (await executeRun(deps, resume ?? undefined)).exit, events }
+    },
+    wait: (duration) => simulation.clock.sleep(duration),
+    now: () => simulation.clock.now(),
+    takeOver: given.takeOver ?? null,
+    isDryRun: false,
+  })

@@ -1,0 +1,121 @@
+// `kdr recover` without a scenario: when it continues with another run, and when it leaves the next step to a person.
+import { expect, it } from 'vitest'
+import type { RunEvent } from '../../src/engine/events.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { KdrError } from '../../src/errors.ts'
+import type { Fault } from '../../src/ports/faults.ts'
+import { seconds } from '../../src/units.ts'
+import { composeRealRun, makeGrantApprover, openSimulation } from './harness.ts'
+import { recoverAlone } from './recover-alone.ts'
+import type { Simulation } from './simulation.ts'
+
+const NO_ABORT = new AbortController().signal
+
+const inject = async (simulation: Simulation, fault: Fault, broker = 2): Promise<Simulation> => {
+  await simulation.beside().faults.inject(fault, { broker }, NO_ABORT)
+  await simulation.beside().clock.sleep(seconds(30))
+  return simulation
+}
+const openBroken = (fault: Fault) => inject(openSimulation({ registries: 2 }), fault)
+const openTwiceBroken = async () => inject(await openBroken('stop-registry'), 'kill-broker')
+
+const recover = async (...given: Parameters<typeof recoverAlone>) => {
+  const { end, exit, attempts } = await recoverAlone(...given)
+  return { end, exit, runs: attempts.map(({ request }) => (request.resume === null ? request.scenario : 'resume')) }
+}
+
+const crashRun = async (world: Simulation): Promise<string> => {
+  const simulation = world.beside()
+  const events = ({ type }: RunEvent) => type === 'gate.asked' && simulation.kill()
+  await expect(executeRun(composeRealRun(simulation, { events }))).rejects.toThrow()
+  return world.store.list()[0] ?? ''
+}
+
+it('starts no run on a healthy cluster', async () => {
+  expect(await recover(openSimulation())).toEqual({ end: 'healthy', exit: 'ok', runs: [] })
+})
+
+it('repairs one layer after the other', async () => {
+  expect(await recover(await openTwiceBroken())).toEqual({
+    end: 'healthy',
+    exit: 'ok',
+    runs: ['single-broker', 'schema-registry'],
+  })
+})
+
+it('continues after a second failure has stopped the run', async () => {
+  const simulation = await openBroken('kill-broker')
+  let second: Promise<unknown> | undefined
+  const events = ({ type }: RunEvent) => {
+    if (type === 'step.acted') second ??= simulation.faults.inject('stop-zookeeper', {}, NO_ABORT)
+  }
+  expect(await recover(simulation, { events })).toEqual({
+    end: 'healthy',
+    exit: 'ok',
+    runs: ['single-broker', 'zookeeper'],
+  })
+  await second
+})
+
+it('starts no rebuild', async () => {
+  expect(await recover(await openBroken('lose-everything'))).toEqual({ end: 'decision', exit: 'refused', runs: [] })
+})
+
+it('stops at a missing grant', async () => {
+  const approver = makeGrantApprover('simulated')
+  expect(await recover(await openTwiceBroken(), { approver })).toEqual({
+    end: 'run-stopped',
+    exit: 'approvalMissing',
+    runs: ['single-broker'],
+  })
+})
+
+it('does not claim that nothing changed when the second run gets a No', async () => {
+  let runs = 0
+  const result = await recover(await openTwiceBroken(), {
+    events: ({ type }) => {
+      if (type === 'run.started') runs += 1
+    },
+    approver: { ask: async () => ({ approved: runs === 1, by: 'operator', answer: runs === 1 ? 'y' : 'n' }) },
+  })
+  expect(result).toEqual({ end: 'run-stopped', exit: 'stopped', runs: ['single-broker', 'schema-registry'] })
+})
+
+it.each([
+  ['policy', 'no-progress'],
+  ['operator', 'run-stopped'],
+] as const)('does not repeat a start that has failed (%s)', async (by, end) => {
+  const simulation = await openBroken('kill-broker')
+  const start = () => Promise.reject(new KdrError('no start', { code: 'no-platform' }))
+  const result = await recover(simulation, {
+    write: { ...simulation.write, platform: { ...simulation.write.platform, start } },
+    failureHandler: { by, choose: async () => ({ choice: 'stop' }) },
+  })
+  expect(result).toMatchObject({ end, runs: ['single-broker'] })
+  expect(result.exit).not.toBe('ok')
+})
+
+it('resumes a run that has crashed', async () => {
+  const simulation = await openBroken('kill-broker')
+  await crashRun(simulation)
+  expect(await recover(simulation)).toEqual({ end: 'healthy', exit: 'ok', runs: ['resume'] })
+})
+
+it('takes the lock of another run only with --take-over', async () => {
+  const simulation = await openBroken('kill-broker')
+  const takeOver = await crashRun(simulation)
+  await inject(simulation, 'kill-broker', 3)
+  expect(await recover(simulation)).toEqual({ end: 'decision', exit: 'refused', runs: [] })
+  expect(await recover(simulation, { takeOver })).toEqual({ end: 'healthy', exit: 'ok', runs: ['multi-broker'] })
+})
+
+it('leaves a cluster alone on which a run works', async () => {
+  const simulation = await openBroken('kill-broker')
+  const seen: unknown[] = []
+  const ask = async () => {
+    seen.push(await recover(simulation))
+    return { approved: false, by: 'operator', answer: 'n' } as const
+  }
+  await recover(simulation, { approver: { ask } })
+  expect(seen).toEqual([{ end: 'locked', exit: 'locked', runs: [] }])
+})

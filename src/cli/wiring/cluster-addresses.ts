@@ -61,23 +61,37 @@ export const resolveClusterAddresses = async (
 }
 
 /**
- * The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the
- * survey's time.
+ * On a slow platform, listing the nodes takes most of a survey's time. So the first survey reuses the list of `first`,
+ * which gave the addresses. `recent` reuses the last list of any caller for `maxAge`.
  */
-export const cacheFirstNodeList = (
+export const shareNodeLists = (
   reader: PlatformReader,
-): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
-  let listed: Awaited<ReturnType<PlatformReader['members']>> | null = null
+  maxAge: Millis,
+): Readonly<Record<'first' | 'platform' | 'recent', PlatformReader>> => {
+  let listed: readonly ClusterNode[] | null = null
+  let last: { readonly at: Millis; readonly nodes: Promise<readonly ClusterNode[]> } | null = null
+  const list: PlatformReader['members'] = (signal) => {
+    last = { at: systemClock.monotonic(), nodes: reader.members(signal) }
+    return last.nodes
+  }
   const first: PlatformReader['members'] = async (signal) => {
-    listed = await reader.members(signal)
+    listed = await list(signal)
     return listed
   }
   const nodes: PlatformReader['members'] = async (signal) => {
     const kept = listed
     listed = null
-    return kept ?? reader.members(signal)
+    return kept ?? list(signal)
   }
-  return { first: { ...reader, members: first }, platform: { ...reader, members: nodes } }
+  const recent: PlatformReader['members'] = (signal) => {
+    if (last === null || systemClock.monotonic() - last.at > maxAge) return list(signal)
+    return Number.isFinite(maxAge) ? last.nodes.catch(() => list(signal)) : last.nodes
+  }
+  return {
+    first: { ...reader, members: first },
+    platform: { ...reader, members: nodes },
+    recent: { ...reader, members: recent },
+  }
 }
 
 /** Whether any of these addresses serves this client. Waits for no other one then, and closes the client. */
@@ -97,6 +111,19 @@ export const acceptsLogin = async (
   await kafka.close()
   return hasAnswered
 }
+
+/** Whether the client gets Metadata that passes its check of the cluster id. Closes the client. */
+export const servesMetadata = (
+  kafka: Pick<KafkaReader, 'partialMetadata' | 'close'>,
+  signal: AbortSignal,
+): Promise<boolean> =>
+  kafka
+    .partialMetadata([], signal)
+    .then(
+      () => true,
+      () => false,
+    )
+    .finally(() => kafka.close())
 
 /** The id on the brokers' disks, if it rules out that one of them answers with `id`. */
 const findOtherDiskId = (nodes: readonly ClusterNode[], id: string): string | undefined => {

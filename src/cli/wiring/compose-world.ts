@@ -7,6 +7,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
 import { openServiceProbe } from '../../adapters/http/client.ts'
+import type { LinkSettings } from '../../adapters/kafka/connection/link.ts'
 import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
 import type { KafkaTlsSettings } from '../../adapters/kafka/connection/socket.ts'
 import { openKafka } from '../../adapters/kafka/open-kafka.ts'
@@ -19,7 +20,7 @@ import { createFileReader } from '../../adapters/system/file-reader.ts'
 import type { TlsSettingNames } from '../../adapters/system/tls.ts'
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
-import { type KdrError, onCode } from '../../errors.ts'
+import type { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
@@ -33,7 +34,14 @@ import { withWaitForSlowBrokers } from '../../survey/slow-brokers.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
-import { acceptsLogin, cacheFirstNodeList, createClusterIdCheck, resolveClusterAddresses } from './cluster-addresses.ts'
+import { createBootstrapRoute, mayAnyBrokerServe } from './bootstrap-route.ts'
+import {
+  acceptsLogin,
+  createClusterIdCheck,
+  resolveClusterAddresses,
+  servesMetadata,
+  shareNodeLists,
+} from './cluster-addresses.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 import {
   pickBackupReader,
@@ -203,6 +211,9 @@ const ADDRESS_LOOKUP_TIME = { most: 0.6, usual: seconds(0.5) } as const
 /** For an overloaded platform. Without its answer, a whole run would know neither brokers nor ZooKeeper. */
 const SLOW_LOOKUP_TIMEOUT_MS = seconds(30)
 
+/** While no broker answers, kdr asks the platform for new addresses at most this often. */
+const NODE_LIST_MAX_AGE_MS = seconds(5)
+
 /** Connects to Kafka only to choose among several listeners. `waitsForPlatform`: if no address is configured. */
 export const composeWorld = async (
   chosen: ChosenCluster,
@@ -225,10 +236,13 @@ export const composeWorld = async (
   ])
   const { settings } = chosen
   const reader = pickPlatformReader(opened, chosen.name, terminal.redact)
-  const { first, platform } = cacheFirstNodeList({
-    ...reader,
-    commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
-  })
+  const { first, platform, recent } = shareNodeLists(
+    {
+      ...reader,
+      commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
+    },
+    retriesLookup ? NODE_LIST_MAX_AGE_MS : Number.POSITIVE_INFINITY,
+  )
   const clock = systemClock
   const [openedAt, surveyTimeout] = [
     clock.monotonic(),
@@ -266,18 +280,12 @@ export const composeWorld = async (
     signal: closed.signal,
   })
   const capabilities = { selfRun: settings.platform.kind !== 'none' }
-  const findBootstrap = (signal: AbortSignal) =>
-    resolveClusterAddresses({ ...chosen, deployment }, reader, lookupTime, signal).then(
-      (found) => found.endpoints,
-      onCode([], 'no-bootstrap'),
-    )
-  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis) =>
+  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis, more: Partial<LinkSettings> = {}) =>
     openKafka({
       bootstrap,
       capabilities,
       clientId: 'kdr',
       listener,
-      ...(retriesLookup && { findBootstrap }),
       get tls() {
         return mergeTls(settings.tls, listener?.current()?.tls ?? null)
       },
@@ -288,14 +296,29 @@ export const composeWorld = async (
       dial: dialAdvertised,
       ...(settings.bootstrap.length === 0 && { checkClusterId }),
       requestTimeout,
+      ...more,
     })
   const probeDeadline = clock.deadline(Math.max(0, began + lookupTime - clock.monotonic()), interruption.signal)
   const hasOtherListener =
     settings.bootstrap.length === 0 &&
+    mayAnyBrokerServe(guessed.nodes) &&
     (await listeners.probe((addresses) => acceptsLogin(openWithTimeout(addresses, timeout), addresses, probeDeadline)))
   const { endpoints, zookeeper } = hasOtherListener ? await lookUpAddresses() : guessed
-  const kafka = openWithTimeout(endpoints, timeout)
-  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout)
+  const route =
+    settings.bootstrap.length > 0
+      ? undefined
+      : createBootstrapRoute(endpoints, {
+          clock,
+          listeners,
+          lookUp: () => resolveClusterAddresses({ ...chosen, deployment }, recent, lookupTimeout, closed.signal),
+          serves: (addresses, nodes) =>
+            servesMetadata(
+              openWithTimeout(addresses, timeout, { checkClusterId: createClusterIdCheck(recent, nodes) }),
+              closed.signal,
+            ),
+        })
+  const kafka = openWithTimeout(endpoints, timeout, { route })
+  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout, { route })
   const coordination =
     zookeeper.length === 0
       ? null
@@ -327,7 +350,6 @@ export const composeWorld = async (
     await Promise.allSettled([kafka.close(), backupKafka.close(), coordination?.close(), platform.close()])
   }
   const surveySettings = {
-    endpoints,
     zookeeper,
     ...(settings.connect === null ? {} : { connect: settings.connect.urls }),
     registry: settings.schemaRegistry,
@@ -339,6 +361,9 @@ export const composeWorld = async (
   const observeWith = (reader: ReadPorts['kafka'], more = {}): SurveyTaker =>
     createSurveyTaker(withoutStoppedMirrors({ ...ports, kafka: reader }, settings), {
       ...surveySettings,
+      get endpoints() {
+        return route?.listAddresses() ?? endpoints
+      },
       deadline: surveyTimeout,
       ...more,
     })

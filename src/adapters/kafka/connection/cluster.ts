@@ -3,6 +3,7 @@
 import { inChunks, sumBy } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { ClusterCapabilities } from '../../../model/capabilities.ts'
+import { raceAbort } from '../../../ports/async.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
   EPOCH_COLUMN,
@@ -114,7 +115,7 @@ export interface CapabilityCache extends Pick<ClusterCapabilities, 'selfRun'> {
 export class ClusterClient {
   readonly capabilities: CapabilityCache
   readonly #settings: LinkSettings
-  readonly #bootstrap: readonly string[]
+  #bootstrap: readonly string[]
   readonly #adviseOnTls: ReturnType<typeof createTlsAdviser>
   readonly #links = new Map<string, BrokerLink>()
   /** Every endpoint that was ever advertised: a broker that left may be the only one that comes back. */
@@ -199,10 +200,32 @@ export class ClusterClient {
     return answer
   }
 
+  /** Returns the bootstrap addresses. Brokers advertise other endpoints on each listener, so a new route has none yet. */
+  #followRoute(): readonly string[] {
+    const addresses = this.#settings.route?.listAddresses() ?? this.#bootstrap
+    if (addresses === this.#bootstrap) return addresses
+    this.#bootstrap = addresses
+    this.#answeredLast = []
+    this.#advertised.clear()
+    this.forgetLeaders()
+    return addresses
+  }
+
+  /** With the failed request, this takes no longer than a hung broker would. Without any address, it waits to the end. */
+  async #waitForRoute(startedAt: number, signal: AbortSignal): Promise<void> {
+    const { route, requestTimeout } = this.#settings
+    if (route === undefined) return
+    const timeLeft = Math.max(0, startedAt + requestTimeout - performance.now())
+    const choosing = raceAbort(route.chooseAgain(), signal)
+    await (this.endpoints().length === 0 ? choosing : isPendingAfter(choosing, timeLeft))
+    signal.throwIfAborted()
+  }
+
   /** Endpoints that answered last come first. */
   endpoints(): readonly string[] {
+    const bootstrap = this.#followRoute()
     const declared = this.#settings.listener?.listAddresses() ?? []
-    return [...new Set([...this.#answeredLast, ...this.#bootstrap, ...declared, ...this.#advertised])]
+    return [...new Set([...this.#answeredLast, ...bootstrap, ...declared, ...this.#advertised])]
   }
 
   /**
@@ -220,7 +243,7 @@ export class ClusterClient {
     signal: AbortSignal,
   ): Promise<readonly T[]> {
     signal.throwIfAborted()
-    const { listener } = this.#settings
+    const { listener, route } = this.#settings
     const declared = listener?.current()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
@@ -234,10 +257,13 @@ export class ClusterClient {
         value: map({ answer, by }),
       }
     }
+    const [bootstrap, startedAt] = [this.#followRoute(), performance.now()]
     const tried = this.endpoints()
     for (const endpoints of inChunks(tried, MAX_PARALLEL_ENDPOINTS)) {
       const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
       failures.push(...failed)
+      // The caller's time may end before all endpoints of a large cluster have failed.
+      if (responses.length === 0 && !declared) void route?.chooseAgain()
       if (responses.length === 0) continue
       // A broker that has restarted may have a certificate of a new CA.
       if (failures.length > 0) listener?.refresh(signal).catch(() => {})
@@ -248,9 +274,9 @@ export class ClusterClient {
     }
     if (declared || this.endpoints().length === 0) await listener?.refresh(signal)
     if (listener?.current() !== declared) return this.#mapMetadata(topics, map, signal)
-    if (!declared && this.endpoints().length === 0)
-      for (const endpoint of (await this.#settings.findBootstrap?.(signal)) ?? []) this.#advertised.add(endpoint)
-    if (tried.length === 0 && this.endpoints().length > 0) return this.#mapMetadata(topics, map, signal)
+    if (!declared) await this.#waitForRoute(startedAt, signal)
+    if (this.#followRoute() !== bootstrap || (tried.length === 0 && this.endpoints().length > 0))
+      return this.#mapMetadata(topics, map, signal)
     throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal), declared?.problem)
   }
 

@@ -24,6 +24,14 @@ import {
 } from './socket.ts'
 import { awaitResponse } from './timeouts.ts'
 
+/** Bootstrap addresses that may change. */
+export interface BootstrapRoute {
+  /** The same array until the route changes. */
+  listAddresses(): readonly string[]
+  /** Call it when no address answers. It never rejects, and goes on if the caller stops waiting. */
+  chooseAgain(): Promise<void>
+}
+
 export interface LinkSettings {
   readonly clientId: string
   readonly tls: KafkaTlsSettings | null
@@ -32,8 +40,8 @@ export interface LinkSettings {
   readonly sasl: SaslCredentials | null
   /** With it, `tls` and `sasl` may change: each new connection reads them again. */
   readonly listener?: ListenerSource | undefined
-  /** Called while no address is known: the platform may have been silent when kdr started. */
-  readonly findBootstrap?: (signal: AbortSignal) => Promise<readonly string[]>
+  /** Replaces the bootstrap addresses. */
+  readonly route?: BootstrapRoute | undefined
   /** Throws if the broker at this address belongs to another cluster. Its Metadata then does not count. */
   readonly checkClusterId?: (id: string, address: string, signal: AbortSignal) => Promise<void>
   /** `platform.dial`, which opens every connection. */

@@ -34,6 +34,8 @@ export interface KafkaApplication {
   readonly retainCommand?: string
   /** What `RebuildWriter.prepare` would do for it, such as `start redis`. Omitted: nothing. */
   readonly prerequisites?: readonly string[]
+  /** The stopped users of Kafka that `prepare` would start for it. Omitted: none. */
+  readonly startsClients?: readonly string[]
 }
 
 /** A volume that no node uses and that may have data of this cluster. */

@@ -108,6 +108,15 @@ describe('the rebuild of a compose project', () => {
     ])
   })
 
+  it('names a held application that would start as the dependency of another', async () => {
+    const find = async (name: string) =>
+      (await builder().applications([name], newDeadline())).find((each) => each.name === name) as KafkaApplication
+    await builder().hold(await find('database'), newDeadline())
+    expect((await find('billing')).startsClients).toEqual(['database'])
+    await builder().prepare?.('billing', newDeadline())
+    expect((await find('billing')).startsClients).toBeUndefined()
+  })
+
   it('builds nothing over a volume that has its data, whether its container is stopped or gone', async () => {
     expect((await builder().plan([], newDeadline())).changes).toEqual([])
     await shells.docker('kill', getContainerName('one'), getContainerName('two'))

@@ -6,6 +6,7 @@ import { readJournal } from '../../src/engine/journal.ts'
 import { listOpenings } from '../../src/engine/run-state.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
+import { mapKnown } from '../../src/model/known.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { authorizeByAcls, parseAcl } from './authorizer.ts'
 import { openSimulation } from './harness.ts'
@@ -225,6 +226,21 @@ describe('--first', () => {
     expect([exit, ...opened], why).toEqual(['ok', '_schemas,people', 'billing,empty,orders'])
     expect(loss.acknowledged).toHaveLength(1)
     await loss.expectAllRecords()
+  })
+
+  it('starts no registry early that would start an application with it', async () => {
+    const loss = await openLiveLoss({ registries: 1 })
+    const hasStarted = () => loss.simulation.world.effects.some(({ what }) => what === 'release')
+    const started: boolean[] = []
+    const { exit, why } = await loss.run({
+      client: onceAt('preserve-offsets', () => started.push(hasStarted())),
+      backup: { first: ['peo*'] },
+      amend: (now) => ({
+        ...now,
+        applications: mapKnown(now.applications, (all) => all.map((each) => ({ ...each, startsClients: ['seed'] }))),
+      }),
+    })
+    expect([exit, ...started, hasStarted()], why).toEqual(['ok', false, true])
   })
 
   it('takes the other topics of a group next, also in kdr backup restore', async () => {

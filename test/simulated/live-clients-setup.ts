@@ -8,6 +8,7 @@ import { listOpenings } from '../../src/engine/run-state.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
+import type { Survey } from '../../src/model/survey.ts'
 import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
 import { DEFAULT_RESTORE_OPTIONS, dumpAllPartitions, signal } from './restore-setup.ts'
 import type { SimulationOptions } from './simulation.ts'
@@ -21,6 +22,8 @@ interface LiveRun {
   readonly backup?: Partial<RestoreOptions>
   /** Runs before each survey and each write of kdr, with the id of the current step. */
   readonly client?: (step: string, moment: 'survey' | 'write') => unknown
+  /** Adds to each survey what the simulated platform does not have. */
+  readonly amend?: (now: Survey) => Survey
   readonly approver?: Approver
   readonly resume?: string
   readonly takeOver?: string
@@ -51,7 +54,7 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
         if (answer?.error === null) acknowledged.push(value)
       }
     },
-    run: async ({ backup, client, approver = MANUAL_GRANTS, resume, takeOver = resume }: LiveRun = {}) => {
+    run: async ({ backup, client, amend, approver = MANUAL_GRANTS, resume, takeOver = resume }: LiveRun = {}) => {
       const rebuild = {
         applications: [],
         backup: { ...DEFAULT_RESTORE_OPTIONS, name: lost.name, restoreRetention: true as const, ...backup },
@@ -63,7 +66,10 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
       })
       const act = async (moment: 'survey' | 'write') =>
         client?.(events.findLast((event) => event.type === 'step.started')?.step ?? '', moment)
-      const observe: typeof deps.observe = (...given) => act('survey').then(() => deps.observe(...given))
+      const observe: typeof deps.observe = (...given) =>
+        act('survey')
+          .then(() => deps.observe(...given))
+          .then(amend)
       const { restore } = deps.write
       const produceRaw: typeof restore.produceRaw = (...given) => act('write').then(() => restore.produceRaw(...given))
       const result: RunResult = await executeRun(

@@ -245,23 +245,29 @@ const listPrerequisites = (snapshot: ComposeSnapshot, project: string, applicati
     )
     return ended === undefined || !(mustComplete(dependency) || usesKafka(ended))
   })
-  return { dependencies, definitions: [...own, ...dependencies.map(({ definition }) => definition)] }
+  const clients = services
+    .filter((each) => dependencies.some(({ service }) => service === each.service) && usesKafka(each))
+    .map(({ service }) => service)
+  return { clients, dependencies, definitions: [...own, ...dependencies.map(({ definition }) => definition)] }
 }
 
 const describePrerequisites = async (
   snapshot: ComposeSnapshot,
   project: string,
   application: string,
+  held: readonly HeldAppMarker[],
   signal: AbortSignal,
 ) => {
-  const { dependencies, definitions } = listPrerequisites(snapshot, project, application)
+  const { clients, dependencies, definitions } = listPrerequisites(snapshot, project, application)
   const isDown = ({ service }: { readonly service: string }) => !isServiceUp(service, snapshot.containers)
   const missing = await findMissingExternals(snapshot.engine, definitions.filter(isDown), signal)
-  const prerequisites = unique([
+  const down = unique(dependencies.filter(isDown).map(({ service }) => service))
+  const prerequisites = [
     ...missing.map((each) => `create ${describeExternal(each)}`),
-    ...dependencies.filter(isDown).map(({ service }) => `start ${service}`),
-  ])
-  return prerequisites.length === 0 ? {} : { prerequisites }
+    ...down.map((name) => `start ${name}`),
+  ]
+  const startsClients = down.filter((name) => clients.includes(name) || held.some((each) => each.application === name))
+  return { ...(prerequisites.length > 0 && { prerequisites }), ...(startsClients.length > 0 && { startsClients }) }
 }
 
 interface DockerAppStatus {
@@ -280,7 +286,7 @@ const readAppStatuses = async (
     const marker = held.find(({ application }) => application === client.name)
     const view = {
       ...toApplication(client, marker),
-      ...(await describePrerequisites(snapshot, project, client.name, signal)),
+      ...(await describePrerequisites(snapshot, project, client.name, held, signal)),
     }
     return { client, view, marker }
   })

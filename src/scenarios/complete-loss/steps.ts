@@ -135,9 +135,10 @@ export const buildCompleteLossSteps = ({
       openStore,
       lostAt: () => (lost.value().how === 'built' ? null : parseInstant(lost.value().before)),
     }
-    const startRegistry = () => startApplications('schema-registry', applications, health)
+    const startRegistry = (when = {}) => startApplications('schema-registry', applications, health, when)
     const guard = stopEarlierLoadsFirst(sharing)
-    const batches = new RestoreSequence({ restore: from, clients, live, guard, afterSchemas: () => [startRegistry()] })
+    const afterSchemas = () => [startRegistry({ isEarly: true })]
+    const batches = new RestoreSequence({ restore: from, clients, live, guard, afterSchemas })
     const { main, result } = batches
     const problems: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')

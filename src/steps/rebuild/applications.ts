@@ -333,12 +333,13 @@ interface StartApplicationsTarget {
 /**
  * `mustRun`, for a move to another cluster: an application that has finished counts as stopped, because it may have
  * ended long before this run. Its dependencies are left alone, because one may be a mirror that must stay stopped.
+ * `isEarly`: some topics are not restored yet, so no other user of Kafka may start as a dependency.
  */
 export const startApplications = (
   role: ApplicationRole,
   found: Pick<ApplicationsDecision, 'value'> & Partial<ApplicationsDecision>,
   healthUrls: ApplicationHealthUrls,
-  { mustRun = false } = {},
+  { mustRun = false, isEarly = false } = {},
 ): Step => {
   const spec = ROLE_SPECS[role]
   const isStopped = (now: Survey, name: string): boolean => {
@@ -410,6 +411,11 @@ export const startApplications = (
       if (!now.applications.known) return { unknown: `the applications could not be read: ${now.applications.why}` }
       const applications = listStopped(now)
       if (applications.length === 0) return { nothing: 'no such application is stopped' }
+      const clients = applications
+        .flatMap(({ name }) => findSurveyedApplication(now, name)?.startsClients ?? [])
+        .filter((client) => applications.every(({ name }) => name !== client))
+      if (isEarly && clients.length > 0)
+        return { nothing: `it depends on ${joinTruncated(unique(clients))}, which must wait for all records` }
       const prerequisites = applications.flatMap(({ name }) => findSurveyedApplication(now, name)?.prerequisites ?? [])
       return { target: { applications, prerequisites: mustRun ? [] : unique(prerequisites) } }
     },

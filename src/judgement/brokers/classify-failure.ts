@@ -6,6 +6,7 @@ import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { isWaitingFor } from '../survey-views.ts'
 import {
   type BrokerFailure,
   type BrokerFailureKind,
@@ -303,6 +304,14 @@ const classifyByExit: FailureRule = (facts) => {
       `${node.name} exited with ${exit.signal ?? `code ${exit.code ?? 'unknown'}`}`,
       null,
       node.lastExit.by,
+    )
+  if (isWaitingFor(node, 'NoContainer'))
+    return buildFailure(
+      'exited',
+      'yes',
+      `the container ${node.name} was removed, with its log and its exit status`,
+      null,
+      node.waiting.by,
     )
   if (node.signals.known)
     return buildFailure(

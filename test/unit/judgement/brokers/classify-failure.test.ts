@@ -66,6 +66,15 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
     'killed',
     'yes',
   ],
+  [
+    'container removed, so that there is no log',
+    changeNode(said(down), 'kafka2', {
+      lastExit: UNKNOWN_VALUE,
+      waiting: asKnown({ reason: 'NoContainer', message: '' }),
+    }),
+    'exited',
+    'yes',
+  ],
   ['stopped on request', exit(said(down, 'started', 'controlled-shutdown'), 0), 'exited', 'yes'],
   ['exited with a code', exit(said(down), 3), 'exited', 'yes'],
   [

@@ -76,6 +76,20 @@ export interface NodeVolume {
   readonly metadata?: boolean
   /** A sample of the partition folders on it, by topic, those that are set aside first. Omitted if kdr saw none. */
   readonly partitionFolders?: readonly string[]
+  /** Docker, before a container's first start: an earlier one had an anonymous volume here. null: it may have had one. */
+  readonly anonymousMount?: string | null
+}
+
+/** Volumes that a removed container may have left behind. */
+export interface DetachedVolumes {
+  /** `path`: the node's data folder that it fits. `contents` is for people. */
+  readonly matches: readonly Readonly<Record<'volume' | 'path' | 'contents', string>>[]
+  /** Each folder has exactly one match. Otherwise `attach` has the word VOLUME in place of a name. */
+  readonly isChosen: boolean
+  /** The command that creates the node's container on them. */
+  readonly attach: string
+  /** The command that shows what the volumes hold; null: kdr has read them all. */
+  readonly search: string | null
 }
 
 /** Kubernetes: volume claim, volume and reclaim policy. Docker: the named volume. */
@@ -266,6 +280,7 @@ export interface ClusterNode {
   /** Each start gives it any free address, perhaps the last one of another node. */
   readonly maySwapAddress?: true
   readonly volumes: readonly NodeVolume[]
+  readonly detached?: DetachedVolumes
   /** The settings in its file or environment that judgement needs; omitted if none could be read. */
   readonly configured?: Known<NodeSettings>
   /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */

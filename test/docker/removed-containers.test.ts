@@ -41,14 +41,11 @@ it('asks for the compose file, and then sees that data inside a removed containe
   )
 })
 
-it.each([
-  ['a folder of the host', './data:/var/lib/kafka', 'docker compose up --no-start'],
-  ['a volume without a name', '/var/lib/kafka/data', 'docker volume ls'],
-])('does not take data on %s for lost, and offers --gone', async (_, volume, advice) => {
-  const { docker, file } = await start({ volumes: [volume] })
+it('does not take data in a folder of the host for lost, and offers --gone', async () => {
+  const { docker, file } = await start({ volumes: ['./data:/var/lib/kafka'] })
   await docker('rm', '--force', '--volumes', NODE)
   const text = flattenOutput(expectExit(await diagnose('--deployment', file), 7))
-  expect(text).toContain(advice)
+  expect(text).toContain('docker compose up --no-start')
   expect(text).toContain(`kdr recover complete-loss --gone ${NODE} `)
 })
 

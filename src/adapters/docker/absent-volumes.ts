@@ -92,7 +92,10 @@ export const readAbsentVolumes = async (
     const mount = findMount(path)
     if (mount !== undefined && 'volume' in mount) return readNamedVolume(snapshot, service, mount, path, signal)
     if (mount?.source) return buildUnreadVolume(mount.source, path, NEEDS_CONTAINER)
-    if (mount !== undefined || ofImage === null) return buildUnreadVolume(path, path, MAY_BE_ANONYMOUS)
+    // The volumes of another container, which may have names.
+    if (mounts.some((each) => each.path === '/')) return buildUnreadVolume(path, path, MAY_BE_ANONYMOUS)
+    if (mount !== undefined || ofImage === null)
+      return { ...buildUnreadVolume(path, path, MAY_BE_ANONYMOUS), anonymousMount: mount?.path ?? null }
     return buildUnreadVolume(path, path, known('gone', `${FILES_SOURCE}: ${path} was inside the removed container`))
   }
   return Promise.all((configured.length > 0 ? configured : defaults.filter(findMount)).map(read))

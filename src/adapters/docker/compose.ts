@@ -237,6 +237,8 @@ const buildFileArgs = (files: readonly string[], containers: readonly DockerCont
 }
 
 export interface ComposeClient {
+  /** The compose command with this project and its files, for a person. `docker`: that command for this engine. */
+  format(containers: readonly DockerContainer[], docker: string): Promise<string>
   /**
    * The services that the files define; unknown where this machine lacks the files or the compose command. Cached until
    * a file changes.
@@ -316,6 +318,12 @@ export const openCompose = (
   }
 
   return {
+    format: async (containers, docker) => {
+      const call = await resolveCall(containers)
+      const words = (typeof call === 'string' ? ['docker', 'compose', '-p', project] : call).map(shellQuote)
+      const isPlugin = words[1] === 'compose'
+      return (isPlugin ? [docker, ...words.slice(1)] : [`DOCKER_HOST=${shellQuote(endpoint.host)}`, ...words]).join(' ')
+    },
     readServices: async (containers, signal) => {
       const call = await resolveCall(containers)
       const by = 'docker compose config'

@@ -1,47 +1,16 @@
 // Finds volumes of a compose project that hold a node's data although no container uses them and no service
 // names them. They remain when containers were removed, or when a service or the project was renamed.
-import { classifyZooKeeperFiles } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
-import type { DirectoryReader } from '../nodes/data-folders.ts'
 import { detectNodeRoles, findConfiguredNodeId, listNodeDataPaths } from '../nodes/environment.ts'
-import { isInsideFolder, isTopicPartitionFolder } from '../system/platforms.ts'
+import { isInsideFolder } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
 import type { ComposeService } from './compose.ts'
 import { COMPOSE_PROJECT_LABEL } from './containers.ts'
 import { isMarkerVolume } from './rebuild-markers.ts'
+import { findVolumeData } from './volume-contents.ts'
 import { type ComposeSnapshot, listServiceVolumes, openVolumeReader } from './volumes.ts'
-
-interface LooseVolumeContent {
-  readonly what: string
-  /** The id of the node that wrote the data; null: unknown. */
-  readonly id: number | null
-}
-
-const neverStop = () => false
-
-/** null: no data of Kafka or ZooKeeper. Images keep data in the volume's root, or one folder below. */
-const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeContent | null> => {
-  const top = (await reader.names('/', neverStop)) ?? []
-  for (const folder of ['/', ...top.map((name) => `/${name}/`)]) {
-    // For a file, `names` throws.
-    const names = (await reader.names(folder, neverStop).catch(() => null)) ?? []
-    if (
-      names.includes('meta.properties') &&
-      names.some((name) => isTopicPartitionFolder(name) || name.startsWith('__cluster_metadata'))
-    ) {
-      const id = /^(?:node|broker)\.id=(\d+)\s*$/m.exec((await reader.text(`${folder}meta.properties`)) ?? '')?.[1]
-      return { what: `it holds the data of Kafka node ${id ?? 'unknown'}`, id: id === undefined ? null : Number(id) }
-    }
-    if (
-      names.includes('version-2') &&
-      classifyZooKeeperFiles(await reader.names(`${folder}version-2`, neverStop)) === 'data'
-    )
-      return { what: 'it holds the data of a ZooKeeper server', id: null }
-  }
-  return null
-}
 
 /** The service with this node id, and its present data volume; null: no service has this id. */
 const findServiceByNodeId = (
@@ -106,15 +75,15 @@ export const findLooseDockerVolumes = async (
         { name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) },
       ]
     }
-    const data = await identifyVolumeData(reader)
-    return data === null
+    const data = (await findVolumeData(reader)).find(({ isUsed }) => isUsed)
+    return data === undefined
       ? []
       : [
           {
             name,
-            what: data.what,
+            what: `it holds the data of ${data.kind === 'kafka' ? `Kafka node ${data.id ?? 'unknown'}` : 'a ZooKeeper server'}`,
             state: known('intact', by),
-            giveBack: formatReattachCommand(snapshot, project, name, data.id),
+            giveBack: formatReattachCommand(snapshot, project, name, data.kind === 'kafka' ? data.id : null),
           },
         ]
   })

@@ -24,6 +24,7 @@ import {
 } from '../nodes/environment.ts'
 import { compareNodeNames, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
 import { readAbsentVolumes } from './absent-volumes.ts'
+import { matchAnonymousVolumes } from './anonymous-volumes.ts'
 import type { ComposeService } from './compose.ts'
 import {
   type DockerContainer,
@@ -290,7 +291,7 @@ export const listDockerNodes = async (
   const absent = findAbsentServices(snapshot.services, snapshot.containers).map((service) =>
     readAbsentNode(snapshot, service, signal),
   )
-  return (await Promise.all([...present, ...absent])).sort(compareNodeNames)
+  return matchAnonymousVolumes(snapshot, (await Promise.all([...present, ...absent])).sort(compareNodeNames), signal)
 }
 
 // How Docker runs the containers that keep data: time to stop, memory limit and restart policy, with the setting that

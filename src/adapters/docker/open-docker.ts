@@ -203,7 +203,11 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     const foreign = findForeignServices(listServices({ containers, services }, project), settings.bootstrap ?? [])
     const isOwn = ({ service }: { readonly service: string }) => !foreign.has(service)
     const own = { containers: containers.filter(isOwn), services: mapKnown(services, (all) => all.filter(isOwn)) }
-    const snapshot = { engine, engineInfo, ...own, foreign, listeners, readDisk, exits }
+    const formatCommands = async () => ({
+      docker: formatDocker(),
+      compose: await compose.format(containers, formatDocker()),
+    })
+    const snapshot = { engine, engineInfo, ...own, foreign, listeners, readDisk, exits, formatCommands }
     last = { all: own.containers, absent: findAbsentServices(own.services, own.containers), snapshot }
     return snapshot
   }

@@ -35,6 +35,8 @@ const findContainerMount = ({ inspected }: DockerContainer, path: string): Conta
     (a, b) => b.Destination.length - a.Destination.length,
   )[0]
 
+export const isAnonymousVolume = (name: string): boolean => /^[0-9a-f]{64}$/.test(name)
+
 export const inspectVolume = (
   { docker, call }: DockerEngine,
   volume: string,
@@ -255,6 +257,8 @@ export interface ComposeSnapshot {
   /** Services of another cluster in the same project. Neither list above has them. */
   readonly foreign?: ReadonlySet<string>
   readonly listeners: ListenerChoice
+  /** How printed commands begin for this engine and these files. */
+  readonly formatCommands?: () => Promise<Readonly<Record<'docker' | 'compose', string>>>
   readonly readDisk: ReturnType<typeof createContainerDiskReader>
   /**
    * How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes.
@@ -322,7 +326,10 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
       readCachedSpace(container, path, signal),
     ])
     const backing = toBacking(container, path, node)
-    return { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, backing }
+    const volume = { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, backing }
+    return container.startedAt === null && isAnonymousVolume(volume.name)
+      ? { ...volume, anonymousMount: findContainerMount(container, path)?.Destination ?? null }
+      : volume
   }
 
   /** The id as found on the disk, else as configured; `node` is the engine's name. */

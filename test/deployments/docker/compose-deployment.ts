@@ -2,16 +2,14 @@
 
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { findComposeCommand } from '../../../src/adapters/docker/compose.ts'
 import { runProgramOrThrow } from '../../../src/adapters/system/programs.ts'
 import type { LabVersion } from '../../../src/model/lab.ts'
-import { minutes } from '../../../src/units.ts'
 import { createDockerSandbox } from '../../docker/harness.ts'
 import { findFreePorts } from '../../real/harness.ts'
-import { waitForValue } from '../../real/waiting.ts'
-import { type Deployment, type RunningDeployment, TOPIC } from '../deployment.ts'
+import type { Deployment, RunningDeployment } from '../deployment.ts'
+import { openComposeProject } from './compose-project.ts'
 import { expectFewInspects } from './count-inspects.ts'
-import { buildRegistryImage, buildVendorImage, docker, KCAT, type Vendor } from './images.ts'
+import { buildRegistryImage, buildVendorImage, docker, type Vendor } from './images.ts'
 
 /** Its nodes are named by their services, and its compose file is NAME.yaml. */
 interface ComposeRow extends Omit<Deployment, 'start'> {
@@ -46,20 +44,13 @@ const startComposeRow = async (row: ComposeRow) => {
   const project = `corpus-${row.name}`
   const sandbox = createDockerSandbox()
   const file = await writeProjectFolder(row, path.join(sandbox.home, project), image)
-  const [program = '', ...words] = (await findComposeCommand(process.env)) ?? []
-  const compose = (args: readonly string[], input = '') =>
-    runProgramOrThrow(program, [...words, '-p', project, '-f', file, ...args], {
-      env: { ...process.env, IMAGE: image },
-      input,
-      timeout: minutes(8),
-    })
-  const [first = ''] = row.brokers
-  const bootstrap = `${first}:${row.port}`
-  const kcat = (args: string, input?: string) =>
-    compose(['exec', '-T', first, ...KCAT, '-b', bootstrap, '-m', '30', ...args.split(' ')], input)
+  const [service = ''] = row.brokers
+  const client = { service, bootstrap: `${service}:${row.port}` }
+  const opened = await openComposeProject(project, file, client, { IMAGE: image })
+  const { compose, waitForBrokers, createTopic } = opened
+  /** Compose removes no anonymous volume that an earlier container has left. */
+  const leftVolumes: string[] = []
   const destroy = async () => void (await compose(['down', '--volumes', '--timeout', '0']))
-  const findContainers = async (services: readonly string[]) =>
-    (await compose(['ps', '--quiet', ...services])).trim().split('\n')
   const running = {
     flags: ['--project', project],
     cluster: project,
@@ -70,30 +61,23 @@ const startComposeRow = async (row: ComposeRow) => {
       const relay = path.join(sandbox.home, 'relay.sock')
       return expectFewInspects(relay, (host) => sandbox.kdr(args, { env: { DOCKER_HOST: host } }))
     },
-    produce: async (values) =>
-      void (await kcat(
-        `-P -t ${TOPIC} -X enable.idempotence=true -X sticky.partitioning.linger.ms=0`,
-        values.join('\n'),
-      )),
-    consume: async () => (await kcat(`-C -t ${TOPIC} -e -q`)).trim().split('\n'),
-    // No restart policy undoes docker kill.
-    kill: async (services) => void (await docker('kill', ...(await findContainers(services)))),
+    ...opened,
     destroy,
-    remove: () => destroy().finally(sandbox.clear),
+    remove: async () => {
+      await destroy().finally(sandbox.clear)
+      for (const name of leftVolumes) await docker('volume', 'rm', '--force', name)
+    },
   } satisfies RunningDeployment
   try {
     await destroy()
     await compose(['up', '--detach'])
-    const count = row.brokers.length
-    const allServe = async () => (await kcat('-L').catch(() => '')).includes(` ${count} brokers:`)
-    await waitForValue(`the brokers of ${project} serve`, allServe, { timeout: minutes(8), every: 3000 })
-    const create = `--bootstrap-server ${bootstrap} --create --topic ${TOPIC} --partitions 3 --replication-factor ${count}`
-    await compose(['exec', '-T', first, 'env', '-u', 'JMX_PORT', 'kafka-topics', ...create.split(' ')])
-    return running
+    await waitForBrokers(row.brokers.length)
+    await createTopic(row.brokers.length)
+    return { ...running, leftVolumes }
   } catch (error) {
     await running.remove()
     throw error
   }
 }
 
-export const defineComposeDeployment = (row: ComposeRow): Deployment => ({ ...row, start: () => startComposeRow(row) })
+export const defineComposeDeployment = (row: ComposeRow) => ({ ...row, start: () => startComposeRow(row) })

@@ -8,7 +8,7 @@ import { KAFKA_RELEASES } from '../../../src/lab/versions.ts'
 import type { LabVersion } from '../../../src/model/lab.ts'
 import { openTestEngine } from '../../docker/harness.ts'
 
-export type Vendor = 'confluent' | 'apache' | 'bitnami'
+export type Vendor = 'confluent' | 'apache' | 'bitnami' | 'unknown'
 
 export const KCAT = ['env', 'LD_LIBRARY_PATH=/opt/kcat', '/opt/kcat/kcat']
 

@@ -39,3 +39,12 @@ export const BITNAMI = defineComposeDeployment({
   voters: nameThree('kafka', 0),
   port: 9092,
 })
+
+export const ANONYMOUS = defineComposeDeployment({
+  name: 'anonymous',
+  vendor: 'confluent',
+  kafka: '4',
+  brokers: ['kafka'],
+  voters: ['kafka'],
+  port: 9092,
+})

@@ -22,6 +22,7 @@ import { type ChosenStore, findBackupStore, withoutOutageWait, withStore } from 
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
+import { listDetachedVolumes } from './detached-volumes.ts'
 import { formatDiagnosis, formatVerdict } from './screen.ts'
 import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
@@ -90,6 +91,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     notSeen,
     notChecked: listNotChecked(survey),
     left: listLeftChanges(survey),
+    detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {
       id: openRun.id,
       scenario: openRun.summary?.started?.scenario ?? null,

@@ -10,6 +10,7 @@ import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../.
 import { formatDuration } from '../../../units.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
 import { countScreenRows } from '../../output/watch.ts'
+import { formatDetachedVolumes } from './detached-volumes.ts'
 import type { DiagnosisView } from './view.ts'
 
 /** A terminal of 24 rows also shows the prompt, and the head line of --watch. */
@@ -172,6 +173,8 @@ export const formatDiagnosis = (
   const left = listLeftChanges(view.survey).flatMap(({ what, command }) =>
     labelLines('Left:', [...wrapText(what, width), command]),
   )
+  // Of any length, so the story is not cut for them.
+  const volumes = formatDetachedVolumes(view.survey, width).flatMap((lines) => labelLines('Volume:', lines))
   const choices = [...left, ...formatChoices(view, style, width)]
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
@@ -179,7 +182,7 @@ export const formatDiagnosis = (
     const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], width))
     const warnings = listWarningEntries(view).flatMap(formatWhole)
     const ending = [...choices, ...formatEnding(view, style, width, Number.POSITIVE_INFINITY)]
-    return [...entries.flatMap(formatWhole), ...formatEvidence(view, columns), ...warnings, ...ending]
+    return [...entries.flatMap(formatWhole), ...formatEvidence(view, columns), ...warnings, ...volumes, ...ending]
   }
   const all = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
   const ending = [...choices, ...formatEnding(view, style, width, SCREEN_ROWS - all.length - choices.length)]
@@ -190,5 +193,5 @@ export const formatDiagnosis = (
   // A name that is longer than a line would take further rows. A command may, so that it can be copied.
   const clip = (line: string): string =>
     line.includes(' ') && splitOutsideCommands(line).length === 1 ? line : clipText(line, width, style.busy)
-  return [...all.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...ending]
+  return [...all.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...volumes, ...ending]
 }

@@ -8,6 +8,12 @@ COPY kcat /opt/kcat
 ENTRYPOINT []
 USER 1000
 
+# The base of the generated deployments.
+FROM shared AS unknown
+USER 0
+RUN mkdir -p -m 777 /kafka /data /srv/state
+USER 1000
+
 FROM shared AS confluent
 VOLUME ["/var/lib/kafka/data", "/etc/kafka/secrets"]
 CMD ["/etc/confluent/docker/run"]

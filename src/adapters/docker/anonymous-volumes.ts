@@ -1,0 +1,201 @@
+// Matches anonymous volumes to the nodes whose containers were removed. The engine does not remember whose they were,
+// so only their contents tell. Two projects may even share a cluster id: kdr prints the command, and attaches nothing.
+import { posix } from 'node:path'
+import { compact, unique } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { known, unknown, valueOr } from '../../model/known.ts'
+import type { ClusterNode, DetachedVolumes, NodeVolume } from '../../model/node.ts'
+import { keepsClusterData } from '../system/platforms.ts'
+import type { ComposeService } from './compose.ts'
+import { getEngineStatus } from './engine.ts'
+import { describeVolumeData, findVolumeData, type VolumeData } from './volume-contents.ts'
+import { type ComposeSnapshot, isAnonymousVolume, openVolumeReader } from './volumes.ts'
+
+const SOURCE = 'the anonymous volumes of the engine'
+/** Only compose's own containers have it. Others may inherit the label of a project from a built image. */
+const COMPOSE_CONFIG_HASH_LABEL = 'com.docker.compose.config-hash'
+
+interface CandidateVolume extends VolumeData {
+  readonly volume: string
+  /** The volume's folder on this machine. */
+  readonly root: string
+}
+
+interface VolumeSearch {
+  readonly found: readonly CandidateVolume[]
+  /** kdr could read every volume. */
+  readonly isComplete: boolean
+}
+
+/** A sidecar, or a container that a person has started, may still have a node's volume. */
+const listUnownedVolumes = async ({ engine: { docker, call }, containers }: ComposeSnapshot, signal: AbortSignal) => {
+  const [{ Volumes: all }, users] = await Promise.all([
+    call('list the volumes', signal, (abortSignal) => docker.listVolumes({ abortSignal })),
+    call('list the containers', signal, (abortSignal) => docker.listContainers({ all: true, abortSignal })),
+  ])
+  const sidecars = containers.filter((each) => !keepsClusterData(each)).map(({ id }) => id)
+  const owners = users.filter(({ Id, Labels }) => Labels[COMPOSE_CONFIG_HASH_LABEL] && !sidecars.includes(Id))
+  const owned = new Set(owners.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name)))
+  return (all ?? []).filter(({ Name }) => isAnonymousVolume(Name) && !owned.has(Name))
+}
+
+const searchVolumes = async (
+  snapshot: ComposeSnapshot,
+  folders: readonly string[],
+  signal: AbortSignal,
+): Promise<VolumeSearch> => {
+  const read = async (volume: string, root: string) => {
+    const reader = await openVolumeReader(snapshot.engine, volume, '/', signal)
+    return reader && (await findVolumeData(reader, folders)).map((data) => ({ ...data, volume, root }))
+  }
+  const volumes = await listUnownedVolumes(snapshot, signal)
+  if (!snapshot.engineInfo.reachesContainers) return { found: [], isComplete: volumes.length === 0 }
+  const onError = (error: unknown) => (getEngineStatus(error) === 404 ? [] : null)
+  const results = await Promise.all(volumes.map(({ Name, Mountpoint }) => read(Name, Mountpoint).catch(onError)))
+  signal.throwIfAborted()
+  return { found: compact(results).flat(), isComplete: !results.includes(null) }
+}
+
+/** Without the image, a volume may have been mounted at any folder above the data. */
+const listPossibleFolders = ({ path }: NodeVolume): readonly string[] =>
+  path.split('/').map((_, at, parts) => parts.slice(at + 1).join('/'))
+
+const getFolder = ({ path, anonymousMount }: NodeVolume): string => posix.relative(anonymousMount ?? path, path)
+
+const mayBeDetached = ({ anonymousMount, state }: NodeVolume): boolean =>
+  anonymousMount !== undefined && valueOr(state, null) !== 'intact'
+
+/** Whether the node may have written this data, by the ids that are known. `clusterIds`: those on the other disks. */
+const mayBelongTo = (data: VolumeData, { roles, id }: ClusterNode, clusterIds: readonly string[]): boolean =>
+  roles.includes('zookeeper') === (data.kind === 'zookeeper') &&
+  (data.id === null || !id.known || data.id === id.value) &&
+  (data.clusterId === null || clusterIds.length === 0 || clusterIds.includes(data.clusterId))
+
+/** Kafka rewrites the last character of an id that has bits beyond the 128th. */
+const namesCluster = ({ definition }: ComposeService, { clusterId }: VolumeData): boolean =>
+  clusterId !== null && definition.includes(clusterId.slice(0, 21))
+
+const fitsFolder = (data: VolumeData, disk: NodeVolume, { volumes }: ClusterNode): boolean =>
+  data.folder === getFolder(disk) &&
+  (data.kind === 'kafka' || data.hasOnlyLogs === (volumes.length > 1 && /logs?$/.test(disk.path)))
+
+/**
+ * The first command creates the container with these volumes. The second creates it again from the project's own files,
+ * and compose hands the volumes on. So the files need no change, and nothing is copied.
+ */
+const formatAttachCommand = (compose: string, service: string, mounts: ReadonlyMap<string, string>): string => {
+  const override = {
+    services: { [service]: { volumes: [...mounts.keys()].map((path, at) => `kdr-old-${at}:${path}`) } },
+    volumes: Object.fromEntries([...mounts.values()].map((name, at) => [`kdr-old-${at}`, { external: true, name }])),
+  }
+  const create = `up --no-start --no-deps ${shellQuote(service)}`
+  return `echo ${shellQuote(JSON.stringify(override))} | ${compose} -f - ${create} && ${compose} ${create}`
+}
+
+/** For where only a container can read a volume. */
+const formatSearchCommand = (docker: string, image: string): string =>
+  `for v in $(${docker} volume ls -qf dangling=true); do ${docker} run --rm --network none --user 0 -v $v:/$v:ro ` +
+  `--entrypoint grep ${shellQuote(image)} -rE '^[0-9]+$|id=| [0-9]+ [1-9]' --include meta.properties --include myid ` +
+  '--include replication-offset-checkpoint /$v; done'
+
+interface DiskMatch {
+  readonly node: ClusterNode
+  readonly service: ComposeService
+  readonly disk: NodeVolume
+  /** Some volume may have data of the node, if only in another folder. */
+  readonly hasTrace: boolean
+  readonly candidates: readonly CandidateVolume[]
+}
+
+const matchDisks = (
+  { services }: ComposeSnapshot,
+  nodes: readonly ClusterNode[],
+  found: readonly CandidateVolume[],
+): readonly DiskMatch[] => {
+  const clusterIds = nodes.flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []))
+  return nodes.flatMap((node) => {
+    const service = valueOr(services, []).find(({ name }) => name === node.name)
+    if (service === undefined) return []
+    const possible = found.filter((data) => mayBelongTo(data, node, clusterIds))
+    const named = possible.filter((data) => namesCluster(service, data))
+    const declaresId = clusterIds.length === 0 && /CLUSTER_ID":"[\w-]{22}"/.test(service.definition)
+    const own = named.length > 0 || declaresId ? named : possible
+    return node.volumes.filter(mayBeDetached).map((disk) => {
+      const candidates = own.filter((data) => fitsFolder(data, disk, node))
+      return { node, service, disk, hasTrace: possible.length > 0, candidates }
+    })
+  })
+}
+
+/** null: several volumes fit, or the one that fits may as well belong elsewhere. */
+const findOnlyVolume = ({ node, disk, candidates }: DiskMatch, all: readonly DiskMatch[]): string | null => {
+  const [first, ...more] = candidates
+  const others = all.filter((each) => each.node !== node || each.disk.anonymousMount !== disk.anonymousMount)
+  const isContested = others.some((each) => each.candidates.some(({ volume }) => volume === first?.volume))
+  return first === undefined || more.length > 0 || isContested ? null : first.volume
+}
+
+const mayBeAttached = ({ disk, candidates }: DiskMatch, isComplete: boolean): boolean =>
+  disk.anonymousMount !== null && (candidates.length > 0 || (!isComplete && !disk.state.known))
+
+const judgeDisk = (match: DiskMatch, isComplete: boolean): NodeVolume => {
+  const { node, disk, hasTrace, candidates } = match
+  if (mayBeAttached(match, isComplete)) {
+    const names = candidates.map(({ volume }) => volume.slice(0, 12)).join(' or ')
+    const why = `its container was removed, and its data may be on ${names ? `the anonymous volume ${names}` : 'an anonymous volume'}`
+    const hint = `attach the old volumes again, as "Volume:" in ${kdr('diagnose')} shows`
+    const { metadata: _, ...rest } = disk
+    // A new container has an empty volume in place of the old one.
+    return { ...rest, state: { ...unknown(why, SOURCE, hint), ...(disk.state.known && { code: 'not-mounted' }) } }
+  }
+  if (hasTrace || !isComplete || disk.state.known) return disk
+  const by = `${SOURCE}: none has data of ${node.name}`
+  return { ...disk, state: known('gone', by), clusterId: known(null, by) }
+}
+
+const describeDetached = async (
+  { formatCommands }: ComposeSnapshot,
+  own: readonly DiskMatch[],
+  all: readonly DiskMatch[],
+  isComplete: boolean,
+): Promise<DetachedVolumes | null> => {
+  const open = own.filter((match) => mayBeAttached(match, isComplete))
+  const [service, programs] = [open[0]?.service, await formatCommands?.()]
+  if (service === undefined || programs === undefined) return null
+  const chosen = open.map((match) => (isComplete ? findOnlyVolume(match, all) : null))
+  const mounts = new Map(open.map(({ disk }, at) => [disk.anonymousMount ?? disk.path, chosen[at] ?? 'VOLUME']))
+  const matches = open.flatMap(({ disk: { path }, candidates }) =>
+    candidates.map(async (data) => {
+      const contents = await describeVolumeData(data.root, data).catch(errorMessage)
+      return { volume: data.volume, path, contents }
+    }),
+  )
+  return {
+    matches: await Promise.all(matches),
+    isChosen: !chosen.includes(null),
+    attach: formatAttachCommand(programs.compose, service.service, mounts),
+    search: isComplete ? null : formatSearchCommand(programs.docker, service.image),
+  }
+}
+
+/** Asks the engine nothing unless a node may have lost such a volume. */
+export const matchAnonymousVolumes = async (
+  snapshot: ComposeSnapshot,
+  nodes: readonly ClusterNode[],
+  signal: AbortSignal,
+): Promise<readonly ClusterNode[]> => {
+  const folders = unique(nodes.flatMap(({ volumes }) => volumes.filter(mayBeDetached).flatMap(listPossibleFolders)))
+  if (folders.length === 0) return nodes
+  const search = await searchVolumes(snapshot, folders, signal).catch(unlessAborted(signal, () => null))
+  if (search === null) return nodes
+  const all = matchDisks(snapshot, nodes, search.found)
+  const amend = async (node: ClusterNode): Promise<ClusterNode> => {
+    const own = all.filter((match) => match.node === node)
+    const judged = new Map(own.map((match) => [match.disk, judgeDisk(match, search.isComplete)]))
+    const detached = await describeDetached(snapshot, own, all, search.isComplete)
+    return { ...node, volumes: node.volumes.map((disk) => judged.get(disk) ?? disk), ...(detached && { detached }) }
+  }
+  return Promise.all(nodes.map(amend))
+}

@@ -1,0 +1,108 @@
+// What a volume holds that no node has mounted: whose data, in which folder, and how far its logs go.
+import { readdir, readFile, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
+import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../model/disks.ts'
+import { raceAbort } from '../../ports/async.ts'
+import { formatInstant, seconds } from '../../units.ts'
+import { HIGH_WATERMARK_FILE, readLogDirReplicas } from '../log-dir/replicas.ts'
+import type { DirectoryReader } from '../nodes/data-folders.ts'
+import { isTopicPartitionFolder } from '../system/platforms.ts'
+
+export interface VolumeData {
+  readonly kind: 'kafka' | 'zookeeper'
+  /** Below the volume's root; empty: the root itself. */
+  readonly folder: string
+  /** The id of the node that wrote the data; null: unknown. */
+  readonly id: number | null
+  readonly clusterId: string | null
+  /** ZooKeeper may keep its transaction logs apart from its snapshots. */
+  readonly hasOnlyLogs: boolean
+  /** There are records or transactions. */
+  readonly isUsed: boolean
+}
+
+const listNames = async (reader: DirectoryReader, folder: string): Promise<readonly string[]> =>
+  (await reader.names(`/${folder}`, () => false).catch(onCode(null, 'ENOTDIR', 'ELOOP'))) ?? []
+
+const parseId = (digits: string | undefined): number | null => (digits === undefined ? null : Number(digits))
+
+const readFolderData = async (reader: DirectoryReader, folder: string): Promise<VolumeData | null> => {
+  const names = await listNames(reader, folder)
+  const readText = async (name: string) => (await reader.text(join('/', folder, name))) ?? ''
+  if (['meta.properties', HIGH_WATERMARK_FILE, METADATA_LOG_DIR].some((name) => names.includes(name))) {
+    const meta = await readText('meta.properties')
+    return {
+      kind: 'kafka',
+      folder,
+      id: parseId(/^(?:node|broker)\.id=(\d+)\s*$/m.exec(meta)?.[1]),
+      clusterId: /^cluster\.id=(\S+)/m.exec(meta)?.[1] ?? null,
+      hasOnlyLogs: false,
+      isUsed: names.some((name) => isTopicPartitionFolder(name) || name === METADATA_LOG_DIR),
+    }
+  }
+  const files = names.includes('version-2') ? await listNames(reader, join(folder, 'version-2')) : []
+  if (classifyZooKeeperFiles(files) === 'nothing') return null
+  return {
+    kind: 'zookeeper',
+    folder,
+    id: parseId(/^\d+/.exec(await readText('myid'))?.[0]),
+    clusterId: null,
+    hasOnlyLogs: files.every((name) => name.startsWith('log.')),
+    isUsed: classifyZooKeeperFiles(files) === 'data',
+  }
+}
+
+/** The volume of another program may have thousands. */
+const MAX_SEARCHED_FOLDERS = 200
+
+/** Images keep data in the volume's root, or one folder below. `expected` names further folders. */
+export const findVolumeData = async (
+  reader: DirectoryReader,
+  expected: readonly string[] = [],
+): Promise<readonly VolumeData[]> => {
+  const top = (await listNames(reader, '')).filter((name) => name !== 'lost+found').slice(0, MAX_SEARCHED_FOLDERS)
+  return compact(await Promise.all(unique(['', ...expected, ...top]).map((folder) => readFolderData(reader, folder))))
+}
+
+/** A survey does not wait for a large disk. A later one gets the result. */
+const LOG_END_TIMEOUT_MS = seconds(1.5)
+const MAX_LISTED_PARTITIONS = 3
+
+/** By folder and the time of its last change. */
+const logEnds = new Map<string, Promise<string>>()
+
+const formatLogEnds = (replicas: readonly ReplicaOnDisk[]): string => {
+  if (replicas.length === 0) return 'no partition'
+  const isInternal = ({ topic }: ReplicaOnDisk) => Number(topic.startsWith('_'))
+  const sorted = replicas.toSorted((a, b) => isInternal(a) - isInternal(b) || b.end - a.end)
+  const listed = joinTruncatedBy(
+    sorted,
+    (each) => `${each.topic}-${each.partition} at ${each.end}`,
+    MAX_LISTED_PARTITIONS,
+  )
+  return `log end offsets ${listed} (${sumBy(replicas, ({ end }) => end)} in all)`
+}
+
+/** For a person who compares volumes. `root`: the volume's folder on this machine. */
+export const describeVolumeData = async (
+  root: string,
+  { kind, folder, id, clusterId }: VolumeData,
+): Promise<string> => {
+  const path = join(root, folder, kind === 'zookeeper' ? 'version-2' : '')
+  const names = await readdir(path)
+  const times = await Promise.all(names.map(async (name) => (await stat(join(path, name))).mtimeMs))
+  const changedAt = times.reduce((a, b) => Math.max(a, b), 0)
+  const written = `last written ${formatInstant(Math.floor(changedAt / 1000) * 1000)}`
+  if (kind === 'zookeeper')
+    return `ZooKeeper${id === null ? '' : ` server ${id}`}, at least zxid 0x${(findLastZxid(names) ?? 0n).toString(16)}, ${written}`
+  const key = `${path} ${changedAt}`
+  const reading = logEnds.get(key) ?? readLogDirReplicas(path).then(formatLogEnds)
+  logEnds.set(key, reading)
+  const ends = await raceAbort(reading, AbortSignal.timeout(LOG_END_TIMEOUT_MS)).catch(async () => {
+    const checkpoint = await readFile(join(path, HIGH_WATERMARK_FILE), 'utf8')
+    return `log end offsets not read, high watermarks ${sumBy(checkpoint.match(/ \d+$/gm) ?? [], Number)} in all`
+  })
+  return `node ${id ?? 'unknown'} of cluster ${clusterId ?? 'unknown'}, ${ends}, ${written}`
+}

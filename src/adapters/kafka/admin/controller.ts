@@ -124,6 +124,7 @@ export const readKraftQuorum = async (
   const denied = 'kafka-cluster-authorization-failed'
   if (answers.length === 0 && failures.some(({ error }) => hasCode(error, denied)))
     throw new KdrError(why, { code: denied })
+  if (answers.length === 0 && controllers === null) cluster.startRouteChoice()
   if (answers.length === 0) throw noQuorumLeaderError(why)
   const responses = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)
   if (responses.length === 0 && answers.includes(KRAFT_PREVIEW))

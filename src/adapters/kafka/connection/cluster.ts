@@ -211,6 +211,12 @@ export class ClusterClient {
     return addresses
   }
 
+  /** Call it when none of `endpoints()` has answered. Later requests take the new route. */
+  startRouteChoice(): void {
+    const { listener, route } = this.#settings
+    if (!listener?.current()) void route?.chooseAgain()
+  }
+
   /** With the failed request, this takes no longer than a hung broker would. Without any address, it waits to the end. */
   async #waitForRoute(startedAt: number, signal: AbortSignal): Promise<void> {
     const { route, requestTimeout } = this.#settings
@@ -243,7 +249,7 @@ export class ClusterClient {
     signal: AbortSignal,
   ): Promise<readonly T[]> {
     signal.throwIfAborted()
-    const { listener, route } = this.#settings
+    const { listener } = this.#settings
     const declared = listener?.current()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
@@ -263,7 +269,7 @@ export class ClusterClient {
       const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
       failures.push(...failed)
       // The caller's time may end before all endpoints of a large cluster have failed.
-      if (responses.length === 0 && !declared) void route?.chooseAgain()
+      if (responses.length === 0) this.startRouteChoice()
       if (responses.length === 0) continue
       // A broker that has restarted may have a certificate of a new CA.
       if (failures.length > 0) listener?.refresh(signal).catch(() => {})

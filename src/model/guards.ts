@@ -65,6 +65,11 @@ export const GUARDS = {
     refuses: 'deleting or loading a topic that a running consumer or producer uses',
     force: 'yes',
   },
+  STOPPED: {
+    name: 'still-stopped',
+    refuses: 'a load or a switch while an application runs that kdr has stopped',
+    force: 'yes',
+  },
   SAVED: {
     name: 'unsaved-records',
     refuses: 'deleting a topic with records or offsets that its saved copy lacks',

@@ -122,7 +122,7 @@ export interface NodeWorkload {
 
 /** Another tool that manages the node, and that would undo the changes of kdr or conflict with them. */
 export interface ManagingTool {
-  /** Strimzi, Confluent for Kubernetes, Argo CD, Flux, Helm chart bitnami/kafka. */
+  /** Strimzi, Confluent for Kubernetes, Argo CD, Flux, Helm chart bitnami/kafka; or several, joined by `and`. */
   readonly name: string
   /** `restart`: it restarts nodes in its own way. `spec`: it restores its declared values (replicas, templates). */
   readonly minds: 'restart' | 'spec'
@@ -132,9 +132,15 @@ export interface ManagingTool {
   readonly instead: string
   /** How to pause it during a recovery; null: it cannot be paused. */
   readonly pause: string | null
+  /** When that command is not enough. */
+  readonly pauseNote?: string
   /** If it also manages topics: how to stop that. */
   readonly freeTopics?: string
 }
+
+/** For a tool that can be paused. The command comes last, so that it can be copied. */
+export const adviseToolPause = ({ name, pause, pauseNote }: ManagingTool): string =>
+  `pause ${name} during the recovery${pauseNote === undefined ? '' : ` (${pauseNote})`}: ${pause}`
 
 export interface OperatorPause {
   /** The run of kdr that has set it; null: a person or another tool has. */
@@ -239,6 +245,19 @@ export interface ManualRepair {
   readonly command: string
 }
 
+/** A pod that cannot start, while its StatefulSet has more than one revision. */
+export interface NodeRollout {
+  /** `new`: it has the template that is being rolled out. `old`: the template has changed since, as by a rollback. */
+  readonly revision: 'new' | 'old'
+  /** Why its container does not even start, such as a missing image; null: it starts, and exits. */
+  readonly obstacle: { readonly message: string; readonly isInit: boolean } | null
+  /** By hand: the rollback of a `new` revision, the deletion of an `old` pod. */
+  readonly command: string
+}
+
+/** Kubernetes replaces no pod that is not ready (kubernetes#67250). A start by kdr does. */
+export const hasOldRevision = ({ rollout }: ClusterNode): boolean => rollout?.revision === 'old'
+
 export interface ClusterNode {
   /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
   readonly name: string
@@ -265,6 +284,7 @@ export interface ClusterNode {
   /** NotReady, cordoned, deleted … as text; null: the machine has no problem. */
   readonly nodeTrouble: Known<string | null>
   readonly repair?: ManualRepair
+  readonly rollout?: NodeRollout | undefined
   /** Why a PodDisruptionBudget does not permit a stop now; null: it does. */
   readonly disruption: Known<string | null>
   readonly workload: Known<NodeWorkload | null>
@@ -530,7 +550,9 @@ export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[])
   const earlier = all.filter(
     (other) => isSameStatefulSet(node, other) && parsePodOrdinal(other.name) < parsePodOrdinal(node.name),
   )
-  return earlier.filter(({ state, waiting }) => !isKnownAs(state, 'running') || !isKnownAs(waiting, null))
+  return earlier.filter(
+    (each) => !isKnownAs(each.state, 'running') || !isKnownAs(each.waiting, null) || hasOldRevision(each),
+  )
 }
 
 export const OPEN_FILES_PATTERN = /Too many open files/

@@ -2,6 +2,7 @@
 import { groupBy } from '../collections.ts'
 import type { Known } from './known.ts'
 import type { ManagingTool } from './node.ts'
+import type { FollowUp } from './verdict.ts'
 
 /** In start order: applications read their schemas from the registry. */
 const APPLICATION_ROLES = ['schema-registry', 'connect', 'application'] as const
@@ -22,6 +23,8 @@ export interface KafkaApplication {
   readonly ready: Known<number>
   /** The number of instances before kdr scaled it to 0, stored on the object; null: kdr did not scale it. */
   readonly held: number | null
+  /** It runs although kdr has stopped it. Only for a platform on which `held` is null then. */
+  readonly isHoldBroken?: true
   /** It has run to its end without an error, as one that only creates topics does. */
   readonly finished?: true
   /** Why it counts as a user of Kafka, for the person who is asked. */
@@ -89,6 +92,8 @@ export interface DeploymentPlan {
   readonly keptVolumes?: KeptVolumes
   /** Services of the files that do not run, apart from the cluster's nodes, and what to do. Omitted: there are none. */
   readonly stoppedServices?: { readonly names: readonly string[]; readonly advice: string }
+  /** What a person has to do after the rebuild. Omitted: nothing. */
+  readonly followUps?: readonly FollowUp[]
 }
 
 /** Something that would stop a rebuild if nothing were left of the cluster. */

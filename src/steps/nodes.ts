@@ -9,6 +9,7 @@ import { describePause, listHeldNodes } from '../judgement/operator.ts'
 import { isKnownFalse, known, valueOr } from '../model/known.ts'
 import {
   type ClusterNode,
+  hasOldRevision,
   listLostClaims,
   listNodesStartedWith,
   type NodeVolume,
@@ -44,6 +45,7 @@ export const unknownNodeState = (name: string) => ({ unknown: `kdr cannot tell w
 export const isAutoRestarting = (node: ClusterNode): boolean => {
   const { revives, state, waiting, operator } = node
   if (revives === 'never' || !state.known || !waiting.known || listLostClaims(node).length > 0) return false
+  if (hasOldRevision(node)) return false
   if (waiting.value?.reason === 'NotCreated' && operator !== undefined && isKnownFalse(operator.isRunning)) return false
   const heldBack = waiting.value !== null && ['CrashLoopBackOff', 'ScaledDown'].includes(waiting.value.reason)
   return state.value === 'pending' || (revives === 'always' && state.value === 'stopped' && !heldBack)
@@ -72,6 +74,7 @@ export const withNodeRunning = (now: Survey, name: string): Survey =>
   projectNode(now, name, {
     state: known('running', 'projected'),
     uid: known('projected', 'projected'),
+    rollout: undefined,
     waiting: known(null, 'projected'),
   })
 

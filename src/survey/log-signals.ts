@@ -58,7 +58,7 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])
   ],
   [
     'fatal',
-    /Exiting Kafka due to fatal exception|Received a fatal error while |Fatal error during \S+ startup|Encountered fatal fault|Unexpected exception, exiting abnormally|Severe unrecoverable error, exiting|ZooKeeperClientTimeoutException|unable to register with the controller quorum/,
+    /Exiting Kafka due to fatal exception|Received a fatal error while |Fatal error during \S+ startup|Encountered fatal fault|(?:Unexpected exception|Invalid config), exiting abnormally|Severe unrecoverable error, exiting|ZooKeeperClientTimeoutException|unable to register with the controller quorum/,
   ],
   // The JVM itself, before the first line of Kafka.
   [
@@ -205,7 +205,7 @@ export const readLogSignals = async (
     const kept = wants('signals', 'all-signals')
       ? node
       : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
-    if (!node.roles.includes('broker') && !isExitedController(node)) return kept
+    if (!node.roles.includes('broker') && !isExitedController(node) && node.rollout === undefined) return kept
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) return { ...kept, ...(findPrevious(node)?.isOutOfFiles && OUT_OF_FILES) }
@@ -248,6 +248,8 @@ const readNodeLog = (context: SurveyContext, node: ClusterNode, tail: number): P
   const { platform } = context.ports
   return readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
     const current = await platform.logs(node.name, { tail, previous: false }, signal)
-    return current.length > 0 ? current : platform.logs(node.name, { tail, previous: true }, signal)
+    // Between two exits, a pod has not logged its fatal line yet.
+    const isEarly = node.rollout !== undefined && !isNodeDown(node) && parseLogSignals(current).length === 0
+    return current.length > 0 && !isEarly ? current : platform.logs(node.name, { tail, previous: true }, signal)
   })
 }

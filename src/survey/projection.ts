@@ -69,6 +69,7 @@ export const RUNNING_NODE: Partial<ClusterNode> = {
   state: asProjected('running'),
   uid: asProjected(PROJECTED_SOURCE),
   waiting: asProjected(null),
+  rollout: undefined,
 }
 
 export const projectVolumes = ({ volumes }: ClusterNode, state: 'intact' | 'gone'): readonly NodeVolume[] =>

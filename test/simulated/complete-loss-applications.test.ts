@@ -44,3 +44,27 @@ it("keeps the platform's error, and lists the services that are still down", asy
     'NOT BACK: billing: no such image',
   )
 })
+
+/** As the self-heal of Argo CD does. This application writes nothing. */
+const runWithScaleUpAt = async (step: string) => {
+  const loss = await openLostCluster()
+  const { deps } = composeRebuild(loss)
+  const billing = loss.simulation.state.applications.find(({ name }) => name === 'billing')
+  const events: typeof deps.events = (event) => {
+    if (event.type === 'step.started' && event.step === step)
+      Object.assign(billing ?? {}, { replicas: 1, ready: true, wrote: true })
+  }
+  return { loss, ...(await executeRun({ ...deps, events })) }
+}
+
+it('loads nothing while a stopped application runs again, and stops it at the resume', async () => {
+  const { loss, run, why } = await runWithScaleUpAt('load-data')
+  expect(why).toContain('still-stopped refuses: kdr had stopped billing')
+  const resumed = await executeRun(composeRebuild(loss).deps, run)
+  expect(resumed.exit, resumed.why).toBe('ok')
+})
+
+it('names an application in the verdict that started after the load had begun', async () => {
+  const { verdict } = await runWithScaleUpAt('commit-groups')
+  expect(verdict.followUps?.map(({ text }) => text)).toContainEqual(expect.stringContaining('kdr had stopped billing'))
+})

@@ -118,6 +118,28 @@ it('leaves the applications running while a group has not read the replay', asyn
   expect(pair.b.applications).toMatchObject([{ name: 'shop', replicas: 1 }])
 })
 
+const scaleUpAt = (pair: SimPair, step: string) => (event: RunEvent) => {
+  if (event.type === 'step.started' && event.step === step)
+    Object.assign(pair.a.applications.find(({ name }) => name === 'shop') ?? {}, { replicas: 1 })
+}
+
+it('does not switch while a stopped application runs again, and names one that starts later', async () => {
+  const pair = await openPair({ applications: ['shop'] })
+  const { why } = await pair.run('failover-planned', { onEvent: scaleUpAt(pair, 'switch-active') })
+  expect(why).toContain('still-stopped refuses: kdr had stopped shop')
+  const resumed = await pair.resume('failover-planned', { onEvent: scaleUpAt(pair, 'verify-move') })
+  expect(resumed?.report?.open, resumed?.why).toContainEqual(expect.stringContaining('kdr had stopped shop'))
+})
+
+it('does not verify a failover whose stopped primary is starting again', async () => {
+  const pair = await (await openPair()).losePrimary()
+  const onEvent = (event: RunEvent) => {
+    if (event.type === 'step.started' && event.step === 'verify-move')
+      for (const node of pair.a.brokers) node.state = 'pending'
+  }
+  expect((await pair.run('failover', { onEvent })).why).toContain('is back without a fence')
+})
+
 it('gives the groups an offset in the topics that producers use under the default policy', async () => {
   const pair = await (await openPair({ policy: 'default' })).losePrimary()
   await move(pair, 'failover')

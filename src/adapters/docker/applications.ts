@@ -222,6 +222,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
     replicas: held === null ? countDesiredReplicas(client) : 0,
     ready: known(containers.filter(isReady).length, 'docker inspect'),
     held,
+    ...(marker !== undefined && held === null && { isHoldBroken: true }),
     ...(finished && { finished }),
     because,
     owner: known(null, 'compose starts nothing by itself'),

@@ -47,6 +47,7 @@ export const buildApiPath = (apiVersion: string): string =>
 /** Kinds that kdr itself reads and writes need no request to find them. */
 const BUILT_IN_RESOURCES: Readonly<Record<string, KubeApiResource>> = {
   'apps/v1 StatefulSet': { name: 'statefulsets', kind: 'StatefulSet', namespaced: true },
+  'apps/v1 Deployment': { name: 'deployments', kind: 'Deployment', namespaced: true },
   'v1 PersistentVolumeClaim': { name: 'persistentvolumeclaims', kind: 'PersistentVolumeClaim', namespaced: true },
   'storage.k8s.io/v1 StorageClass': { name: 'storageclasses', kind: 'StorageClass', namespaced: false },
 }

@@ -45,6 +45,7 @@ import { getNetworkIdentity, listPodAddresses, readPodNodes } from './read/nodes
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
 import { listKubePrecautions } from './read/precautions.ts'
 import { requireOneCluster } from './read/releases.ts'
+import { isStuckOnOldRevision } from './read/rollouts.ts'
 import {
   type ExpectedPod,
   getOrdinalRange,
@@ -263,7 +264,10 @@ const createKubeWriter = (
       const { entry, claims } = await findWithClaims(ref.name, signal)
       // Beside a pod that has ended, but not beside one that is about to start: that one decides where its disk is
       // attached.
-      const ended = entry.pod === null || valueOr(getPodState(entry.pod, null), null) === 'stopped'
+      const ended =
+        entry.pod === null ||
+        valueOr(getPodState(entry.pod, null), null) === 'stopped' ||
+        (isStuckOnOldRevision(entry) && getPodIncarnation(entry.pod) === null)
       if (!ended || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
       if (claims === null)
         throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, {

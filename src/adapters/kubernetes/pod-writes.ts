@@ -12,15 +12,18 @@ import { toWorkloadRef } from './objects.ts'
 import {
   getMainContainerStatus,
   getPodIncarnation,
+  getPodName,
+  getPodRevision,
   getPodWaitReason,
   hasPodEnded,
   podOutcomeUnknownError,
   pollPod,
   readPod,
 } from './read/pods.ts'
+import { isStuckOnOldRevision } from './read/rollouts.ts'
 import { type ExpectedPod, getOrdinalRange, hasStatefulRole } from './read/roster.ts'
 import { getControllerRef, requestPodDeletion } from './resources.ts'
-import { scaleKubeWorkload, setOrdinalRange } from './workload-writes.ts'
+import { scaleKubeWorkload, setOrdinalRange, withRolloutPartition } from './workload-writes.ts'
 
 const POLL_INTERVAL_MS: Millis = 500
 /** Time beyond the grace period for the kubelet to kill, unmount and report. */
@@ -278,6 +281,37 @@ const waitForPodStart = async (
   if (!started) throw notStartedError(name, waits, last.waited)
 }
 
+/** A container that runs is never deleted here: it either exits once more, or turns out to work. */
+const replaceOldRevision = async (
+  client: KubeClient,
+  old: V1Pod,
+  statefulSet: V1StatefulSet,
+  signal: AbortSignal,
+): Promise<void> => {
+  const name = getPodName(old)
+  const isStuck = (pod: V1Pod | null) => isStuckOnOldRevision({ pod, statefulSet })
+  const isDecided = (pod: V1Pod | null) => !isStuck(pod) || getPodIncarnation(pod) === null
+  const replace = async (): Promise<void> => {
+    for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
+      const last = await pollPod(client, name, isDecided, {
+        every: POLL_INTERVAL_MS,
+        timeout: START_TIMEOUT_MS,
+        signal,
+      })
+      if ('error' in last) throw last.error
+      const { pod } = last
+      if (pod === null || !isStuck(pod) || !isDecided(pod)) return waitForPodStart(client, name, old, signal)
+      const graceSeconds = computeGraceSeconds(pod, GRACEFUL_STOP_MS)
+      if (!(await deleteExactPod(client, pod, graceSeconds, signal))) continue
+      await waitForPodGone(client, pod, graceSeconds, signal)
+      return waitForPodStart(client, name, pod, signal)
+    }
+    throw podUnstableError(name)
+  }
+  const isCurrent = getPodRevision(old) === statefulSet.status?.currentRevision
+  return isCurrent ? withRolloutPartition(client, statefulSet, signal, replace) : replace()
+}
+
 /**
  * `find` reads the node again. Resolves when its container has started, which is before it serves; for a
  * Deployment, when it is scaled up. Throws `member-changed`, `replica-set`, `start-failed` with what the
@@ -292,6 +326,8 @@ export const startNodePod = async (
   for (let attempt = 0; attempt < MAX_SCALE_ATTEMPTS; attempt += 1) {
     const { pod, statefulSet, deployment, absent, roles } = await find()
     const now = getPodIncarnation(pod)
+    if (pod !== null && statefulSet !== null && ref.uid === null && isStuckOnOldRevision({ pod, statefulSet }))
+      return replaceOldRevision(client, pod, statefulSet, signal)
     if (now !== null || ref.uid !== null) throw podChangedError(ref, now)
     if (pod !== null) {
       await replaceEndedPod(client, pod, roles, signal)

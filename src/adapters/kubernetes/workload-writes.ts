@@ -12,7 +12,15 @@ import type { Millis } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
 import { type DesiredPodRange, refuseClaimDeletion } from './claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
-import { createKubeObject, getSpecVersion, type KubeManifest, nullIfNotFound, readKubeObject } from './objects.ts'
+import { releaseManagedFields } from './field-managers.ts'
+import {
+  createKubeObject,
+  getSpecVersion,
+  type KubeManifest,
+  nullIfNotFound,
+  patchKubeObject,
+  readKubeObject,
+} from './objects.ts'
 import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest } from './retry.ts'
 
 export interface KubeWorkloadRef {
@@ -73,7 +81,7 @@ export const readKubeWorkload = async (
  * but the spec has changed meanwhile. Every scale-down passes here, so `desired` names the pods after the write; null:
  * they stay. Throws `workload-changed`, `deletes-claims`, and what `write` throws.
  */
-export const writeAtSpecVersion = <T>(
+const writeAtSpecVersion = <T>(
   client: KubeClient,
   workload: KubeWorkloadRef,
   desired: DesiredPodRange | null,
@@ -96,6 +104,18 @@ export const writeAtSpecVersion = <T>(
   })
 }
 
+const readWorkloadManifest = async (client: KubeClient, workload: KubeWorkloadRef, signal: AbortSignal) => {
+  const now = await readKubeWorkload(client, workload, signal)
+  return now && { apiVersion: 'apps/v1', kind: workload.kind, metadata: { ...now.metadata, name: workload.name } }
+}
+
+/** `writeAtSpecVersion` for a change in place. Afterwards kdr manages no field of the workload. */
+export const updateKubeWorkload = async (...args: Parameters<typeof writeAtSpecVersion>): Promise<void> => {
+  const [client, workload, , signal] = args
+  await writeAtSpecVersion(...args)
+  await releaseManagedFields(client, () => readWorkloadManifest(client, workload, signal), signal)
+}
+
 /** Throws `workload-changed`. */
 export const scaleKubeWorkload = async (
   client: KubeClient,
@@ -106,7 +126,7 @@ export const scaleKubeWorkload = async (
   const { apps, namespace } = client
   const { name } = workload
   const resource = getWorkloadResource(workload)
-  await writeAtSpecVersion(client, workload, { replicas }, signal, (resourceVersion) => {
+  await updateKubeWorkload(client, workload, { replicas }, signal, (resourceVersion) => {
     const body = {
       apiVersion: 'autoscaling/v1',
       kind: 'Scale',
@@ -155,11 +175,31 @@ export const setOrdinalRange = async (
       ),
     )
   }
-  await writeAtSpecVersion(client, workload, { first, replicas }, signal, async (resourceVersion) => {
+  await updateKubeWorkload(client, workload, { first, replicas }, signal, async (resourceVersion) => {
     const { spec } = await patch(resourceVersion, 'All')
     if ((spec?.ordinals?.start ?? 0) !== first) throw noStartOrdinalsError(name)
     await patch(resourceVersion)
   })
+}
+
+/**
+ * With `type: RollingUpdate` and no `rollingUpdate`, Kubernetes creates a low ordinal from `currentRevision` again
+ * (newVersionedStatefulSetPod). During `work`, the default partition is spelled out, so new pods get the template.
+ */
+export const withRolloutPartition = async (
+  client: KubeClient,
+  { metadata, spec }: V1StatefulSet,
+  signal: AbortSignal,
+  work: () => Promise<void>,
+): Promise<void> => {
+  if (spec?.updateStrategy?.type !== 'RollingUpdate' || spec.updateStrategy.rollingUpdate !== undefined) return work()
+  const object = { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: metadata?.name ?? '' } }
+  const write = (rollingUpdate: object | null) => {
+    const body = { metadata: { uid: metadata?.uid }, spec: { updateStrategy: { rollingUpdate } } }
+    return patchKubeObject(client, object, { type: 'merge-patch+json', body }, signal, {})
+  }
+  await write({ partition: 0 })
+  await work().finally(() => write(null))
 }
 
 // Deletes a StatefulSet but not its pods, then recreates it: its immutable fields can change in no other way. After the
@@ -316,4 +356,6 @@ export const recreateKubeStatefulSet = async (
   } catch (error) {
     throw workloadLostError(target.name, error)
   }
+  const readCreated = () => readWorkloadManifest(client, workload, signal)
+  await releaseManagedFields(client, readCreated, signal, deleted.metadata?.managedFields)
 }

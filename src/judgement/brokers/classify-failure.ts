@@ -4,7 +4,7 @@ import { compact } from '../../collections.ts'
 import { adviseDoctor } from '../../engine/approval.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, type ManualRepair, type WaitingCode } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isWaitingFor } from '../survey-views.ts'
 import {
@@ -22,6 +22,7 @@ import {
   findLogSignal,
   getLogSource,
 } from './failure-rules.ts'
+import { describeOldRevision, findBadRollout, NO_QUORUM_PATTERN } from './rollouts.ts'
 import {
   findConnectionFailure,
   findManualRepair,
@@ -92,6 +93,7 @@ const adviseOnVolume = ({ name, volumes }: ClusterNode): string => {
  */
 const classifyByWaitingReason: FailureRule = ({ node }) => {
   if (!node.waiting.known || node.waiting.value === null) return null
+  if (hasOldRevision(node) && node.waiting.value.reason !== 'VolumeLost') return null
   const { reason, message } = node.waiting.value
   const { by } = node.waiting
   const text = `${reason}: ${message}`
@@ -272,9 +274,6 @@ const classifyRunning: FailureRule = (facts) => {
   return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
 }
 
-/** The broker could not reach the metadata quorum. It can start once the quorum is back. */
-const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register with the controller quorum/
-
 const classifyByExit: FailureRule = (facts) => {
   const { node } = facts
   const exit = valueOr(node.lastExit, null)
@@ -358,6 +357,26 @@ const FAILURE_RULES: readonly FailureRule[] = [
   classifyByExit,
 ]
 
+/** Failures that another pod template can cause. Those of disks stay what they are. */
+const TEMPLATE_FAILURES: readonly BrokerFailureKind[] = [
+  'fatal-start-up',
+  'image',
+  'scheduling',
+  'exited',
+  'killed',
+  'running-unregistered',
+  'unknown',
+]
+
+const explainByRollout = ({ survey, node, running }: FailureFacts, failure: BrokerFailure): BrokerFailure => {
+  if (!TEMPLATE_FAILURES.includes(failure.kind)) return failure
+  const bad = findBadRollout(survey, [node])
+  if (bad !== null) return { ...failure, because: bad.line, instead: `${bad.because}: ${bad.instead}` }
+  if (!hasOldRevision(node)) return failure
+  const [because, instead] = [describeOldRevision([node]), 'kdr replaces the pod']
+  return buildFailure('fatal-start-up', running ? 'wait' : 'yes', because, instead, node.state.by)
+}
+
 const buildUnknownFailure = (because: string, source: string): BrokerFailure =>
   buildFailure('unknown', 'no', because, adviseDoctor(), source)
 
@@ -401,7 +420,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
     return { ...serving, evidence: [...serving.evidence, ...status.evidence] }
   }
   for (const rule of FAILURE_RULES) {
-    const verdict = rule(facts)
+    const found = rule(facts)
+    const verdict = found && explainByRollout(facts, found)
     if (verdict !== null) return { ...verdict, evidence: [...verdict.evidence, ...status.evidence] }
   }
   return buildUnknownFailure(status.because, node.state.by)

@@ -6,6 +6,7 @@ import { type Capability, describeLacks, findLack } from '../../model/capabiliti
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { type Diagnosis, type DiagnosisClue, findBrokerNode, isQuorumHidden, type Survey } from '../../model/survey.ts'
 import { formatManualRepair } from '../brokers/classify-failure.ts'
+import { describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { describeOperator } from '../operator.ts'
 import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
@@ -156,11 +157,23 @@ const addQuorumRepair = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
   }
 }
 
+/** A rollback comes before every recovery, whose new pods would fail too. */
+const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
+  if (diagnosis.verdict === 'healthy') return diagnosis
+  const because = [diagnosis.because, ...describeFailingStarts(survey, diagnosis.because)].join('; ')
+  const bad = findBadRollout(survey)
+  if (bad !== null) return { ...diagnosis, because, next: [], instead: bad.instead }
+  const [old] = diagnosis.verdict === 'unknown' ? listOldRevisionNodes(survey) : []
+  if (old === undefined) return { ...diagnosis, because }
+  const instead = `look again when ${old.name} has exited, or replace it by hand: ${old.rollout?.command}`
+  return { ...diagnosis, because, instead }
+}
+
 /** Pure; errors: none. */
 export const createDiagnoser =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
-    const diagnosis = addQuorumRepair(createRuleMatcher(table)(survey, context), survey)
+    const diagnosis = addFailingStarts(addQuorumRepair(createRuleMatcher(table)(survey, context), survey), survey)
     const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
     const notes = describeOperator(survey, compact(down.map((id) => findBrokerNode(survey, id))))
     return {

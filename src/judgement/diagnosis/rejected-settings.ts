@@ -2,7 +2,7 @@
 // and no quorum, and would look lost.
 import { sumBy } from '../../collections.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown } from '../../model/node.ts'
+import { type ClusterNode, filterNodesByRole, hasOldRevision, isNodeDown } from '../../model/node.ts'
 import { plural } from '../../units.ts'
 import { joinTruncatedNames } from '../findings.ts'
 import { type DiagnosisTableRule, doesBrokerAnswer, RULE_NOT_APPLICABLE, ruleMatches } from './rules.ts'
@@ -30,7 +30,8 @@ export const rejectedSettingsRule: DiagnosisTableRule = {
   doNot: [],
   evaluate: ({ survey, ids }) => {
     const nodes = filterNodesByRole(survey.members, 'broker')
-    const rejecting = nodes.filter((node) => findRejection(node) !== undefined)
+    // The settings of an old revision have been changed already.
+    const rejecting = nodes.filter((node) => !hasOldRevision(node) && findRejection(node) !== undefined)
     const [first] = rejecting
     const areAllFailing = nodes.every((node) => isRestarting(node) || hasNeverStarted(node))
     if (first === undefined || !areAllFailing || doesBrokerAnswer(survey)) return RULE_NOT_APPLICABLE

@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import type { GuardId } from '../../model/guards.ts'
 import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
-import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
+import { adviseToolPause, type ClusterNode, listBlockingPods } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { isOutOfService } from '../brokers/status.ts'
@@ -47,7 +47,7 @@ const checkUnmanaged = ({ name, owner, operator }: ClusterNode): GuardRefusal | 
     'OWNER',
     because,
     [name],
-    `${instead}${pause === null ? '' : `; to pause it during the recovery: ${pause}`}`,
+    `${instead}${pause === null ? '' : `; to ${adviseToolPause(owner.value)}`}`,
   )
 }
 

@@ -2,7 +2,7 @@
 // before it creates anything, and starts the applications only when the cluster has its data again.
 
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
-import { phase, type RunbookPart } from '../../engine/step.ts'
+import { phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -35,6 +35,7 @@ import {
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
+import { checkStillStopped, requireStillStopped } from '../../steps/rebuild/still-stopped.ts'
 import {
   listUnrestoredSettings,
   listUnrestoredUsers,
@@ -136,7 +137,8 @@ export const buildCompleteLossSteps = ({
       lostAt: () => (lost.value().how === 'built' ? null : parseInstant(lost.value().before)),
     }
     const startRegistry = (when = {}) => startApplications('schema-registry', applications, health, when)
-    const guard = stopEarlierLoadsFirst(sharing)
+    const afterEarlierLoads = stopEarlierLoadsFirst(sharing)
+    const guard = (step: Step) => requireStillStopped(afterEarlierLoads(step))
     const afterSchemas = () => [startRegistry({ isEarly: true })]
     const batches = new RestoreSequence({ restore: from, clients, live, guard, afterSchemas })
     const { main, result } = batches
@@ -205,6 +207,7 @@ export const buildCompleteLossSteps = ({
           ...listUnrestoredSettings(saved, now),
         ]),
         expireOldRecords(result),
+        checkStillStopped(),
       ),
       phase(
         'services',

@@ -5,7 +5,9 @@ import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type ReadStepSpec, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
+import { adviseToolPause, type ManagingTool } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type LogEndOffsets, listPartitionRows, type Survey } from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
@@ -159,14 +161,12 @@ const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
     [...valueOr(logs, [])].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0),
   )
 
-const describeNodeOwner = ({ name, pause }: { readonly name: string; readonly pause: string | null }): string =>
-  pause === null
-    ? `${name} manages these nodes`
-    : `${name} manages these nodes; to pause it during the recovery: ${pause}`
+const describeNodeOwner = (tool: ManagingTool): string =>
+  `${tool.name} manages these nodes${tool.pause === null ? '' : `; to ${adviseToolPause(tool)}`}`
 
 /** Settings and programs that would delete data or undo the recovery. */
-const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
-  const warnings = valueOr(members, []).flatMap(({ workload, owner, operator }) =>
+const listRecoveryWarnings = (now: Survey): readonly string[] => {
+  const warnings = valueOr(now.members, []).flatMap(({ workload, owner, operator }) =>
     compact([
       workload.known &&
         workload.value?.deletesClaims.whenScaled === true &&
@@ -175,7 +175,7 @@ const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
       operator === undefined && owner.known && owner.value !== null && describeNodeOwner(owner.value),
     ]),
   )
-  return unique(warnings)
+  return unique(compact([...describeFailingStarts(now), findBadRollout(now)?.instead, ...warnings]))
 }
 
 const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends']): string => {

@@ -7,10 +7,10 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
+import { type ClusterNode, hasOldRevision, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, listPartitionRows, type Survey } from '../../model/survey.ts'
 import { projectPodOrdering } from '../../survey/projection.ts'
@@ -22,7 +22,7 @@ import type { BrokerOutage } from './outage.ts'
 
 interface BlockedStatefulSet {
   readonly set: string
-  /** Nodes without a pod that wait for lower ordinals, each with its broker. */
+  /** Nodes whose next pod waits for lower ordinals, each with its broker. */
   readonly members: readonly { readonly member: string; readonly broker: number }[]
   /** The reasons, one a line. */
   readonly because: readonly string[]
@@ -66,7 +66,8 @@ const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): reado
     const node = findBrokerNode(now, broker)
     const set = getNodeStatefulSet(node)
     const blockers = node === undefined ? [] : listBlockingPods(node, all)
-    if (node === undefined || set === null || !hasNoPod(node) || blockers.length === 0) continue
+    if (node === undefined || set === null || !(hasNoPod(node) || hasOldRevision(node)) || blockers.length === 0)
+      continue
     const found = sets.get(set.name) ?? { set: set.name, members: [], because: [] }
     const because = [...found.because, describeBlockedPod(now, node, broker, blockers)]
     sets.set(set.name, { ...found, members: [...found.members, { member: node.name, broker }], because })
@@ -112,11 +113,11 @@ interface RecreateSetsTarget {
   readonly members: readonly string[]
 }
 
-/** A recreated StatefulSet starts every missing pod at once. */
+/** A recreated StatefulSet starts every missing pod at once, and replaces those of an old revision. */
 const listMissingPods = (now: Survey, { members }: RecreateSetsTarget): readonly string[] =>
   members.filter((name) => {
-    const waiting = findNodeByName(now, name)?.waiting
-    return waiting?.known === true && waiting.value?.reason === 'NotCreated'
+    const node = findNodeByName(now, name)
+    return node !== undefined && (isWaitingFor(node, 'NotCreated') || hasOldRevision(node))
   })
 
 const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => ({

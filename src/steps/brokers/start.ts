@@ -3,6 +3,7 @@
 import { omitUndefined } from '../../collections.ts'
 import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
@@ -58,6 +59,7 @@ const describeOtherId = ({ name, id }: ClusterNode, broker: number): string | nu
 export const checkBrokerRejoined = (now: Survey, { broker, member: name, restarts }: FailedBroker): StepProgress => {
   const node = findNodeByName(now, name)
   if (node === undefined || !node.state.known) return { state: 'unknown', detail: `${name} could not be read` }
+  if (needsNewPod(now, node)) return { state: 'not-started', detail: `${name} still has its old revision` }
   if (node.state.value !== 'running') {
     const line = getLastLogSignal(node)
     // The detail also says what the platform waits for, for example a lower ordinal.
@@ -242,7 +244,7 @@ export const startFailedBroker = ({
       const { node, state } = observeNode(now, name) ?? {}
       if (node === undefined) return unknownNodeState(name)
       if (isAutoRestarting(node)) return { nothing: `the platform is starting ${name}` }
-      if (state === 'stopped') {
+      if (state === 'stopped' || needsNewPod(now, node)) {
         const question = findRepairQuestion(now, broker)
         if (continueOnFailure === true && question !== null && hasDiedOfSameCause(from, broker, question))
           return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }

@@ -11,6 +11,7 @@ import {
   oneWriterGuard,
   rightPairGuard,
 } from '../../judgement/guards/pair.ts'
+import { describeRestartedApplications, stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import {
   explainUnseenFence,
   getPair,
@@ -28,7 +29,8 @@ import {
 } from '../../judgement/pair.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { kdr, kdrOn, nameCommand } from '../../model/kdr-command.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { isKnownAs, known, mapKnown, valueOr } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -68,6 +70,15 @@ const explainClosedTarget = (now: Survey): string | null => {
   return explainUnseenFence(now, settings.fence) ?? (fenced.length === 0 ? null : `${joinTruncated(fenced)} is fenced`)
 }
 
+/** A failover must not wait for a platform that is lost, and a move that is taken back has stopped nothing there. */
+const findStoppedSide = ({ kind, source }: PairMove, now: Survey): Survey | null => {
+  const side = getPair(now).source
+  if (source.applications.length === 0 || isCancelling(now)) return null
+  if (kind === 'failover' && !side.applications.known) return null
+  const named = new Set(source.applications.map(({ name }) => name))
+  return { ...side, applications: mapKnown(side.applications, (all) => all.filter(({ name }) => named.has(name))) }
+}
+
 export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step => {
   const { alias, cluster } = move.incoming.target
   const toSwitched = (now: Survey): Partial<PairRecord> | null => {
@@ -97,6 +108,7 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
     aspects: PAIR_ASPECTS,
     guards: [
       rightPairGuard,
+      stillStoppedGuard((now) => findStoppedSide(move, now)),
       oneWriterGuard,
       drainedGuard(() => cut.value().sourceEnds),
       unreadCopiedGuard(() => cut.value().compared),
@@ -136,12 +148,20 @@ const listLatePartitions = (now: Survey): readonly string[] => {
   return cut.filter(isLate).map(formatPartition)
 }
 
+/** Brokers that were only held down count as soon as they start, also before they answer. */
+const isSourceBack = (now: Survey): boolean => {
+  const access = judgeWriteAccess(now, 'source')
+  if (access !== 'unknown' || getPairRecord(now).isSourceClosed) return access === 'open'
+  return filterNodesByRole(getPair(now).source.members, 'broker').some(
+    ({ state }) => isKnownAs(state, 'running') || isKnownAs(state, 'pending'),
+  )
+}
+
 const explainSecondWriter = (now: Survey): string | null => {
   const { from, isPlanned, settings } = getPair(now)
   const late = listLatePartitions(now)
   if (late.length > 0) return `${from.cluster} has got records after the cut, in ${joinTruncated(late)}`
-  const isBack =
-    !isPlanned && !isCancelling(now) && !getPairRecord(now).unfenced && judgeWriteAccess(now, 'source') === 'open'
+  const isBack = !isPlanned && !isCancelling(now) && !getPairRecord(now).unfenced && isSourceBack(now)
   return isBack ? `${from.cluster} is back without a fence; stop it, or run ${kdr('failback', settings.name)}` : null
 }
 
@@ -301,7 +321,10 @@ const listOpenItems = async (
     ? ['TOPIC']
     : listMovedTopics(now).filter((topic) => toTargetTopic(incoming.route, topic) !== topic)
   const lateArchive = lateSaved.valueOrNull()?.archive ?? null
+  const stoppedSide = findStoppedSide(move, now)
+  const restarted = stoppedSide && describeRestartedApplications(stoppedSide)
   return compact([
+    restarted !== null && `${restarted}: make sure that no application uses ${from.cluster}`,
     late.valueOrNull()?.problem,
     lateArchive !== null && `${lateArchive} has those partitions from those offsets on, with the mirror's copies`,
     stranded !== null && describeCopiedAfterCut(stranded),

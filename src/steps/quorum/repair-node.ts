@@ -4,6 +4,7 @@
 import { compact } from '../../collections.ts'
 import { inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
+import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
@@ -195,7 +196,8 @@ const resolveNodeStart = (
   if (repair !== null) return { blocked: repair.because, hint: formatManualRepair(repair) }
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
-  if (observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }
+  if (observed.state !== 'stopped' && !needsNewPod(now, observed.node))
+    return { nothing: `${member} is ${observed.state}` }
   if (isAutoRestarting(observed.node)) return { nothing: `the platform is starting ${member}` }
   if (listScaledAwayVoters(now).has(member)) return { nothing: describeVotelessNode(member) }
   if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(member) }

@@ -10,6 +10,7 @@ import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } from '../../judgement/guards/platform.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
+import { adviseToolPause } from '../../model/node.ts'
 import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
@@ -133,7 +134,7 @@ const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
       if (owner?.known === false)
         return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
       if (owner === undefined || owner.value === null || owner.value.pause === null) continue
-      const instead = `pause that tool during the recovery: ${owner.value.pause}`
+      const instead = adviseToolPause(owner.value)
       return buildForcibleRefusal(
         'OWNER',
         `${name} is managed by ${owner.value.name}, which would scale it up again`,
@@ -178,6 +179,7 @@ export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value
       'Applications that find an empty cluster create its topics with the wrong settings, ' +
       'and write into topics that kdr is restoring.',
     effect: 'stop',
+    recheckOnResume: true,
     aspects: ['applications'],
     guards: [applicationUnmanagedGuard, applicationClaimsGuard],
     budget: { expected: seconds(30), deadline: minutes(10) },

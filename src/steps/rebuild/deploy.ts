@@ -17,6 +17,7 @@ import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { isKnownAs } from '../../model/known.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -25,6 +26,8 @@ interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'
   readonly changes: readonly string[]
   /** Lines in the format of diff, and then what kdr skips. */
   readonly diff: readonly string[]
+  /** The journal of an older kdr lacks them. */
+  readonly followUps: readonly FollowUp[]
 }
 
 /**
@@ -108,13 +111,15 @@ export const buildDeployStep = (
           unknown: `the changes of the deployment could not be read: ${deployment.why}`,
           hint: deployment.hint ?? 'name its files: --deployment PATH',
         }
-      const { source, digest, changes, skipped } = deployment.value
+      const { source, digest, changes, skipped, followUps = [] } = deployment.value
       if (changes.length === 0) {
         const unchecked = skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`
         return { nothing: `the cluster already matches ${source}${unchecked}` }
       }
       const diff = [...changes.flatMap((change) => change.diff), ...(skipped ?? []).map((each) => `skip ${each}`)]
-      return { target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff } }
+      return {
+        target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff, followUps },
+      }
     },
     preview: ({ source, changes, diff }) => ({
       sentence: `apply ${source}: ${plural(changes.length, 'change')}`,
@@ -133,6 +138,7 @@ export const buildDeployStep = (
     },
     expect: projectRebuiltCluster,
     done: checkClusterBuilt,
+    followUps: ({ followUps = [] }) => followUps,
   })
 
 /** Running processes prove nothing. A leader that a majority follows does. */

@@ -11,7 +11,8 @@ import { poll } from '../../../ports/retry.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
-import { readKubeObject } from '../objects.ts'
+import { releaseManagedFields } from '../field-managers.ts'
+import { type KubeManifest, readKubeObject } from '../objects.ts'
 import { isStatefulSetClaim } from '../read/roster.ts'
 import { listObjectEvents } from '../read/snapshot.ts'
 import { listResourcePage } from '../resources.ts'
@@ -214,9 +215,10 @@ const requestClaimSize = async (
     { op: 'test', path: '/metadata/resourceVersion', value: metadata?.resourceVersion },
     { op: 'replace', path: '/spec/resources/requests/storage', value: String(targetBytes) },
   ]
-  await client.call(signal, { verb: 'patch', resource: 'persistentvolumeclaims', name }, (options) =>
+  const grown = await client.call(signal, { verb: 'patch', resource: 'persistentvolumeclaims', name }, (options) =>
     core.patchNamespacedPersistentVolumeClaim({ name, namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
   )
+  await releaseManagedFields(client, () => grown as KubeManifest, signal)
 }
 
 /**

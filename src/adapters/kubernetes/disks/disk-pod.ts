@@ -21,7 +21,15 @@ import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress, podChangedError } from '../pod-writes.ts'
-import { getPodIncarnation, getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
+import {
+  findMainContainer,
+  getPodIncarnation,
+  getPodName,
+  hasPodEnded,
+  podOutcomeUnknownError,
+  pollPod,
+} from '../read/pods.ts'
+import { isStuckOnOldRevision } from '../read/rollouts.ts'
 import {
   buildClaimName,
   type ExpectedPod,
@@ -123,7 +131,8 @@ const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1A
     containers: [
       {
         name: KDR_CONTAINER_NAME,
-        image: container?.image ?? '',
+        // The image of an old revision may be the one that does not exist.
+        image: (isStuckOnOldRevision(entry) ? findMainContainer(getPodTemplate(entry)?.spec) : container)?.image ?? '',
         ...(container && pick(container, ['imagePullPolicy', 'securityContext'])),
         command: ['sh', '-c', `exec sleep ${MAX_LIFETIME_MS / 1000}`],
         resources: { requests: { cpu: '10m', memory: '32Mi' }, limits: { cpu: '500m', memory: '128Mi' } },

@@ -34,6 +34,7 @@ import {
 } from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
+import { findPodRollout } from './rollouts.ts'
 import {
   type ExpectedPod,
   getContainerEnv,
@@ -232,6 +233,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const kubectl = createKubectlFormatter({ ...context.target, namespace })
   const own = getEventsByUid(events, pod?.metadata)
   const repair = findPodRepair({ entry, node: { node, volumes, owner }, snapshot, events: own, kubectl, now })
+  const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, kubectl, now }) : null
   const workload = getPodWorkload(entry, snapshot)
   const set = valueOr(workload, null)
   const deletesClaims = set !== null && (set.deletesClaims.whenScaled || set.deletesClaims.whenDeleted)
@@ -240,6 +242,9 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     roles,
     id,
     ...lifecycle,
+    ...(rollout && { rollout }),
+    // It is not pending: only its replacement will run.
+    ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
     waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
     revives: getRevivalPolicy(entry),
     node,

@@ -1,11 +1,12 @@
 // Which workload recreates a node, and what else manages it: an operator that restarts it in its own way, or a tool
-// that restores what was declared. Reads owner references, labels and annotations only. kdr does not work against such
-// a manager.
+// that restores what was declared. Reads owner references, labels, annotations and field managers. kdr does not work
+// against such a manager.
 import type { V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
+import { findHelmRelease, hasHelmLabels } from '../helm.ts'
 import { getSpecVersion, toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
 import { type ExpectedPod, getOrdinalRange, getPodTemplate } from './roster.ts'
@@ -17,6 +18,7 @@ export interface OwnerChainLink {
   readonly name: string
   readonly labels: Readonly<Record<string, string>>
   readonly annotations: Readonly<Record<string, string>>
+  readonly fieldManagers: readonly string[]
   readonly controller: { readonly kind: string; readonly name: string; readonly apiVersion: string } | null
 }
 
@@ -89,16 +91,26 @@ const detectConfluent: ManagerDetector = (chain, namespace) => {
   }
 }
 
-/** The application's name is in the tracking id, `name:group/kind:namespace/name`, or in the older label. */
+const ARGO_MANAGER_PATTERN = /^argocd-(?:application-)?controller$/
+
+/** Before 3.0, Argo CD tracks by a label that charts set too. Only its field manager tells the two apart. */
+const findArgoInstance = (chain: readonly OwnerChainLink[]): string | undefined => {
+  const synced = chain.find(({ fieldManagers }) => fieldManagers.some((name) => ARGO_MANAGER_PATTERN.test(name)))
+  return synced && (synced.labels['app.kubernetes.io/instance'] ?? 'APPLICATION')
+}
+
+/** The application's name is in the tracking id, `name:group/kind:namespace/name`, or in a label. */
 const detectArgoCd: ManagerDetector = (chain) => {
   const tracked = findAnnotation(chain, 'argocd.argoproj.io/tracking-id')?.split(':')[0]
-  const app = tracked ?? findLabel(chain, 'argocd.argoproj.io/instance')
+  // An application outside Argo CD's namespace is stored as `team_shop`, and argocd takes `team/shop`.
+  const app = (tracked ?? findLabel(chain, 'argocd.argoproj.io/instance') ?? findArgoInstance(chain))?.replace('_', '/')
   if (app === undefined) return null
   return {
     name: 'Argo CD',
     minds: 'spec',
     instead: `change it where ${app} is declared, then: argocd app sync ${app}`,
     pause: `argocd app set ${app} --sync-policy none`,
+    pauseNote: `if an ApplicationSet owns ${app}, turn automated sync off in its template`,
   }
 }
 
@@ -121,10 +133,8 @@ const detectFlux: ManagerDetector = (chain) => {
 /** Helm changes nothing by itself; the next upgrade restores the chart's values. */
 const detectHelm: ManagerDetector = (chain, namespace) => {
   const chart = findLabel(chain, 'helm.sh/chart') ?? findLabel(chain, 'chart')
-  const managed = findLabel(chain, 'app.kubernetes.io/managed-by') === 'Helm' || findLabel(chain, 'heritage') === 'Helm'
-  if (!managed && chart === undefined) return null
-  const release =
-    findAnnotation(chain, 'meta.helm.sh/release-name') ?? findLabel(chain, 'app.kubernetes.io/instance') ?? '<release>'
+  if (!chain.some(hasHelmLabels)) return null
+  const release = compact(chain.map(findHelmRelease)).at(-1) ?? '<release>'
   // Bitnami's labels: name=kafka of its chart kafka-<version>, and its own component names.
   const bitnami =
     /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && findLabel(chain, 'app.kubernetes.io/component') !== undefined
@@ -161,24 +171,37 @@ const detectOtherOperator: ManagerDetector = (chain, namespace) => {
   }
 }
 
-/** Operators come first: who restarts a node matters more than who declared it. */
-const MANAGER_DETECTORS: readonly ManagerDetector[] = [
-  detectStrimzi,
-  detectConfluent,
-  detectOtherOperator,
-  detectArgoCd,
-  detectFlux,
-  detectHelm,
-]
+/**
+ * All tools that act by themselves, as one. The first acts on the workload, and later ones would undo its pause, so
+ * they are paused before it. Helm counts only alone: Argo CD and Flux render charts too.
+ */
+export const combineManagingTools = (found: readonly (ManagingTool | null)[]): ManagingTool | null => {
+  const active = compact(found).filter(({ isPassive }) => !isPassive)
+  const [first] = active
+  if (first === undefined) return compact(found)[0] ?? null
+  const pauses = compact(active.map(({ pause }) => pause)).reverse()
+  const pauseNote = compact(active.map((tool) => tool.pauseNote)).join('; ')
+  return {
+    ...first,
+    name: active.map(({ name }) => name).join(' and '),
+    pause: first.pause === null ? null : pauses.join(' && '),
+    ...(pauseNote !== '' && { pauseNote }),
+  }
+}
+
+/** The tool that deploys an object from its declaration. */
+export const detectDeployingTool: ManagerDetector = (...subject) =>
+  combineManagingTools([detectArgoCd, detectFlux, detectHelm].map((detect) => detect(...subject)))
+
+export const detectKnownOperator: ManagerDetector = (...subject) =>
+  detectStrimzi(...subject) ?? detectConfluent(...subject)
 
 /** Pure. null: only Kubernetes itself manages the node. */
-export const detectManagingTool = (chain: readonly OwnerChainLink[], namespace: string): ManagingTool | null => {
-  for (const detect of MANAGER_DETECTORS) {
-    const owner = detect(chain, namespace)
-    if (owner !== null) return owner
-  }
-  return null
-}
+export const detectManagingTool: ManagerDetector = (...subject) =>
+  combineManagingTools([
+    detectKnownOperator(...subject) ?? detectOtherOperator(...subject),
+    detectDeployingTool(...subject),
+  ])
 
 const UNORDERED_WORKLOAD = { first: 0, ordered: false, deletesClaims: { whenScaled: false, whenDeleted: false } }
 
@@ -238,6 +261,7 @@ export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefine
   name: metadata?.name ?? '',
   labels: metadata?.labels ?? {},
   annotations: metadata?.annotations ?? {},
+  fieldManagers: compact((metadata?.managedFields ?? []).map(({ manager }) => manager)),
   controller: getControllerRef(metadata) ?? null,
 })
 
@@ -247,12 +271,13 @@ export const findPodManagingTool = (
   snapshot: KubeSnapshot,
   namespace: string,
 ): Known<ManagingTool | null> => {
-  const { name, pod, statefulSet, deployment } = entry
+  const { name, pod, statefulSet, deployment, strimzi } = entry
   const template = (pod ?? getPodTemplate(entry))?.metadata
   const chain = compact([
     { ...toOwnerChainLink('Pod', template), name },
     statefulSet !== null && toOwnerChainLink('StatefulSet', statefulSet.metadata),
     deployment !== null && toOwnerChainLink('Deployment', deployment.metadata),
+    ...compact([strimzi?.pool, strimzi?.kafka]).map(({ kind, metadata }) => toOwnerChainLink(kind, metadata)),
   ])
   const found = detectManagingTool(chain, namespace)
   const by = 'labels, annotations and owner references'

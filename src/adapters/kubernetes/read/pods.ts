@@ -13,7 +13,15 @@ import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
 import { asWaitingCode, type WaitingReason } from '../../../model/node.ts'
 import { poll } from '../../../ports/retry.ts'
-import { formatDuration, formatInstant, type Instant, MIB, type Millis, toInstantOrNull } from '../../../units.ts'
+import {
+  formatDuration,
+  formatInstant,
+  type Instant,
+  MIB,
+  type Millis,
+  minutes,
+  toInstantOrNull,
+} from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { nullIfNotFound } from '../objects.ts'
@@ -136,6 +144,21 @@ const toExitStatus = ({ exitCode, signal, reason }: V1ContainerStateTerminated):
 
 const getLastTermination = (status: V1ContainerStatus | undefined): V1ContainerStateTerminated | undefined =>
   status?.state?.terminated ?? status?.lastState?.terminated
+
+/** After a run of this length the kubelet, too, forgets the earlier crashes. */
+const STABLE_RUN_MS = minutes(10)
+
+/** The last exit, if it came soon after the start and the container has not clearly run longer since. */
+export const findEarlyExit = (pod: V1Pod, now: Instant): V1ContainerStateTerminated | null => {
+  const status = getMainContainerStatus(pod)
+  const exit = getLastTermination(status)
+  if (exit === undefined) return null
+  const life = (toInstantOrNull(exit.finishedAt) ?? now) - (toInstantOrNull(exit.startedAt) ?? 0)
+  const uptime = now - (toInstantOrNull(status?.state?.running?.startedAt) ?? now)
+  return life < STABLE_RUN_MS && uptime < life + minutes(1) ? exit : null
+}
+
+export const getPodRevision = (pod: V1Pod): string | undefined => pod.metadata?.labels?.['controller-revision-hash']
 
 /** For a running node, the exit of the run before. The record of an earlier pod is gone with that pod. */
 export const getPodLastExit = (pod: V1Pod): Known<NodeExitStatus | null> => {

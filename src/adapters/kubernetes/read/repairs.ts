@@ -5,19 +5,17 @@ import { compact } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { ClusterNode, ManualRepair } from '../../../model/node.ts'
-import { GIB, type Instant, MIB, minutes, toInstantOrNull } from '../../../units.ts'
+import { GIB, type Instant, MIB } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
 import type { KubectlFormatter } from '../kubectl-commands.ts'
 import { findByName } from '../resources.ts'
 import { describeNotReady } from './placement.ts'
-import { getMainContainerStatus } from './pods.ts'
+import { findEarlyExit, getMainContainerStatus, getPodRevision } from './pods.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 const MIN_LOOP_RESTARTS = 2
-/** After a run of this length the kubelet, too, forgets the earlier crashes. */
-const STABLE_RUN_MS = minutes(10)
 const LOG_RECOVERY_SECONDS = 3600
 const PROBE_KILL_PATTERN = /^Container (\S+) failed (liveness|startup) probe/
 /** By SIGKILL and by SIGTERM. */
@@ -65,13 +63,8 @@ export const findCrashLoopExit = (
   { pod, statefulSet }: ExpectedPod,
   now: Instant,
 ): V1ContainerStateTerminated | null => {
-  const { state, lastState, restartCount = 0 } = (pod && getMainContainerStatus(pod)) ?? {}
-  const exit = state?.terminated ?? lastState?.terminated
-  const isCurrent = statefulSet?.status?.updateRevision === pod?.metadata?.labels?.['controller-revision-hash']
-  if (exit === undefined || statefulSet === null || !isCurrent || restartCount < MIN_LOOP_RESTARTS) return null
-  const life = (toInstantOrNull(exit.finishedAt) ?? now) - (toInstantOrNull(exit.startedAt) ?? 0)
-  const uptime = now - (toInstantOrNull(state?.running?.startedAt) ?? now)
-  return life < STABLE_RUN_MS && uptime < life + minutes(1) ? exit : null
+  if (pod === null || statefulSet === null || statefulSet.status?.updateRevision !== getPodRevision(pod)) return null
+  return (getMainContainerStatus(pod)?.restartCount ?? 0) < MIN_LOOP_RESTARTS ? null : findEarlyExit(pod, now)
 }
 
 interface ContainerRepair extends Pick<ManualRepair, 'cause' | 'because' | 'advice'> {
@@ -142,7 +135,7 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
   return {
     ...found,
     advice:
-      `${advice}, also in your ${owner?.isPassive ? "chart's values" : 'manifests'}. ` +
+      `${advice}, also in your ${owner?.isPassive ? "chart's values (Helm 4 then needs --force-conflicts once)" : 'manifests'}. ` +
       `This command restarts only ${entry.name}; set updateStrategy back once the cluster is healthy`,
     command: compact([
       owner?.pause,

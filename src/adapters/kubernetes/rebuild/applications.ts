@@ -16,7 +16,7 @@ import { deletesClaimsWhenScaled, formatRetainCommand } from '../claim-retention
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
-import { detectManagingTool, toOwnerChainLink } from '../read/owners.ts'
+import { combineManagingTools, detectDeployingTool, detectKnownOperator, toOwnerChainLink } from '../read/owners.ts'
 import { hasPodEnded } from '../read/pods.ts'
 import {
   getPodRoles,
@@ -31,7 +31,7 @@ import {
   getWorkloadResource,
   type KubeWorkloadObject,
   type KubeWorkloadRef,
-  writeAtSpecVersion,
+  updateKubeWorkload,
 } from '../workload-writes.ts'
 import { isClusterWorkload, type ScalableKubeWorkload } from './statefulsets.ts'
 
@@ -110,7 +110,11 @@ const findScalingManager = (
     { ...toOwnerChainLink('Pod', object.spec?.template.metadata), name: '<pod>' },
     toOwnerChainLink(kind, object.metadata),
   ]
-  return detectKeda(workload, scalers, namespace) ?? detectManagingTool(chain, namespace) ?? detectOperator(workload)
+  return combineManagingTools([
+    detectKeda(workload, scalers, namespace),
+    detectKnownOperator(chain, namespace) ?? detectOperator(workload),
+    detectDeployingTool(chain, namespace),
+  ])
 }
 
 const ADDRESS_PATTERN = /([A-Za-z0-9][\w.-]*):(\d{2,5})\b/g
@@ -337,7 +341,11 @@ export const listKubeApplications = async (
       because: 'the configuration names it',
     }),
   )
-  return [...chosen, ...(await Promise.all(others)).flat(), ...listStrimziApplications(own.pods, client.namespace)]
+  return [
+    ...chosen,
+    ...(await Promise.all(others)).flat(),
+    ...(await listStrimziApplications(client, own.pods, signal)),
+  ]
 }
 
 // Scaling a program to 0 records its number of instances on the object, in the same write.
@@ -361,7 +369,7 @@ export const scaleAndAnnotate = async (
   const { apps, namespace } = client
   const { kind, name } = workload
   const spec = change.replicas === null ? null : { replicas: change.replicas }
-  await writeAtSpecVersion(client, workload, spec, signal, async (resourceVersion, now) => {
+  await updateKubeWorkload(client, workload, spec, signal, async (resourceVersion, now) => {
     const annotations = change.annotate(now)
     if (annotations === null) return
     const body = { metadata: { resourceVersion, annotations }, ...(spec && { spec }) }

@@ -4,6 +4,7 @@
 import type { V1Deployment, V1StatefulSet, V1StatefulSetSpec } from '@kubernetes/client-node'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { getKubeStatusBody, type KubeClient } from '../client.ts'
+import { releaseManagedFields } from '../field-managers.ts'
 import { IDENTITY_ANNOTATION } from '../lease.ts'
 import {
   addLastApplied,
@@ -24,7 +25,7 @@ import {
 import type { RoleSelectors } from '../read/roster.ts'
 import { getHeldReplicas, HELD_REPLICAS_ANNOTATION } from './applications.ts'
 import { badDeploymentError } from './manifests.ts'
-import { isClusterWorkload } from './statefulsets.ts'
+import { countFormerPods, isClusterWorkload } from './statefulsets.ts'
 
 interface OpenApiSchema {
   readonly $ref?: string
@@ -254,14 +255,7 @@ interface ScalableManifest extends KubeManifest {
  * Applying a manifest must not start programs that use the cluster: existing ones keep their scale, and
  * new ones start at 0. kdr scales them up later.
  */
-export const keepScaledDown = (
-  manifest: KubeManifest,
-  live: KubeManifest | null,
-  selectors: RoleSelectors,
-): KubeManifest => {
-  if (manifest.kind !== 'Deployment' && manifest.kind !== 'StatefulSet') return manifest
-  if (isClusterWorkload(manifest as V1Deployment | V1StatefulSet, selectors)) return manifest
-  const desired: ScalableManifest = manifest
+const keepScaledDown = (desired: ScalableManifest, live: KubeManifest | null): KubeManifest => {
   const held = live === null ? (desired.spec?.replicas ?? 1) : getHeldReplicas(live)
   const replicas = live === null ? 0 : ((live as ScalableManifest).spec?.replicas ?? 1)
   const annotations = {
@@ -277,6 +271,20 @@ export const keepScaledDown = (
     spec: { ...desired.spec, replicas, ...(policy && { persistentVolumeClaimRetentionPolicy: policy }) },
   }
   return scaledDown
+}
+
+/** The manifest with the scale that a rebuild needs. Without `replicas`, it would leave scaled-down nodes at 0. */
+export const withRebuildScale = async (
+  { client, selectors }: { readonly client: KubeClient; readonly selectors: RoleSelectors },
+  manifest: ScalableManifest,
+  live: ScalableManifest | null,
+  signal: AbortSignal,
+): Promise<ScalableManifest> => {
+  if (manifest.kind !== 'Deployment' && manifest.kind !== 'StatefulSet') return manifest
+  if (!isClusterWorkload(manifest as V1Deployment | V1StatefulSet, selectors)) return keepScaledDown(manifest, live)
+  if (manifest.spec?.replicas != null || live?.spec?.replicas !== 0) return manifest
+  const replicas = await countFormerPods(client, live as V1StatefulSet, signal)
+  return { ...manifest, spec: { ...manifest.spec, replicas } }
 }
 
 /** Written by the API server and by controllers, not by people. */
@@ -362,7 +370,9 @@ export const applyLikeKubectl = async (
   signal: AbortSignal,
 ): Promise<KubeManifest> => {
   try {
-    return await createOrPatch(client, input, dryRun, signal)
+    const stored = await createOrPatch(client, input, dryRun, signal)
+    if (!dryRun) await releaseManagedFields(client, () => stored, signal)
+    return stored
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     // A controller has created the object meanwhile, as it does with the ServiceAccount of a new namespace.

@@ -18,7 +18,7 @@ import { findPodStartFailure } from '../read/pods.ts'
 import { isStatefulSetClaim, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { listResourcePage, listResources } from '../resources.ts'
 import { scaleAndAnnotate } from './applications.ts'
-import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject } from './apply.ts'
+import { applyLikeKubectl, isForbiddenNamespace, readLiveObject, withRebuildScale } from './apply.ts'
 import { createLostNamespace, waitForNamespaceDeletion } from './namespaces.ts'
 import { type KubeRebuildContext, type KubeRebuildSource, planKubeRebuild } from './plan.ts'
 import {
@@ -210,7 +210,7 @@ const applyWithMark = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const live = await readLiveObject(client, manifest, signal)
-  const desired = keepScaledDown(manifest, live, selectors)
+  const desired = await withRebuildScale({ client, selectors }, manifest, live, signal)
   if (manifest.kind !== 'StatefulSet' || !isClusterWorkload(manifest as V1StatefulSet, selectors))
     return void (await applyLikeKubectl(client, { manifest, desired, live }, false, signal))
   const mark = formatRebuildMark(

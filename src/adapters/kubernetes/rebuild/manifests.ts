@@ -218,6 +218,10 @@ const readManifestFile = (file: string): readonly KubeManifest[] => {
   }
 }
 
+/** Helm names the template above each object. A chart need not set any label. */
+export const isHelmOutput = (paths: readonly string[]): boolean =>
+  paths.flatMap(listManifestFiles).some((file) => /^# Source: \S+\/templates\//m.test(decodeText(readFileSync(file))))
+
 /** The API server refuses an object that refers to a missing object of these kinds. */
 const APPLY_STAGES = [
   ['Namespace', 'CustomResourceDefinition'],

@@ -1,9 +1,10 @@
 // What a rebuild of the cluster would create and change: from its manifests, or from its remaining StatefulSets.
 import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
-import { compact } from '../../../collections.ts'
+import { compact, unique } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
+import { adviseHelmAdoption, findHelmRelease, HELM_RELEASE_ANNOTATION, hasHelmLabels } from '../helm.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
 import {
   isKubeJsonObject,
@@ -18,11 +19,11 @@ import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
 import {
   applyLikeKubectl,
   isForbiddenNamespace,
-  keepScaledDown,
   readLiveObject,
   SERVER_METADATA_FIELDS,
+  withRebuildScale,
 } from './apply.ts'
-import { badDeploymentError, groupByApplyStage, readKubeManifests } from './manifests.ts'
+import { badDeploymentError, groupByApplyStage, isHelmOutput, readKubeManifests } from './manifests.ts'
 import { createLostNamespace, listLostNamespaces } from './namespaces.ts'
 import {
   hasRebuildMark,
@@ -225,6 +226,22 @@ const findStoppedServices = (
   return names.length === 0 ? {} : { stoppedServices: { names, advice } }
 }
 
+/** One for each release with objects that Helm will not know as its own. */
+const planHelmAdoptions = (
+  { client }: KubeRebuildContext,
+  files: readonly string[],
+  planned: readonly PlannedManifest[],
+): Pick<DeploymentPlan, 'followUps'> => {
+  const isRendered = isHelmOutput(files)
+  const unowned = planned
+    .filter(({ manifest }) => manifest.kind !== 'Namespace')
+    .map(({ manifest, live = manifest }) => live.metadata)
+    .filter((each) => (isRendered || hasHelmLabels(each)) && !each.annotations?.[HELM_RELEASE_ANNOTATION])
+  if (unowned.length === 0) return {}
+  const releases = unique(compact(unowned.map(findHelmRelease)))
+  return { followUps: (releases.length > 0 ? releases : [undefined]).map((name) => adviseHelmAdoption(client, name)) }
+}
+
 /**
  * `earlier`: what is applied before. A dry run cannot judge an object whose namespace, definition or role is still to
  * come.
@@ -243,7 +260,7 @@ const planManifest = async (
     return { manifest, change: { what, change: live === null ? 'create' : 'change', diff: [] } }
   const result = await applyLikeKubectl(
     client,
-    { manifest, desired: keepScaledDown(manifest, live, selectors), live },
+    { manifest, desired: await withRebuildScale({ client, selectors }, manifest, live, signal), live },
     true,
     signal,
   )
@@ -340,6 +357,7 @@ export const planKubeRebuild = async (
     parts,
     lostNamespaces,
     ...findStoppedServices(context, applied),
+    ...planHelmAdoptions(context, files, applied),
     changes: changes.length === 0 && begun ? [end] : changes,
     ...(skipped.length === 0 ? {} : { skipped }),
     ...(begun ? { begun: true as const } : {}),

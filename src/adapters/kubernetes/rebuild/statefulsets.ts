@@ -3,6 +3,7 @@
 import type { V1Deployment, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { kdr } from '../../../model/kdr-command.ts'
+import { parsePodOrdinal } from '../../../model/node.ts'
 import { formatInstant, hours, type Instant, type Millis, parseInstant } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { getDeclaredReplicas } from '../objects.ts'
@@ -110,6 +111,14 @@ export const listStatefulSetClaims = async (
   return claims.filter(({ metadata }) =>
     statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, metadata?.name ?? '')),
   )
+}
+
+/** Of a StatefulSet at 0: by the peers in its settings, else by its volume claims, else Kubernetes' default. */
+export const countFormerPods = async (client: KubeClient, statefulSet: V1StatefulSet, signal: AbortSignal) => {
+  const peers = listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet))
+  const claims = peers.length > 0 ? [] : await listStatefulSetClaims(client, [statefulSet], signal)
+  const { first } = getOrdinalRange(statefulSet)
+  return Math.max(first, ...peers, ...claims.map(({ metadata }) => parsePodOrdinal(metadata?.name ?? ''))) + 1 - first
 }
 
 /** Also deletes the claim's pod: Kubernetes keeps a claim while a scheduled pod uses it. */

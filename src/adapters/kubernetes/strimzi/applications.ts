@@ -1,10 +1,13 @@
 // Connect and MirrorMaker 2 under Strimzi. Their pods belong to a StrimziPodSet, which only their own resource scales.
 import type { V1Pod } from '@kubernetes/client-node'
 import { groupBy } from '../../../collections.ts'
+import { onCode } from '../../../errors.ts'
 import { known } from '../../../model/known.ts'
 import type { KafkaApplication } from '../../../model/rebuild.ts'
+import type { KubeClient } from '../client.ts'
+import { combineManagingTools, detectDeployingTool, toOwnerChainLink } from '../read/owners.ts'
 import { hasPodEnded, isPodReady } from '../read/pods.ts'
-import { STRIMZI_CLUSTER_LABEL } from './resources.ts'
+import { listStrimziResources, STRIMZI_CLUSTER_LABEL } from './resources.ts'
 
 const getKind = ({ metadata }: V1Pod): string => metadata?.labels?.['strimzi.io/kind']?.toLowerCase() ?? ''
 
@@ -13,21 +16,36 @@ const isWorker = (pod: V1Pod): boolean =>
   pod.metadata?.ownerReferences?.some(({ kind }) => kind === 'StrimziPodSet') === true &&
   !hasPodEnded(pod)
 
-export const listStrimziApplications = (pods: readonly V1Pod[], namespace: string): readonly KafkaApplication[] =>
-  Array.from(
-    groupBy(pods.filter(isWorker), (pod) => `${getKind(pod)}/${pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}`),
-    ([name, own]) => {
-      const pause = `kubectl -n ${namespace} scale ${name} --replicas=0; afterwards scale it back to ${own.length}`
-      return {
-        name,
-        role: 'application',
-        version: '',
-        replicas: own.length,
-        ready: known(own.filter(isPodReady).length, 'Pods'),
-        held: null,
-        because: 'it keeps its data in Kafka',
-        owner: known({ name: 'Strimzi', minds: 'spec', instead: pause, pause }, 'labels and owner references'),
-        isUnscalable: true,
-      }
-    },
+const UNREAD_RESOURCE_NOTE = 'if Argo CD or Flux deploys that resource, pause it first'
+
+/** A tool that deploys the resource would undo its scale-down. */
+const findWorkerTools = async (client: KubeClient, pod: V1Pod, pause: string, signal: AbortSignal) => {
+  const kind = getKind(pod) === 'kafkaconnect' ? 'KafkaConnect' : 'KafkaMirrorMaker2'
+  const all = await listStrimziResources(client, kind, signal).catch(onCode(null, 'forbidden'))
+  const resource = all?.find(({ metadata }) => metadata.name === pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL])
+  return combineManagingTools([
+    { name: 'Strimzi', minds: 'spec', instead: pause, pause, ...(all === null && { pauseNote: UNREAD_RESOURCE_NOTE }) },
+    detectDeployingTool([toOwnerChainLink(kind, (resource ?? pod).metadata)], client.namespace),
+  ])
+}
+
+export const listStrimziApplications = (client: KubeClient, pods: readonly V1Pod[], signal: AbortSignal) =>
+  Promise.all(
+    Array.from(
+      groupBy(pods.filter(isWorker), (pod) => `${getKind(pod)}/${pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}`),
+      async ([name, own]): Promise<KafkaApplication> => {
+        const pause = `kubectl -n ${client.namespace} scale ${name} --replicas=0; afterwards scale it back to ${own.length}`
+        return {
+          name,
+          role: 'application',
+          version: '',
+          replicas: own.length,
+          ready: known(own.filter(isPodReady).length, 'Pods'),
+          held: null,
+          because: 'it keeps its data in Kafka',
+          owner: known(await findWorkerTools(client, own[0] ?? {}, pause, signal), 'labels and owner references'),
+          isUnscalable: true,
+        }
+      },
+    ),
   )

@@ -8,6 +8,7 @@ import { GIB } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { deleteVolumeClaim } from '../disks/delete-claim.ts'
+import { releaseManagedFields } from '../field-managers.ts'
 import { createKubeObject, patchKubeObject } from '../objects.ts'
 import { getPodName } from '../read/pods.ts'
 import { listResourcePage } from '../resources.ts'
@@ -120,7 +121,7 @@ export const findClaimPool = async (client: KubeClient, { metadata }: V1Persiste
   return { pool, size: volume.size ?? '', path: `/spec/storage${at === undefined ? '' : `/volumes/${at}`}/size` }
 }
 
-export const raisePoolSize = (
+export const raisePoolSize = async (
   client: KubeClient,
   { pool, size, path }: NonNullable<Awaited<ReturnType<typeof findClaimPool>>>,
   bytes: number,
@@ -130,5 +131,6 @@ export const raisePoolSize = (
     { op: 'test', path, value: size },
     { op: 'replace', path, value: bytes % GIB === 0 ? `${bytes / GIB}Gi` : String(bytes) },
   ]
-  return patchKubeObject(client, pool, { type: 'json-patch+json', body }, signal, {})
+  const raised = await patchKubeObject(client, pool, { type: 'json-patch+json', body }, signal, {})
+  return releaseManagedFields(client, () => raised, signal)
 }

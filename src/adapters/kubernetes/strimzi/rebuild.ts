@@ -13,6 +13,8 @@ import { poll } from '../../../ports/retry.ts'
 import { type Millis, minutes, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
+import { releaseManagedFields } from '../field-managers.ts'
+import { HELM_RELEASE_ANNOTATION } from '../helm.ts'
 import {
   createKubeObject,
   deleteKubeObject,
@@ -86,7 +88,12 @@ const createSaved = async (
   object: StrimziObject,
   annotations?: Readonly<Record<string, string>>,
 ): Promise<void> => {
-  await createKubeObject(client, toCreatableObject(object, annotations), signal).catch(onCode(null, 'conflict'))
+  const created = await createKubeObject(client, toCreatableObject(object, annotations), signal).catch(
+    onCode(null, 'conflict'),
+  )
+  // There may be thousands of objects, and Argo CD and Flux override conflicts.
+  if (created?.metadata.annotations?.[HELM_RELEASE_ANNOTATION])
+    await releaseManagedFields(client, () => created, signal)
 }
 
 const TOPIC_FINALIZER = 'strimzi.io/topic-operator'

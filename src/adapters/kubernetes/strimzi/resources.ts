@@ -10,6 +10,8 @@ export const STRIMZI_CLUSTER_LABEL = 'strimzi.io/cluster'
 
 const GROUP_BY_KIND = {
   Kafka: 'kafka.strimzi.io',
+  KafkaConnect: 'kafka.strimzi.io',
+  KafkaMirrorMaker2: 'kafka.strimzi.io',
   KafkaNodePool: 'kafka.strimzi.io',
   KafkaTopic: 'kafka.strimzi.io',
   KafkaUser: 'kafka.strimzi.io',

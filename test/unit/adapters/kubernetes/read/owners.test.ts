@@ -7,6 +7,7 @@ const owned = (parts: Partial<OwnerChainLink> & { readonly kind?: string }): Own
   name: 'my-kafka-2',
   labels: {},
   annotations: {},
+  fieldManagers: [],
   controller: null,
   ...parts,
 })
@@ -131,6 +132,26 @@ describe('the owner of a node', () => {
 
   it('is the operator that restarts pods, if a GitOps tool manages them too', () => {
     const labels = { 'strimzi.io/cluster': 'my', 'argocd.argoproj.io/instance': 'streaming' }
-    expect(detectManagingTool([owned({ labels })], 'kafka')?.name).toBe('Strimzi')
+    expect(detectManagingTool([owned({ labels })], 'kafka')).toMatchObject({
+      name: 'Strimzi and Argo CD',
+      minds: 'restart',
+    })
+  })
+
+  it.each([
+    ['argocd-controller', 'shop', 'argocd app set shop --sync-policy none'],
+    ['argocd-application-controller', 'team_shop', 'argocd app set team/shop --sync-policy none'],
+    ['helm', 'shop', undefined],
+  ])('is Argo CD by the instance label only if its field manager is there: %s', (manager, instance, pause) => {
+    const synced = set({ labels: { 'app.kubernetes.io/instance': instance }, fieldManagers: [manager] })
+    expect(detectManagingTool([owned({}), synced], 'kafka')?.pause).toBe(pause)
+  })
+
+  it('is paused after the tool that would undo its pause', () => {
+    const labels = { 'platform.confluent.io/type': 'kafka', 'argocd.argoproj.io/instance': 'streaming' }
+    expect(detectManagingTool([owned({}), set({ labels })], 'kafka')).toMatchObject({
+      pause: expect.stringMatching(/^argocd app set streaming .* && kubectl .*block-reconcile=true$/),
+      pauseNote: expect.stringContaining('ApplicationSet'),
+    })
   })
 })

@@ -1,0 +1,33 @@
+// How Helm marks its objects, and the helm commands that a person would type.
+import type { V1ObjectMeta } from '@kubernetes/client-node'
+import { compact } from '../../collections.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { FollowUp } from '../../model/verdict.ts'
+import type { KubeClient } from './client.ts'
+
+/** Helm adds it when it installs an object, so the output of `helm get manifest` lacks it. */
+export const HELM_RELEASE_ANNOTATION = 'meta.helm.sh/release-name'
+
+type HelmMarks = Pick<V1ObjectMeta, 'labels' | 'annotations'>
+export type HelmTarget = Pick<KubeClient, 'namespace' | 'context' | 'kubeconfig' | 'inCluster'>
+
+export const hasHelmLabels = ({ labels }: HelmMarks): boolean =>
+  [labels?.['app.kubernetes.io/managed-by'], labels?.['heritage']].includes('Helm') ||
+  (labels?.['helm.sh/chart'] ?? labels?.['chart']) !== undefined
+
+export const findHelmRelease = ({ labels, annotations }: HelmMarks): string | undefined =>
+  annotations?.[HELM_RELEASE_ANNOTATION] ?? labels?.['app.kubernetes.io/instance'] ?? labels?.['release']
+
+export const formatHelm = ({ namespace, context, kubeconfig, inCluster }: HelmTarget, command: string): string =>
+  compact([
+    `helm -n ${shellQuote(namespace)}`,
+    !inCluster && `--kube-context ${shellQuote(context)}`,
+    kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`,
+    command,
+  ]).join(' ')
+
+/** Without `--take-ownership`, Helm refuses objects that it has not created: "invalid ownership metadata". */
+export const adviseHelmAdoption = (target: HelmTarget, release = 'RELEASE'): FollowUp => ({
+  text: 'if you deploy with Helm, let it adopt the new objects. Use Helm 3.17 or later, and the old chart version and values',
+  command: formatHelm(target, `upgrade --install ${shellQuote(release)} CHART --values VALUES --take-ownership`),
+})

@@ -1,0 +1,92 @@
+// Compares a pod that cannot start with the revisions of its StatefulSet: a rollout has broken it, or a rollback has left
+// it behind.
+import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { shellQuote } from '../../../model/escaping.ts'
+import { type NodeRollout, parsePodOrdinal } from '../../../model/node.ts'
+import type { Instant } from '../../../units.ts'
+import { formatHelm, HELM_RELEASE_ANNOTATION, type HelmTarget } from '../helm.ts'
+import type { KubectlFormatter } from '../kubectl-commands.ts'
+import { getControllerRef } from '../resources.ts'
+import { detectManagingTool, toOwnerChainLink } from './owners.ts'
+import {
+  findEarlyExit,
+  getMainContainer,
+  getMainContainerStatus,
+  getPodName,
+  getPodRevision,
+  getPodWaitReason,
+  getUnschedulableReason,
+  isPodReady,
+} from './pods.ts'
+import type { ExpectedPod } from './roster.ts'
+
+type StatefulSetPod = Pick<ExpectedPod, 'pod' | 'statefulSet'>
+
+const TEMPLATE_ERROR_PATTERN = /Image|(?:Create|Run)Container\w*Error/
+
+const findStartObstacle = (pod: V1Pod): NodeRollout['obstacle'] => {
+  const unschedulable = getUnschedulableReason(pod)
+  if (unschedulable?.includes('Insufficient')) return { message: unschedulable, isInit: false }
+  const waiting = getPodWaitReason(pod)
+  if (waiting === null) return null
+  const isInit = pod.status?.phase === 'Pending' && ['CrashLoopBackOff', 'Error'].includes(waiting.reason)
+  return isInit || TEMPLATE_ERROR_PATTERN.test(waiting.reason)
+    ? { message: `${waiting.reason}: ${waiting.message}`, isInit }
+    : null
+}
+
+/** undefined: the controller has not seen the last change yet, or a partition keeps the pod out of the rollout. */
+const findWantedRevision = (pod: V1Pod, { metadata, spec, status }: V1StatefulSet): string | undefined => {
+  const first = (spec?.ordinals?.start ?? 0) + (spec?.updateStrategy?.rollingUpdate?.partition ?? 0)
+  const isIncluded = status?.observedGeneration === metadata?.generation && parsePodOrdinal(getPodName(pod)) >= first
+  return isIncluded ? status?.updateRevision : undefined
+}
+
+/** Without a probe, a pod is ready whenever its container runs. */
+const passesProbe = (pod: V1Pod): boolean => isPodReady(pod) && getMainContainer(pod)?.readinessProbe !== undefined
+
+/** null: the pod starts, as far as kdr can see. */
+const findFailingRevision = ({ pod, statefulSet }: StatefulSetPod, now: Instant): NodeRollout['revision'] | null => {
+  if (pod === null || statefulSet === null || pod.metadata?.deletionTimestamp !== undefined) return null
+  const wanted = findWantedRevision(pod, statefulSet)
+  if (wanted === undefined || passesProbe(pod)) return null
+  const revision = getPodRevision(pod) === wanted ? 'new' : 'old'
+  // After a single exit, an old pod may well start again, and its template may be the better one.
+  const hasFailed = revision === 'new' || (getMainContainerStatus(pod)?.restartCount ?? 0) > 0
+  return findStartObstacle(pod) !== null || (hasFailed && findEarlyExit(pod, now) !== null) ? revision : null
+}
+
+export const isStuckOnOldRevision = (entry: StatefulSetPod): boolean => findFailingRevision(entry, Date.now()) === 'old'
+
+/** Under OnDelete, `currentRevision` may never catch up, so only the pods tell. */
+const isRollingOut = ({ metadata, spec, status }: V1StatefulSet, pods: readonly V1Pod[]): boolean =>
+  (spec?.updateStrategy?.type !== 'OnDelete' && status?.currentRevision !== status?.updateRevision) ||
+  pods.some(
+    (pod) => getControllerRef(pod.metadata)?.uid === metadata?.uid && getPodRevision(pod) !== status?.updateRevision,
+  )
+
+interface RolloutContext {
+  readonly pods: readonly V1Pod[]
+  readonly client: HelmTarget
+  readonly kubectl: KubectlFormatter
+  readonly now: Instant
+}
+
+const formatRollback = ({ metadata }: V1StatefulSet, { client, kubectl }: RolloutContext): string => {
+  const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], client.namespace)
+  if (tool?.minds === 'restart') return `undo the last change to the resource of ${tool.name}`
+  if (tool !== null && !tool.isPassive) return tool.instead
+  const release = metadata?.annotations?.[HELM_RELEASE_ANNOTATION]
+  if (release === undefined) return kubectl(`rollout undo statefulset/${metadata?.name}`)
+  const namespace = metadata?.annotations?.['meta.helm.sh/release-namespace'] ?? client.namespace
+  return formatHelm({ ...client, namespace }, `rollback ${shellQuote(release)}`)
+}
+
+export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): NodeRollout | null => {
+  const { pod, statefulSet } = entry
+  const revision = findFailingRevision(entry, context.now)
+  if (pod === null || statefulSet === null || revision === null) return null
+  const found = { revision, obstacle: findStartObstacle(pod) }
+  if (revision === 'old') return { ...found, command: context.kubectl(`delete pod ${getPodName(pod)}`) }
+  return isRollingOut(statefulSet, context.pods) ? { ...found, command: formatRollback(statefulSet, context) } : null
+}

@@ -1,0 +1,73 @@
+// Nodes that exit at every start: their fatal log line, and whether a rollout or a rollback is the cause.
+import { compact } from '../../collections.ts'
+import { valueOr } from '../../model/known.ts'
+import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown } from '../../model/node.ts'
+import type { Survey } from '../../model/survey.ts'
+import { joinTruncatedNames } from '../findings.ts'
+import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
+import { hasQuorum, isBrokerUp } from './status.ts'
+
+/** The broker could not reach the metadata quorum. It can start once the quorum is back. */
+export const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register with the controller quorum/
+
+/** A cause that kdr knows, else the last one: that is the root. undefined: no start has failed. */
+const findFatalLine = ({ signals }: ClusterNode): string | undefined => {
+  const all = valueOr(signals, [])
+  if (all.some(({ kind }) => kind === 'started')) return undefined
+  const causes = all.filter(({ kind }) => kind !== 'log-recovery' && kind !== 'controlled-shutdown')
+  return (causes.findLast(({ kind }) => kind !== 'fatal') ?? causes.at(-1))?.line
+}
+
+/** null: the new revision is not shown to be the cause. A full disk or a lost quorum ends a start of any revision. */
+const findRolloutError = (now: Survey, node: ClusterNode): string | null => {
+  if (node.rollout?.revision !== 'new' || node.repair?.cause === 'machine') return null
+  const { obstacle } = node.rollout
+  // An init container may only be waiting for the quorum.
+  if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
+  const signals = valueOr(node.signals, [])
+  const isRejected = signals.some(({ kind }) => kind === 'bad-configuration')
+  const hasNoOtherCause = signals.every((each) => each.kind === 'fatal' && !NO_QUORUM_PATTERN.test(getFullLine(each)))
+  if (!isRejected && !(hasNoOtherCause && hasQuorum(now))) return null
+  return findFatalLine(node) ?? null
+}
+
+/** Of the first of these nodes that a rollout has broken; null: it has broken none. */
+export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) => {
+  const broken = nodes.filter((node) => findRolloutError(now, node) !== null)
+  const [first] = broken
+  if (first === undefined) return null
+  const set = valueOr(first.workload, null)?.name
+  return {
+    because: `a rollout of StatefulSet ${set} has broken ${joinTruncatedNames(broken)}`,
+    line: findRolloutError(now, first) ?? '',
+    instead: `correct that or roll back now, because every new pod fails in the same way: ${first.rollout?.command}`,
+  }
+}
+
+/** Its container may run at this moment, between two exits. */
+export const needsNewPod = (now: Survey, node: ClusterNode): boolean =>
+  hasOldRevision(node) && !listBrokersOnNodes(now, [node.name]).some((id) => isBrokerUp(now, id))
+
+export const listOldRevisionNodes = (now: Survey): readonly ClusterNode[] =>
+  valueOr(now.members, []).filter((node) => needsNewPod(now, node))
+
+export const describeOldRevision = (nodes: readonly ClusterNode[]): string =>
+  `${joinTruncatedNames(nodes)} cannot start on an old revision of the StatefulSet, and Kubernetes replaces no such pod`
+
+const isCrashLooping = (node: ClusterNode): boolean =>
+  node.rollout !== undefined ||
+  isWaitingFor(node, 'CrashLoopBackOff') ||
+  (node.revives === 'always' && isNodeDown(node) && valueOr(node.restarts, 0) > 0)
+
+/** What a diagnosis and a recovery say about such nodes. `quoted`: a text whose log line is not repeated. */
+export const describeFailingStarts = (now: Survey, quoted = ''): readonly string[] => {
+  const bad = findBadRollout(now)
+  if (bad !== null) return [quoted.includes(bad.line) ? bad.because : `${bad.because}: ${bad.line}`]
+  const old = listOldRevisionNodes(now)
+  const crashing = valueOr(now.members, []).find((node) => isCrashLooping(node) && findFatalLine(node) !== undefined)
+  const line = crashing && findFatalLine(crashing)
+  return compact([
+    old.length > 0 && describeOldRevision(old),
+    line !== undefined && !quoted.includes(line) && `${crashing?.name} exits at its start: ${line}`,
+  ])
+}

@@ -1,0 +1,43 @@
+// Whether the applications that kdr has stopped are still stopped. kdr cannot see that a tool such as Argo CD is paused,
+// and a person may start them too.
+import { unique } from '../../collections.ts'
+import type { Guard } from '../../engine/step.ts'
+import { valueOr } from '../../model/known.ts'
+import { adviseToolPause } from '../../model/node.ts'
+import type { KafkaApplication } from '../../model/rebuild.ts'
+import type { Survey } from '../../model/survey.ts'
+import { joinTruncatedNames, listNames } from '../findings.ts'
+import { buildForcibleRefusal, buildForcibleUnknown } from './platform.ts'
+
+/** The platform keeps kdr's mark until kdr itself starts the application, so this holds across runs. */
+const listRestarted = ({ applications }: Survey): readonly KafkaApplication[] =>
+  valueOr(applications, []).filter(
+    ({ held, replicas, isHoldBroken }) => isHoldBroken || (held !== null && replicas > 0),
+  )
+
+/** null: kdr sees none. */
+export const describeRestartedApplications = (now: Survey): string | null => {
+  const restarted = listRestarted(now)
+  if (restarted.length === 0) return null
+  return `kdr had stopped ${joinTruncatedNames(restarted)}, which a tool or a person has started again`
+}
+
+/** `getSide`: the survey with the applications; null: there is nothing to check. */
+export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guard<unknown> => ({
+  name: 'STOPPED',
+  check: (now) => {
+    const side = getSide(now)
+    if (side === null) return null
+    if (!side.applications.known)
+      return buildForcibleUnknown('STOPPED', `the applications could not be read: ${side.applications.why}`, [])
+    const because = describeRestartedApplications(side)
+    if (because === null) return null
+    const restarted = listRestarted(side)
+    const tools = restarted.flatMap(({ owner }) => valueOr(owner, null) ?? []).filter(({ pause }) => pause !== null)
+    const instead = [
+      ...unique(tools.map(adviseToolPause)),
+      `stop ${joinTruncatedNames(restarted)}, then resume the run`,
+    ]
+    return buildForcibleRefusal('STOPPED', because, listNames(restarted), instead.join('; '))
+  },
+})

@@ -1,0 +1,32 @@
+// Checks during a rebuild that the stopped applications stay stopped: before each load, and after the last one.
+import { decide, isWriteStep, type Step } from '../../engine/step.ts'
+import { describeRestartedApplications, stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
+import { minutes, seconds } from '../../units.ts'
+import { retryWhileUnknown } from '../polling.ts'
+
+export const requireStillStopped = (step: Step): Step =>
+  isWriteStep(step) ? { ...step, guards: [...step.guards, stillStoppedGuard((now) => now)] } : step
+
+/** The records are verified by now, so this does not end the run. */
+export const checkStillStopped = (): Step =>
+  decide<{ readonly problem: string | null }>({
+    id: 'check-still-stopped',
+    title: 'Check that the applications have stayed stopped',
+    why: 'An application that started during the restore has seen only a part of the records.',
+    budget: { expected: seconds(1), deadline: minutes(2) },
+    resolve: (world) =>
+      retryWhileUnknown(
+        world,
+        (now) =>
+          now.applications.known
+            ? { target: { problem: describeRestartedApplications(now) } }
+            : { unknown: `the applications could not be read: ${now.applications.why}` },
+        { aspects: ['applications'] },
+      ),
+    isRoutine: ({ problem }) => problem === null,
+    summary: ({ problem }) => problem ?? 'no application has started early',
+    followUps: ({ problem }) =>
+      problem === null
+        ? []
+        : [{ text: `restart each application that ran during the restore: ${problem}`, command: null }],
+  }).step

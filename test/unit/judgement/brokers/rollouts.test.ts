@@ -1,0 +1,75 @@
+// From the pods of a StatefulSet to the diagnosis, during a bad rollout and after its rollback.
+import type { V1ContainerStatus, V1StatefulSetSpec } from '@kubernetes/client-node'
+import { expect, it } from 'vitest'
+import { findPodRollout } from '../../../../src/adapters/kubernetes/read/rollouts.ts'
+import { classifyFailure } from '../../../../src/judgement/brokers/classify-failure.ts'
+import type { NodeRollout } from '../../../../src/model/node.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { parseLogSignals } from '../../../../src/survey/log-signals.ts'
+import { makePod, makeStatefulSet, STARTED_AT } from '../../../helpers/kubernetes-objects.ts'
+import { asKnown, changeNode, makeHealthySurvey, withDeadBroker } from '../../../helpers/survey.ts'
+
+const LINE = 'org.apache.kafka.common.config.ConfigException: Invalid value 7d for configuration log.retention.hours'
+const EXITED = { terminated: { exitCode: 1, startedAt: STARTED_AT, finishedAt: STARTED_AT } }
+const CRASHING = { state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState: EXITED, restartCount: 3 }
+
+const readRollout = (wanted: string, status: Partial<V1ContainerStatus>, spec: Partial<V1StatefulSetSpec> = {}) => {
+  const pod = makePod({ labels: { 'controller-revision-hash': 'bad' }, ready: false, status })
+  const revisions = { replicas: 3, observedGeneration: 42, currentRevision: 'good', updateRevision: wanted }
+  return findPodRollout(
+    { pod, statefulSet: { ...makeStatefulSet(spec), status: revisions } },
+    {
+      pods: [pod],
+      client: { namespace: 'kafka', context: 'prod', kubeconfig: null, inCluster: false },
+      kubectl: (command) => `kubectl ${command}`,
+      now: STARTED_AT.getTime() + 120_000,
+    },
+  )
+}
+
+const crash = (brokers: readonly number[], rollout: NodeRollout | null, line = LINE) =>
+  brokers.reduce(
+    (survey, id) =>
+      changeNode(withDeadBroker(survey, id), `kafka${id}`, {
+        revives: 'always',
+        restarts: asKnown(3),
+        signals: asKnown(parseLogSignals(['ERROR Exiting Kafka due to fatal exception', line])),
+        ...(rollout && { rollout }),
+      }),
+    makeHealthySurvey(),
+  )
+
+it.each([[[3]], [[2, 3]], [[1, 2, 3]]])('names the rollout that broke %j, from the first exit on', (brokers) => {
+  const survey = crash(brokers, readRollout('bad', { state: EXITED }))
+  const rollback = expect.stringMatching(/kubectl rollout undo statefulset\/kafka$/)
+  expect(diagnoseCluster(survey)).toMatchObject({ because: expect.stringContaining(LINE), next: [], instead: rollback })
+  expect(classifyFailure(survey, 3)).toMatchObject({ because: LINE, instead: rollback })
+})
+
+it.each([
+  ['single-broker', [3]],
+  ['multi-broker', [1, 2, 3]],
+])('names %s after the rollback, and asks for no repair', (scenario, brokers) => {
+  const survey = crash(brokers, readRollout('good', CRASHING))
+  expect(diagnoseCluster(survey).next.slice(0, 2)).toEqual(['recover', scenario])
+  expect(classifyFailure(survey, 3)).toMatchObject({ restart: 'yes', instead: 'kdr replaces the pod' })
+  expect(classifyFailure(survey, 3).confirm).toBeUndefined()
+})
+
+it('quotes the fatal line of a crash loop without a rollout', () => {
+  expect(diagnoseCluster(crash([3], null)).because).toContain(`kafka3 exits at its start: ${LINE}`)
+})
+
+it.each([
+  'java.io.IOException: No space left on device',
+  'KeeperException$NodeExistsException',
+  'ZooKeeperClientTimeoutException',
+])('does not blame the rollout for %s', (line) =>
+  expect(diagnoseCluster(crash([3], readRollout('bad', CRASHING), line)).because).not.toContain('rollout'),
+)
+
+it('leaves an old pod alone that has exited once, runs again, or is below the partition', () => {
+  expect(readRollout('good', { state: EXITED })).toBeNull()
+  expect(readRollout('good', { ...CRASHING, state: { running: { startedAt: STARTED_AT } } })).toBeNull()
+  expect(readRollout('good', CRASHING, { updateStrategy: { rollingUpdate: { partition: 3 } } })).toBeNull()
+})

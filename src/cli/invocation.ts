@@ -9,6 +9,8 @@ import type { Interruption } from './signals.ts'
 import type { GlobalOptions, OutputFormat, Terminal } from './terminal.ts'
 
 export interface Invocation<Options = CommonOptions> {
+  /** The words after `kdr`, as the operator has typed them. */
+  readonly argv?: readonly string[]
   /** Positional arguments, in order; a missing optional one is undefined. */
   readonly args: readonly (string | undefined)[]
   readonly options: Options

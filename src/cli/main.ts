@@ -2,7 +2,7 @@
 import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, type KdrError, usageError } from '../errors.ts'
-import { formatKdrCommand, kdr, setCommandSelection } from '../model/kdr-command.ts'
+import { formatKdrCommand, kdr } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
@@ -15,6 +15,7 @@ import {
   type OutputFormat,
   openTerminal,
   printError,
+  refineSelection,
   registerPublicNames,
   type Terminal,
 } from './terminal.ts'
@@ -110,9 +111,9 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
     terminal = openTerminal(globals, resolveOutputFormat(globals, formats, getCommandPath(command), host.env), host)
     surviveHangUp(host, terminal.interactive)
     const args = command.processedArgs.map(joinArgument)
-    const invocation = { args, options, globals, terminal, env: host.env, interruption, program }
+    const invocation = { argv: argv.slice(2), args, options, globals, terminal, env: host.env, interruption, program }
     registerPublicNames(Object.values(pick(options, ['config', 'deployment'])).flat())
-    setCommandSelection({
+    refineSelection(terminal, {
       ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),
     })

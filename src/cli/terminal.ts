@@ -10,7 +10,14 @@ import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets, type Redactor, UNAMBIGUOUS_SECRET_CHARS } from '../engine/redact.ts'
 import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import { escapeControlChars } from '../model/escaping.ts'
-import { kdr } from '../model/kdr-command.ts'
+import {
+  type CommandSelection,
+  joinTextParts,
+  kdr,
+  spellCommands,
+  splitAtCommands,
+  stripCommandMarks,
+} from '../model/kdr-command.ts'
 import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
@@ -74,7 +81,7 @@ export const stripColours = (text: string): string => replaceColours(text, '')
 const applyColours = (text: string): string => replaceColours(text, '\u001b[$1m')
 
 /** A safe line for a terminal, with kdr's colours. */
-export const toTerminalText = (text: string): string => applyColours(sanitiseText(text))
+export const toTerminalText = (text: string): string => applyColours(sanitiseText(stripCommandMarks(text)))
 
 /** Characters that JSON does not escape and a terminal obeys. */
 const JSON_CONTROL_PATTERN = /[\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g
@@ -138,6 +145,8 @@ export interface Terminal {
   readonly rows: number
   readonly quiet: boolean
   readonly verbose: boolean
+  /** What the operator's command selects. Every printed command gets its flags. */
+  selection?: CommandSelection | undefined
   /** Lines of a result. A line end within a line comes from foreign text and is shown as a blank. */
   out(...lines: readonly string[]): void
   /** Lines of a file that a machine will read. They are never redacted: a known secret in them is an error. */
@@ -150,9 +159,15 @@ export interface Terminal {
   pin(footer: Footer): PinnedFooter
   /** Replaces the last `rows` rows of the screen by a result. */
   redraw(rows: number, lines: readonly string[]): void
+  /** For text that leaves kdr on another way. It also spells commands. */
   readonly redact: Redactor
   /** Hides these values from now on. */
   registerSecrets(secrets: readonly string[]): void
+}
+
+/** For what the running command learns later, such as the cluster that it has found. */
+export const refineSelection = (terminal: Terminal, more: CommandSelection): void => {
+  terminal.selection = { ...terminal.selection, ...more }
 }
 
 type TerminalEnv = Readonly<Record<string, string | undefined>>
@@ -190,12 +205,14 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
   const environment = host.env
   const atTerminal = !isEnvEnabled(environment['CI'])
   register(guessedSecrets, findEnvSecrets(environment))
-  const joinLines = (lines: readonly string[]): string => lines.map((line) => `${toTerminalText(line)}\n`).join('')
+  const spell = (text: string): string => spellCommands(text, terminal.selection)
+  const joinLines = (lines: readonly string[]): string =>
+    lines.map((line) => `${toTerminalText(spell(line))}\n`).join('')
   const screen = new Screen(host, (line) => ({
-    text: toTerminalText(line),
-    width: countColumns(stripColours(sanitiseText(line))),
+    text: toTerminalText(spell(line)),
+    width: countColumns(stripColours(sanitiseText(spell(line)))),
   }))
-  return {
+  const terminal: Terminal = {
     format,
     // Standard input last: Node opens it when it is first asked for.
     interactive: atTerminal && stdout.isTTY === true && stderr.isTTY === true && host.stdin.isTTY === true,
@@ -211,18 +228,20 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     quiet: globals.quiet,
     verbose: globals.verbose,
     out: (...lines) => screen.write(stdout, joinLines(lines)),
-    file: (...lines) => {
+    file: (...given) => {
+      const lines = given.map(spell)
       requireNoSecret(lines)
       screen.write(stdout, lines.map((line) => `${escapeControlChars(line)}\n`).join(''))
     },
     json: (value) =>
-      screen.write(stdout, `${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
+      screen.write(stdout, `${toTerminalJson(mapStrings(value, terminal.redact), format === 'ndjson' ? 0 : 2)}\n`),
     err: (...lines) => screen.write(stderr, joinLines(lines)),
     pin: (footer) => screen.pin(footer),
     redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),
-    redact: redactKnownSecrets,
+    redact: (text, kind) => redactKnownSecrets(spell(text), kind),
     registerSecrets: (secrets) => register(knownSecrets, secrets),
   }
+  return terminal
 }
 
 const BUG_HINT = 'this is a bug in kdr: run again with -v for the stack'
@@ -236,6 +255,15 @@ const getErrorHint = (error: unknown): string | null => {
   if (hasCode(error, 'ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO'))
     return 'free space there, or check who may write there'
   return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT
+}
+
+/** A sentence after a leading command gets its own line, so that the command can be pasted. A pipe belongs to it. */
+const formatErrorHint = (hint: string): readonly string[] => {
+  const [first = '', ...more] = splitAtCommands(hint)
+  const rest = joinTextParts(more).replace(/^[ ,;:.]+/, '')
+  return typeof first === 'string' || rest === '' || rest.startsWith('|')
+    ? [`     next: ${hint}`]
+    : [`     next: ${joinTextParts([first])}`, `           ${rest}`]
 }
 
 /**
@@ -258,7 +286,7 @@ export const printError = (terminal: Terminal, error: unknown): number => {
   }
   const [first = '', ...more] = errorLines(error)
   terminal.err(`kdr: ${first}`, ...more.map((line) => `     ${line}`))
-  if (hint !== null) terminal.err(`     next: ${hint}`)
+  if (hint !== null) terminal.err(...formatErrorHint(hint))
   if (terminal.verbose) for (const line of formatErrorCauses(error)) terminal.err(`     ${line}`)
   return exitCode
 }

@@ -1,14 +1,32 @@
 // What to do after a run. After a refusal, the diagnosis names the next command. A resume is advised alone only where it
 // can end differently: after an interruption, a timeout or missing information, and not twice for the same reason.
 
-import { formatKdrCommand, kdr } from '../model/kdr-command.ts'
+import { compact } from '../collections.ts'
+import { type Advice, isCommandPart, pinAdvice, toAdvice } from '../model/advice.ts'
+import {
+  type AdvisedCommand,
+  formatKdrCommand,
+  joinTextParts,
+  kdr,
+  MACHINE_FLAGS,
+  omitFlags,
+  splitAtCommands,
+  splitShellWords,
+} from '../model/kdr-command.ts'
 import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
 import { isIncomplete } from '../model/verdict.ts'
+import { ApprovalMissingError, joinGrantFlags } from './approval.ts'
 import type { RunContext } from './context.ts'
 import type { RehearsalDeps } from './interaction.ts'
 import type { JudgedRun } from './verdict.ts'
 
-type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'observe' | 'diagnose' | 'interrupt'>
+type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'observe' | 'diagnose' | 'interrupt' | 'typed'>
+
+/** No command of this hint is next. */
+const afterRepair = (hint: string): string => {
+  const parts = splitAtCommands(hint).map((part) => (isCommandPart(part) && part.isNext ? { words: part.words } : part))
+  return `repair the cause above, then ${joinTextParts(parts)}`
+}
 
 const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): string | null => {
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
@@ -16,7 +34,7 @@ const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): strin
   if (failure === null) return resume
   if (past.lastFailure?.key === failure.key && past.lastFailure.kind === failure.kind)
     return `this run has ended like this before: repair the cause above by hand, then ${resume}`
-  return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
+  return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : afterRepair(resume)
 }
 
 const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) => {
@@ -43,11 +61,13 @@ export const adviseAfterRefusal = async (deps: AdviceDeps, hint: string | null):
   if (now === null) return hint ?? kdr('diagnose')
   const { command, isThisRun, byHand } = askDiagnosis(deps, now)
   if (command !== null && !isThisRun) return command
+  // The diagnosis would only lead back to this command.
+  if (isThisRun && hint !== null && toAdvice(hint).command?.words.join() === 'diagnose') return afterRepair(hint)
   if (namesRepair(hint)) return hint
-  return isThisRun ? `repair the cause above, then ${kdr('diagnose')}` : (byHand ?? kdr('diagnose'))
+  return isThisRun ? afterRepair(kdr('diagnose')) : (byHand ?? kdr('diagnose'))
 }
 
-/** The line after `Next:`; null: there is nothing to say. */
+/** The hint of a run; null: there is nothing to say. */
 export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<string | null> => {
   const { deps, world, failure, surveyMemory } = context
   const isSecondFailure = failure?.isSecondFailure === true
@@ -72,5 +92,79 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
   if (isRecovered) return fallback
   if (byHand !== null) return byHand
   if (isSecondFailure) return kdr('diagnose')
-  return isThisRun ? (adviseResume(context, end) ?? `repair the cause above, then ${command}`) : fallback
+  return command !== null ? (adviseResume(context, end) ?? afterRepair(command)) : fallback
+}
+
+const SELECTING_FLAGS = [...MACHINE_FLAGS, '--cluster', '--store', '--timeout', '--deployment', '--output', '-o']
+
+/** `resumed`: the run that this process has resumed. */
+const isOwnCommand = (
+  { scenario, options, typed }: AdviceDeps,
+  { words }: AdvisedCommand,
+  resumed: string | null,
+): boolean => {
+  const advised = omitFlags(words, SELECTING_FLAGS)
+  if (resumed !== null) return ['runs resume', `runs resume ${resumed}`].includes(advised.join(' '))
+  const own = omitFlags(typed?.words ?? [], SELECTING_FLAGS).filter((word) => !['--dry-run', '-n', '-v'].includes(word))
+  // Another flag, as --gone, makes it another command.
+  const isPlainRecovery = advised[0] === 'recover' && omitFlags(advised, ['--broker']).length === 2
+  return advised.join() === own.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
+}
+
+/**
+ * A command never advises itself after its own refusal: steps and guards are shared, and do not know which command
+ * runs them. After a change, the diagnosis may find something new.
+ */
+export const avoidOwnCommand = (deps: AdviceDeps, hint: string | null, run?: RunContext): string | null => {
+  const command = hint === null ? null : toAdvice(hint).command
+  if (hint === null || command === null || !isOwnCommand(deps, command, run?.past.isResumed ? run.past.run : null))
+    return hint
+  return run?.hasActed && command.isNext ? kdr('diagnose') : afterRepair(hint)
+}
+
+interface FinalAdvice {
+  readonly hint: string | null
+  readonly advice: Advice | null
+}
+
+const MAX_LOSS_NOTES = 12
+
+/** Without a terminal no question shows the loss, and the next command accepts it. */
+const noteLosses = ({ journal }: RunContext, { gates }: ApprovalMissingError): void => {
+  const lines = gates.flatMap(({ effect, text }) => (effect === 'lose-data' ? text.map((line) => line.trim()) : []))
+  const more = lines.length - MAX_LOSS_NOTES
+  const shown = compact([
+    ...lines.slice(0, MAX_LOSS_NOTES),
+    more > 0 && `and ${more} more lines, which a terminal shows`,
+  ])
+  for (const line of shown) journal.tryRecord({ type: 'note', text: `to approve: ${line}` })
+}
+
+/** The whole command, with the given and the missing flags. After a change, a new run may find nothing to recover. */
+const adviseApproval = (context: RunContext, error: ApprovalMissingError): FinalAdvice | null => {
+  const { deps, changed, past } = context
+  const words = changed ? ['runs', 'resume', past.run] : deps.typed?.words
+  if (words === undefined) return null
+  noteLosses(context, error)
+  const flags = splitShellWords(joinGrantFlags([...(deps.typed?.grants ?? []), ...error.flags]))
+  const command: AdvisedCommand = { words: [...words, '--non-interactive', ...flags], hasCluster: true }
+  const advice = error.isManual
+    ? { command: null, text: ['do each step after --step by hand (=skip leaves one out), then run ', command] }
+    : { command, text: [command] }
+  return { hint: changed ? joinTextParts(advice.text) : (error.hint ?? null), advice }
+}
+
+/** The last word on the advice of every run. `error` has ended the run early. */
+export const concludeAdvice = (context: RunContext, end: JudgedRun, error: unknown): FinalAdvice => {
+  const { deps, failure } = context
+  const isRefusal =
+    end.outcome === 'refused' ||
+    (end.outcome === 'stopped' && (failure?.kind === 'refused' || failure?.kind === 'blocked'))
+  // A new run is also about the second failure.
+  const own = isRefusal && failure?.isSecondFailure !== true ? avoidOwnCommand(deps, end.hint, context) : end.hint
+  const approval =
+    error instanceof ApprovalMissingError && end.hint === error.hint ? adviseApproval(context, error) : null
+  const { hint, advice } = approval ?? { hint: own, advice: own === null ? null : toAdvice(own) }
+  const isMove = deps.selection?.cluster?.pair !== undefined
+  return { hint, advice: advice !== null && isMove ? pinAdvice(advice, deps.selection) : advice }
 }

@@ -179,17 +179,35 @@ const acceptsAllLosses = ({ losses = [] }: Gate, { acceptLoss }: ApprovalGrants)
   )
 }
 
-/** One error for all missing flags, so that the operator sees them at once. */
-export const approvalMissingError = (flags: readonly string[]): KdrError => {
+/** Each flag once, and one `--allow`. */
+export const joinGrantFlags = (flags: readonly string[]): string => {
   const allow = flags.filter((flag) => flag.startsWith('--allow ')).map((flag) => flag.slice('--allow '.length))
   const others = flags.filter((flag) => !flag.startsWith('--allow '))
-  const all = compact([allow.length > 0 && `--allow ${unique(allow).join(',')}`, ...unique(others)]).join(' ')
-  const manual = all.includes('--step ') ? ' (=done: you have done that step by hand; =skip leaves it out)' : ''
-  return new KdrError(`approval is missing, and there is no terminal to ask for it: ${all}`, {
-    code: 'approval-missing',
-    exit: 'approvalMissing',
-    hint: `run the command in a terminal, or add --non-interactive ${all}${manual}`,
-  })
+  return compact([allow.length > 0 && `--allow ${unique(allow).join(',')}`, ...unique(others)]).join(' ')
+}
+
+/** One error for all missing flags, so that the operator sees them at once. */
+export class ApprovalMissingError extends KdrError {
+  readonly flags: readonly string[]
+  /** The gates that these flags would answer. */
+  readonly gates: readonly Gate[]
+  /** A flag says that a step of the team was done by hand. */
+  readonly isManual: boolean
+
+  constructor(flags: readonly string[], gates: readonly Gate[] = []) {
+    const all = joinGrantFlags(flags)
+    const isManual = flags.some((flag) => flag.startsWith('--step '))
+    const manual = isManual ? ' (=done: you have done that step by hand; =skip leaves it out)' : ''
+    super(`approval is missing, and there is no terminal to ask for it: ${all}`, {
+      code: 'approval-missing',
+      exit: 'approvalMissing',
+      hint: `run the command in a terminal, or add --non-interactive ${all}${manual}`,
+    })
+    const missing = new Set(flags)
+    this.flags = flags
+    this.gates = gates.filter((gate) => gate.optional !== true && gate.flags.some((flag) => missing.has(flag)))
+    this.isManual = isManual
+  }
 }
 
 /** Approves exactly what the flags grant. Throws `approval-missing` for everything else. */
@@ -205,7 +223,7 @@ export const createGrantApprover = (
     const missing = listMissingFlags(gate, grants, cluster)
     if (missing.length > 0 && gate.optional === true)
       return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
-    if (missing.length > 0) throw approvalMissingError(missing)
+    if (missing.length > 0) throw new ApprovalMissingError(missing, [gate])
     return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
   },
 })

@@ -4,6 +4,7 @@ import { pick } from '../collections.ts'
 import { errorMessage, hasCode } from '../errors.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
+import { spellCommands, spellCommandsInJson } from '../model/kdr-command.ts'
 import { type Known, known, unknown } from '../model/known.ts'
 import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
@@ -326,7 +327,8 @@ export class RunContext {
     }
     const saveEvidence: ReadWorld['saveEvidence'] = (name, content) => {
       const isLog = /\.(log|txt)$/.test(name)
-      const clean = deps.redact(typeof content === 'string' ? content : content(), { isLog })
+      const spell = name.endsWith('.json') ? spellCommandsInJson : spellCommands<string>
+      const clean = deps.redact(spell(typeof content === 'string' ? content : content(), deps.selection), { isLog })
       try {
         return recordEvidence(folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
       } catch (error) {

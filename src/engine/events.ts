@@ -1,5 +1,7 @@
 // The events of a run as one stream: the journal stores the durable ones, renderers show all of them, and every report
 // is derived from them. `docs/json.md` documents what scripts may rely on.
+
+import type { Advice } from '../model/advice.ts'
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/node.ts'
@@ -217,6 +219,8 @@ type DurableEntry<Word> =
       readonly lossAccepted?: readonly string[]
       readonly why: string
       readonly hint: string | null
+      /** The hint as data. An older kdr does not write it: `readAdvice` derives it. */
+      readonly advice?: Advice | null
     }
   /** After the end of a drill's run: what the drill found with its own ledger. `problems` is empty if it passed. */
   | {

@@ -2,6 +2,8 @@
 // with a terminal, with flags, or not at all. The engine does not know which.
 
 import type { ExitName } from '../errors.ts'
+import type { Advice } from '../model/advice.ts'
+import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { RunVerdict, SignalName } from '../model/verdict.ts'
 import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
@@ -86,6 +88,14 @@ export interface ApprovalGrants {
   readonly unfenced?: string | undefined
 }
 
+/** The operator's command line, after `kdr`. */
+export interface TypedCommand {
+  /** Without the flags that approve. */
+  readonly words: readonly string[]
+  /** Those flags, each with its value, as a gate names them. */
+  readonly grants: readonly string[]
+}
+
 export interface RehearsalDeps<Options> {
   /** The operator reads the end of this rehearsal: after a refusal, the diagnosis gives the advice. */
   readonly isDryRun?: boolean
@@ -101,6 +111,10 @@ export interface RehearsalDeps<Options> {
   readonly interrupt: InterruptSource
   /** Hides secrets in all text that leaves the engine. */
   readonly redact: Redactor
+  /** For the commands in that text. */
+  readonly selection?: CommandSelection | undefined
+  /** Omitted: no command line has started the run. */
+  readonly typed?: TypedCommand | undefined
   readonly actor: RunActor
   /** Guards that are forced by name: `--force=G1`. */
   readonly force: readonly string[]
@@ -155,6 +169,8 @@ export interface RunResult {
   readonly lossAccepted: readonly string[]
   readonly why: string
   readonly hint: string | null
+  /** The hint as data. */
+  readonly advice?: Advice | null
   /** The last survey, with findings. */
   readonly survey: Survey | null
   readonly finding: ProbeResults

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 import { isPlainObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { kdr } from '../model/kdr-command.ts'
+import { type CommandSelection, kdr, spellCommands } from '../model/kdr-command.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
 import { formatInstant, parseInstant } from '../units.ts'
@@ -56,6 +56,11 @@ const isVerdict = objectWith({
   missedTargets: isStringArray,
   ownSteps: objectWith({ leftOut: isStringArray, notDone: isStringArray }),
 })
+const isCommand = objectWith({ words: isStringArray })
+const isAdvice = objectWith({
+  command: nullable(isCommand),
+  text: arrayOf((part) => isString(part) || isCommand(part)),
+})
 const STEP_FIELDS = { step: isString, key: isString }
 const PAGE_FIELDS = {
   role: isString,
@@ -99,6 +104,7 @@ const RUN_FINISHED_FIELDS: FieldChecks = {
   lossAccepted: optional(isStringArray),
   why: isString,
   hint: nullable(isString),
+  advice: optional(isAdvice),
 }
 
 const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
@@ -255,7 +261,8 @@ const redactExceptNames =
     return PLAIN_NAME_PATTERN.test(text) && hidden < UNAMBIGUOUS_SECRET_CHARS ? text : clean
   }
 
-const redactEntry = (entry: JournalEntry | TransientEntry, redact: (text: string) => string): unknown => {
+const redactEntry = (entry: JournalEntry | TransientEntry, deps: JournalDeps): unknown => {
+  const redact = (text: string): string => deps.redact(spellCommands(text, deps.selection))
   const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
   if ('target' in entry)
     return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
@@ -304,12 +311,13 @@ const parseJournalLine = (text: string): JournalLine | null => {
 interface JournalDeps {
   readonly clock: Clock
   readonly redact: (text: string) => string
+  readonly selection?: CommandSelection | undefined
   readonly events: EventSink
   /** Throws `lock-lost`: a process that has lost its lock must not write into the journal of the run that took over. */
   readonly check: () => void
 }
 
-/** Writes entries to disk, then shows them. All text is redacted here. */
+/** Writes entries to disk, then shows them. All text is redacted here, and its commands are spelt. */
 export class Journal {
   readonly #file: JournalFile
   /** The path that error messages show. */
@@ -333,7 +341,7 @@ export class Journal {
   record(entry: JournalEntry): void {
     this.#deps.check()
     const at = formatInstant(this.#deps.clock.now())
-    const clean = redactEntry(entry, this.#deps.redact) as JournalEntry
+    const clean = redactEntry(entry, this.#deps) as JournalEntry
     const text = JSON.stringify({ v: 1, seq: this.#seq, prev: this.#prev, at, ...clean })
     try {
       this.#file.append(text)
@@ -378,8 +386,8 @@ export class Journal {
 
   /** Shows an entry that is not journalled. */
   show(entry: TransientEntry | JournalEntry): void {
-    const { events, clock, redact } = this.#deps
-    events({ at: formatInstant(clock.now()), ...(redactEntry(entry, redact) as TransientEntry) } as RunEvent)
+    const { events, clock } = this.#deps
+    events({ at: formatInstant(clock.now()), ...(redactEntry(entry, this.#deps) as TransientEntry) } as RunEvent)
   }
 
   close(): void {

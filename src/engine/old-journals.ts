@@ -1,7 +1,9 @@
-// Journals of an older kdr have no verdict and no shortfalls. This file derives them from sentences and reports, and is
-// the only one that may. Its patterns describe stored files: they do not follow today's wording.
+// Journals of an older kdr have no verdict, shortfalls or advice. This file derives them from sentences and reports, and
+// is the only one that may. Its patterns describe stored files: they do not follow today's wording.
 import { compact, isPlainObject } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
+import { type Advice, toAdvice } from '../model/advice.ts'
+import { joinTextParts, MACHINE_FLAGS, omitFlags, splitShellWords } from '../model/kdr-command.ts'
 import { buildVerdict, type RunVerdict, type Shortfall, type SignalName, shortfall } from '../model/verdict.ts'
 import type { RunEvent } from './events.ts'
 
@@ -71,6 +73,25 @@ export const readRunEnd = <End extends EventOf<'run.finished'>>(
     verdict: { ...verdict, cause: 'incomplete' },
   }
 }
+
+/** Matches `kdr diagnose --config 'a b'`, but not `kdr backup list`: only these commands are read or printed again. */
+const COMMAND_PATTERN = new RegExp(
+  String.raw`\bkdr ((?:diagnose|doctor|recover (?:topic [\w.-]*\w|(?!topic)[a-z-]+)|runs [a-z]+ \d[\w-]+)` +
+    String.raw`(?: --follow| --dry-run| -v| --[a-z-]+ (?:[\w.,:/@=-]*[\w/]|(?:'[^']*'|\\')+))*)(?=[,;:.)]*(?: (?!-)|$))`,
+  'g',
+)
+
+/** `forReader`: an old command loses the flags of its writer, which may name paths of another machine. */
+export const markStoredCommands = (hint: string, forReader = true): string =>
+  hint.replace(COMMAND_PATTERN, (_, line: string) => {
+    const words = splitShellWords(line)
+    return joinTextParts([forReader ? { words: omitFlags(words, MACHINE_FLAGS) } : { words, hasCluster: true }])
+  })
+
+export const readAdvice = (
+  { advice, hint }: Pick<EventOf<'run.finished'>, 'advice' | 'hint'>,
+  forReader = false,
+): Advice | null => advice ?? (hint === null ? null : toAdvice(markStoredCommands(hint, forReader)))
 
 export const readNoteKind = ({ kind, text }: EventOf<'note'>): EventOf<'note'>['kind'] => {
   if (kind !== undefined) return kind

@@ -2,13 +2,14 @@
 // continues with the state that the step expects. So it reaches the last step and shows every gate, command and
 // refusal. It has no write ports, so nothing here can act.
 import { EXIT_CODES } from '../errors.ts'
-import { kdr } from '../model/kdr-command.ts'
+import { toAdvice } from '../model/advice.ts'
+import { kdr, spellCommands } from '../model/kdr-command.ts'
 import { nameNextCommand, type Survey } from '../model/survey.ts'
 import { buildVerdict } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
-import { adviseAfterRefusal } from './advice.ts'
+import { adviseAfterRefusal, avoidOwnCommand } from './advice.ts'
 import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
 import { buildReadPreview, buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
 import type { JournalEntry, RunEvent, TransientEntry } from './events.ts'
@@ -81,7 +82,7 @@ export const rehearse = async <Options>(
   const show: RehearsalState['show'] = (entry) =>
     deps.events({
       at: formatInstant(deps.ports.clock.now()),
-      ...(mapStrings(entry, deps.redact) as JournalEntry),
+      ...(mapStrings(entry, (text) => deps.redact(spellCommands(text, deps.selection))) as JournalEntry),
     } as RunEvent)
   const rehearsal: RehearsalState = {
     deps,
@@ -116,7 +117,10 @@ export const rehearse = async <Options>(
   const { outcome, exit, message: why, hint: own, verdict } = judgeRehearsal(rehearsal)
   // After an assumed failure, the diagnosis would name the recovery of nodes that are healthy.
   const hint =
-    deps.isDryRun && outcome === 'refused' && !deps.assumesFailure ? await adviseAfterRefusal(deps, own) : own
+    deps.isDryRun && outcome === 'refused' && !deps.assumesFailure
+      ? avoidOwnCommand(deps, await adviseAfterRefusal(deps, own))
+      : own
+  const advice = hint === null ? null : toAdvice(hint)
   if (deps.isDryRun) showSummary(rehearsal)
   show({
     type: 'run.finished',
@@ -126,19 +130,19 @@ export const rehearse = async <Options>(
     ...NOT_MEASURED,
     why,
     hint,
+    advice,
     verdict,
   })
   return {
     run: 'dry-run',
     outcome,
     exit,
-    why,
-    hint,
-    verdict,
+    ...spellCommands({ why, hint, verdict }, deps.selection),
+    advice,
     ...NOT_MEASURED,
     survey: memory.last,
     finding: {},
-    gates: changes.map(({ gate }) => gate),
+    gates: changes.map(({ gate }) => spellCommands(gate, deps.selection)),
     changes,
     endsAt,
     lacksData,

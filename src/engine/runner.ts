@@ -5,15 +5,15 @@ import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { splitChecksum, withChecksum } from '../model/formats/checksum.ts'
-import { kdr, nameCommand } from '../model/kdr-command.ts'
+import { joinTextParts, kdr, nameCommand, spellCommands } from '../model/kdr-command.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { poll } from '../ports/retry.ts'
 import type { HeldLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, formatInstant, type Millis } from '../units.ts'
-import { adviseAfterRun } from './advice.ts'
-import { approvalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
+import { adviseAfterRun, concludeAdvice } from './advice.ts'
+import { ApprovalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
@@ -320,7 +320,8 @@ const runLocked = async (
   await undoTemporaryChanges(context)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
-  const { exit, examined, ...shared } = { run: folder.id, ...ended }
+  const advised = concludeAdvice(context, ended, thrown?.error)
+  const { exit, examined, ...shared } = spellCommands({ run: folder.id, ...ended, ...advised }, deps.selection)
   recordRunFinished(journal, { type: 'run.finished', ...shared, examined, exitCode: EXIT_CODES[exit].code })
   await pager?.close()
   journal.close()
@@ -328,7 +329,7 @@ const runLocked = async (
   if (thrown !== null && exit === 'failed' && !(thrown.error instanceof RunHalt || thrown.error instanceof KdrError))
     throw thrown.error
   const { last: survey, finding } = context.surveyMemory
-  return { ...shared, exit, survey, finding, gates: context.gates }
+  return { ...shared, exit, survey, finding, gates: spellCommands(context.gates, deps.selection) }
 }
 
 /** Shows how a run ended, even if the journal can no longer be written. */
@@ -351,9 +352,9 @@ const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<voi
   if (approver.missingFlags === undefined) return
   const plan = await rehearseWithRetry(deps, journal)
   if (plan.outcome === 'refused' || plan.outcome === 'unknown')
-    throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint, plan.verdict)
+    throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.advice && joinTextParts(plan.advice.text), plan.verdict)
   const missing = approver.missingFlags(plan.gates)
-  if (missing.length > 0) throw approvalMissingError(missing)
+  if (missing.length > 0) throw new ApprovalMissingError(missing, plan.gates)
 }
 
 /**

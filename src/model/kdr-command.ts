@@ -1,6 +1,7 @@
-// The commands that kdr advises, and their one printer. It adds the flags that select this process's cluster,
-// configuration, store and timeout, so that a command can be pasted as it is: without them it would work on the default
-// cluster. The command line sets the selection. It changes only how advice is spelt, never what is advised.
+// The commands that kdr advises. A text carries the words of each between two marks, as it carries colours, and knows
+// nothing of the operator's command line. Whatever prints or stores the text spells the commands: it adds the flags that
+// select the cluster, configuration, store and timeout. Without them, a command would work on the default cluster.
+import { isPlainObject } from '../collections.ts'
 import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { shellQuote } from './escaping.ts'
 import { isUnknownBecause, type Known } from './known.ts'
@@ -88,17 +89,16 @@ export interface CommandSelection {
   readonly timeout?: Millis | undefined
 }
 
-/** One for the whole process, as its command line is. null: no command runs. */
-let selection: CommandSelection | null = null
-
-export const setCommandSelection = (given: CommandSelection | null): void => {
-  selection = given
+export interface AdvisedCommand {
+  /** Those after `kdr`. */
+  readonly words: readonly string[]
+  /** The words name their own cluster, as one side of a pair. */
+  readonly hasCluster?: true
+  /** The operator can run it at once, although a sentence stands before it. */
+  readonly isNext?: true
 }
 
-/** For what the running command learns later, such as the cluster that it has found. */
-export const refineCommandSelection = (more: CommandSelection): void => {
-  selection &&= { ...selection, ...more }
-}
+export type TextPart = string | AdvisedCommand
 
 const findSelectors = (words: readonly string[]): readonly Selector[] => {
   const table: Readonly<Record<string, readonly Selector[]>> = COMMAND_SELECTORS
@@ -107,6 +107,13 @@ const findSelectors = (words: readonly string[]): readonly Selector[] => {
 
 /** They cannot stand beside `--cluster`. */
 const LOCATING_FLAGS = ['--bootstrap', '--namespace', '--context', '--project']
+
+/** They say how one machine reaches the cluster. */
+export const MACHINE_FLAGS = [...LOCATING_FLAGS, '--release', '--kafka-user', '--command-config', '--config']
+
+/** Without these flags and their values. */
+export const omitFlags = (words: readonly string[], flags: readonly string[]): readonly string[] =>
+  words.filter((word, at) => !flags.includes(word.replace(/=.*/s, '')) && !flags.includes(words[at - 1] ?? ''))
 
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
@@ -125,7 +132,8 @@ const formatTimeout = (timeout: Millis): string =>
  * The words with the selection, for JSON. No words stay none. The selected cluster replaces a `--cluster` among them: a
  * survey knows only the platform's name for it. Their other flags win over the selection.
  */
-export const addSelection = (words: readonly string[], cluster = selection?.cluster): readonly string[] => {
+export const addSelection = (words: readonly string[], selection: CommandSelection | undefined): readonly string[] => {
+  const cluster = selection?.cluster
   const selectors = findSelectors(words)
   const clusterFlags = cluster === undefined ? [] : listClusterFlags(words, cluster)
   const at = clusterFlags.length === 0 ? -1 : words.indexOf('--cluster')
@@ -141,21 +149,100 @@ export const addSelection = (words: readonly string[], cluster = selection?.clus
   ]
 }
 
-/** The shell line for words that are data, as those of a diagnosis. */
-export const formatKdrCommand = (words: readonly string[], cluster?: SelectedCluster): string =>
-  ['kdr', ...addSelection(words, cluster)].map(shellQuote).join(' ')
+/** Beyond 2 min, more time is no longer the likely cure. */
+const LONGER_TIMEOUTS = [seconds(30), minutes(2)]
 
-/** The shell line of a command. Call it inside a function: while modules load, nothing is selected yet. */
+const chooseLongerTimeout = (current: Millis = 0): readonly string[] => {
+  const longer = LONGER_TIMEOUTS.find((each) => each > current)
+  return longer === undefined ? ['doctor'] : ['diagnose', '--timeout', formatTimeout(longer)]
+}
+
+/** All words of a command, as this operator has to type them. */
+export const resolveCommand = (
+  { words, hasCluster }: AdvisedCommand,
+  selection?: CommandSelection,
+): readonly string[] =>
+  addSelection(
+    words.join() === chooseLongerTimeout().join() ? chooseLongerTimeout(selection?.timeout) : words,
+    hasCluster ? { ...selection, cluster: { name: undefined, config: selection?.cluster?.config } } : selection,
+  )
+
+const toShellLine = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
+
+export const spellCommand = (command: AdvisedCommand, selection?: CommandSelection): string =>
+  toShellLine(resolveCommand(command, selection))
+
+// The marks are noncharacters, which Unicode keeps for the internal use of a program. The words between them are quoted
+// as for a shell, so that secrets in them are still found.
+
+const MARKS = { begin: '\ufdd2', beginNext: '\ufdd3', end: '\ufdd4', endWithCluster: '\ufdd5' } as const
+const MARK_PATTERN = /[\ufdd2-\ufdd5]/g
+const MARKED_SOURCE = '[\ufdd2\ufdd3]kdr[^\ufdd2-\ufdd5]*[\ufdd4\ufdd5]'
+const MARKED_PATTERN = new RegExp(`(${MARKED_SOURCE})`, 'g')
+const ARGUMENT_SOURCE = String.raw`(?:'[^']*'|\\'|[^\s'])+`
+const ARGUMENT_PATTERN = new RegExp(ARGUMENT_SOURCE, 'g')
+
+/** Leaves each command without the selection. For a text that is cut within a command, or only measured. */
+export const stripCommandMarks = (text: string): string => text.replace(MARK_PATTERN, '')
+
+const encodeCommand = ({ words, hasCluster, isNext }: AdvisedCommand): string =>
+  (isNext ? MARKS.beginNext : MARKS.begin) +
+  stripCommandMarks(toShellLine(words)) +
+  (hasCluster ? MARKS.endWithCluster : MARKS.end)
+
+/** The reverse of `shellQuote`, for a whole line. */
+export const splitShellWords = (line: string): readonly string[] =>
+  (line.match(ARGUMENT_PATTERN) ?? []).map((word) => word.replace(/'([^']*)'|\\(')/g, '$1$2'))
+
+const decodeCommand = (marked: string): AdvisedCommand => ({
+  words: splitShellWords(marked.slice(1, -1)).slice(1),
+  ...(marked.endsWith(MARKS.endWithCluster) && { hasCluster: true }),
+  ...(marked.startsWith(MARKS.beginNext) && { isNext: true }),
+})
+
+export const splitAtCommands = (text: string): readonly TextPart[] =>
+  text
+    .split(MARKED_PATTERN)
+    .map((part, at) => (at % 2 === 0 ? part : decodeCommand(part)))
+    .filter((part) => part !== '')
+
+export const joinTextParts = (parts: readonly TextPart[]): string =>
+  parts.map((part) => (typeof part === 'string' ? part : encodeCommand(part))).join('')
+
+/** A text, or every text of a plain value, with shell lines for its commands. Do this before it is escaped or cut. */
+export const spellCommands = <T>(value: T, selection?: CommandSelection): T => {
+  if (typeof value === 'string')
+    return value.replace(MARKED_PATTERN, (marked) => spellCommand(decodeCommand(marked), selection)) as T
+  if (Array.isArray(value)) return value.map((item) => spellCommands(item, selection)) as T
+  if (!isPlainObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return value
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, spellCommands(item, selection)])) as T
+}
+
+/** The same for a text that is JSON. */
+export const spellCommandsInJson = (json: string, selection?: CommandSelection): string =>
+  json.search(MARK_PATTERN) < 0
+    ? json
+    : json.replace(/"(?:[^"\\\n]|\\.)*"/g, (text) =>
+        text.search(MARK_PATTERN) < 0 ? text : JSON.stringify(spellCommands(JSON.parse(text), selection)),
+      )
+
+/** A command for a text, from words that are data, as those of a diagnosis. */
+export const formatKdrCommand = (words: readonly string[], cluster?: SelectedCluster): string =>
+  cluster === undefined
+    ? encodeCommand({ words })
+    : encodeCommand({ words: addSelection(words, { cluster: { ...cluster, config: undefined } }), hasCluster: true })
+
+/** A command for a text. Advice that begins with one has it as its `Next:`. */
 export const kdr = (...command: KdrCommand): string => formatKdrCommand(command.map(String))
 
 /** The same for a cluster that need not be the selected one, as a side of a pair. */
 export const kdrOn = (name: string, ...command: KdrCommand): string => formatKdrCommand(command.map(String), { name })
 
-/** After a timeout. Beyond 2 min, more time is no longer the likely cure. */
-export const adviseLongerTimeout = (): string => {
-  const longer = [seconds(30), minutes(2)].find((each) => each > (selection?.timeout ?? 0))
-  return longer === undefined ? kdr('doctor') : kdr('diagnose', '--timeout', formatTimeout(longer))
-}
+/** The `Next:` of advice that begins with a sentence. It must need no repair and no decision before it. */
+export const kdrNext = (...command: KdrCommand): string => encodeCommand({ words: command.map(String), isNext: true })
+
+/** After a timeout. It is spelt with more time than the operator has given. */
+export const adviseLongerTimeout = (): string => formatKdrCommand(chooseLongerTimeout())
 
 /** For a value that a step needs and kdr could not read. */
 export const adviseOnUnknown = (unread: Known<unknown> & { readonly known: false }): string =>
@@ -164,10 +251,9 @@ export const adviseOnUnknown = (unread: Known<unknown> & { readonly known: false
 /** For a text that speaks of a command and does not advise it. */
 export const nameCommand = (path: CommandPath): string => `kdr ${path}`
 
-const ARGUMENT_SOURCE = String.raw`(?:'[^']*'|\\'|[^\s'])+`
-/** A command with its label, as `Next:`, and up to its last flag; or else one word. */
+/** A command with its label, up to its end mark or, once it is spelt, its last flag; or else one word. */
 const UNBREAKABLE_PATTERN = new RegExp(
-  String.raw`(?<=^| )(?:(?:^\w+: +)?\S*kdr (?:${Object.keys(COMMAND_SELECTORS).join('|')})(?: ${ARGUMENT_SOURCE}(?<![,;:.])){0,2}?` +
+  String.raw`(?<=^| )(?:(?:^\w+: +)?\S*${MARKED_SOURCE}|(?:^\w+: +)?\S*kdr (?:${Object.keys(COMMAND_SELECTORS).join('|')})(?: ${ARGUMENT_SOURCE}(?<![,;:.])){0,2}?` +
     `(?: --?[a-z][a-z-]*(?: (?!-)${ARGUMENT_SOURCE})?)+)?[^ ]*`,
   'g',
 )

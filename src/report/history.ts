@@ -4,6 +4,7 @@ import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
 import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
+import { toAdvice } from '../model/advice.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { toSharedIdentity } from '../model/node.ts'
 import { isIncomplete } from '../model/verdict.ts'
@@ -44,9 +45,9 @@ const findRunEnd = (
   if (last?.type !== 'run.finished') return null
   const end = readRunEnd(last, lines)
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
-  return started?.platform === 'simulated' && last.hint !== null
-    ? { ...end, hint: kdr('drill', started.scenario, '--simulated') }
-    : end
+  if (started?.platform !== 'simulated' || last.hint === null) return end
+  const hint = kdr('drill', started.scenario, '--simulated')
+  return { ...end, hint, advice: toAdvice(hint) }
 }
 
 /** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */

@@ -187,9 +187,9 @@ const assignNamedBrokers = (now: Survey, { broker, gone }: RecoveryOptions): Sur
   assignBrokersToIdlessNodes(now, broker === null ? gone : [broker])
 
 const isCommandOf =
-  (id: string) =>
+  ({ id, aliases = [] }: Scenario) =>
   (words: readonly string[], { broker }: RecoveryOptions): boolean =>
-    words[1] === id &&
+    [id, ...aliases].some((name) => name === words[1]) &&
     (broker === null || !words.includes('--broker') || words[words.indexOf('--broker') + 1] === `${broker}`)
 
 /** The runbook that the engine runs. */
@@ -209,7 +209,7 @@ export const loadRunbook = async (
     ...(rebuildQuery && { rebuildQuery }),
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers }),
-    ...(!subject && { isOwnCommand: isCommandOf(id), restoresData: rebuilds === true }),
+    ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true }),
     steps,
   }
 }

@@ -117,7 +117,7 @@ const followNext = async (running: RunningDeployment, flags: readonly string[]):
     expect(commands, `still not recovered: next is kdr ${next.join(' ')}`).toBeLessThan(MAX_COMMANDS)
     let result = await runKdr(running, addAnswers(running, next))
     // kdr recreates an ordered StatefulSet, without its pods and claims, and asks for that before any change.
-    if (running.hasOrderedPods && /^Next: .* add --non-interactive --allow delete$/m.test(result.out))
+    if (running.hasOrderedPods && /^Next: kdr .* --allow \S*\bdelete\b/m.test(result.out))
       result = await runKdr(running, [...next, ...grantRecovery(running.cluster, 'delete')])
     next = readNextCommand(expectExit(result, 0, `kdr ${next.join(' ')}`))
   }

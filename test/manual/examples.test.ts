@@ -1,7 +1,6 @@
 // The manual's examples show what kdr prints today. `npm run docs:examples` rewrites them.
 import path from 'node:path'
-import { beforeAll, expect, it } from 'vitest'
-import { setCommandSelection } from '../../src/model/kdr-command.ts'
+import { expect, it } from 'vitest'
 import { EXAMPLES } from './examples.ts'
 import { MANUAL_PAGES, PROJECT_ROOT, readPage } from './pages.ts'
 
@@ -14,9 +13,6 @@ const maskMeasurements = (text: string): string => text.replaceAll(/\s+/g, ' ').
 
 const listExamples = (page: string): readonly string[] =>
   Array.from(readPage(page).matchAll(BLOCK_PATTERN), ([, , name = '']) => name)
-
-// Test files share their modules, and an earlier one may have selected a cluster.
-beforeAll(() => setCommandSelection(null))
 
 it('shows every example once', () => {
   expect(MANUAL_PAGES.flatMap(listExamples).sort()).toEqual(Object.keys(EXAMPLES).sort())

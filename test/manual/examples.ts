@@ -13,7 +13,7 @@ import { printDoctorReport } from '../../src/cli/commands/doctor/doctor.ts'
 import { formatReadiness } from '../../src/cli/commands/readiness/readiness.ts'
 import { formatChallenge, formatChange, formatPlan } from '../../src/cli/output/question.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
-import { loadTextStyle, wrapText } from '../../src/cli/output/text.ts'
+import { loadTextStyle } from '../../src/cli/output/text.ts'
 import { createPairReporter } from '../../src/cli/run/pair.ts'
 import type { RunResultReport } from '../../src/cli/run/session.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
@@ -21,6 +21,7 @@ import type { Approver, RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { ExitName } from '../../src/errors.ts'
 import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
@@ -75,9 +76,10 @@ const showRun = async <Options>(deps: RunDeps<Options>, { exit, shows, report }:
   const ending = formatRunEnding(
     events.findLast((event) => event.type === 'run.finished')!,
     events.find((event) => event.type === 'run.started')!,
-  ).flatMap((line) => wrapText(line, COLUMNS, '', '  '))
+    { columns: COLUMNS },
+  )
   const all = [...lines, OMITTED, ...(report?.lines() ?? []), '', ...ending]
-  return all.filter((line, at) => line !== '' || all[at - 1] !== OMITTED)
+  return spellCommands(all).filter((line, at) => line !== '' || all[at - 1] !== OMITTED)
 }
 
 const breakCluster = async (fault: Fault, simulation = openSimulation()): Promise<Simulation> => {

@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import type { Invocation } from '../../src/cli/invocation.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
-import { wrapText } from '../../src/cli/output/text.ts'
 import { resolveScenario, validateScenarioFlags } from '../../src/cli/run/scenario.ts'
 import { selectCluster } from '../../src/cli/wiring/select-cluster.ts'
 import { mapStrings } from '../../src/engine/journal-values.ts'
@@ -15,13 +14,12 @@ import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { inspect } from '../../src/engine/step.ts'
 import { onKdrError } from '../../src/errors.ts'
-import { COMMAND_SELECTORS } from '../../src/model/kdr-command.ts'
+import { COMMAND_SELECTORS, stripCommandMarks } from '../../src/model/kdr-command.ts'
 import { getFaultRecipe } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { parseCommand } from '../helpers/advised-command.ts'
-import { selectForTest } from '../helpers/selection.ts'
 import { composeRebuild, openBackedUpCluster } from './complete-loss-setup.ts'
 import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
 import { type ComposedRun, composeRun, makeGrantApprover, openSimulation } from './harness.ts'
@@ -80,10 +78,15 @@ const expectGoodAdvice = async (
 ) => {
   const { outcome, hint, why } = await (isDryRun ? rehearse({ ...deps, isDryRun }) : executeRun(deps))
   const started = events.find((event) => event.type === 'run.started') ?? null
-  const ending = events.flatMap((event) => (event.type === 'run.finished' ? formatRunEnding(event, started) : []))
-  await expectCommandsToSelect(cluster, [events, ending.map((line) => wrapText(line, 80))])
+  const ending = events.flatMap((event) =>
+    event.type === 'run.finished' ? formatRunEnding(event, started, { columns: 80, selection: deps.selection }) : [],
+  )
+  await expectCommandsToSelect(cluster, [events, ending])
+  const [, pasted] = ending.flatMap((line) => /^Next: kdr (.*)/.exec(line) ?? [])
+  if (pasted !== undefined) await parseCommand(pasted.split(' '))
+  expect(stripCommandMarks(JSON.stringify(events))).toBe(JSON.stringify(events))
   if (outcome !== 'refused' || events.some((event) => event.type === 'run.finished' && event.exitCode === 4)) return
-  const { next, command } = await readDiagnosisView(simulation)
+  const { next, command } = await readDiagnosisView(simulation, deps.selection)
   if (next[0] !== 'recover') return
   if (next[1] === deps.scenario.id) expect(hint, why).not.toBe(command)
   else expect(hint, why).toBe(command)
@@ -93,21 +96,22 @@ describe.each([
   ['zookeeper', { name: 'staging' }],
   ['kraft', { name: 'shop', flags: ['--project', 'shop'] }],
 ] as const)('%s, selected as %j', (mode, cluster) => {
+  const selection = { cluster, config, store, timeout }
   const open = () => openSimulation({ mode, registries: 2, partitions: 3 })
   const faults = open().faults.supported.filter((fault) => getFaultRecipe(fault).hits !== 'data')
 
   it.each([...faults.entries()])('fault %i, %s', async (row, fault) => {
-    selectForTest({ cluster, config, store, timeout })
     const simulation = open()
     // A cluster that cannot have the fault stays healthy, and is refused too.
     await simulation.faults.inject(fault, {}, NO_ABORT).catch(onKdrError(NO_ABORT, () => {}))
     await simulation.clock.sleep(seconds(30))
-    const view = await readDiagnosisView(simulation)
+    const view = await readDiagnosisView(simulation, selection)
     const json = [view.instead, view.next.length > 0 && `kdr ${view.next.join(' ')}`, view.diagnosis.incidents]
     await expectCommandsToSelect(cluster.name, [json, await formatScreen(view), await formatScreen(view, true)])
     for (const [column, entry] of RECOVERIES.entries()) {
       if ((row + column) % EVERY_NTH !== 0) continue
       const given = {
+        selection,
         scenario: await loadRunbook(entry),
         approver: makeGrantApprover('simulated'),
         pace: { poll: seconds(10), heartbeat: seconds(60) },
@@ -117,12 +121,11 @@ describe.each([
   })
 
   it('complete-loss with one broker down', async () => {
-    selectForTest({ cluster, config, store, timeout })
     const loss = await openBackedUpCluster({ mode })
     await loss.simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
     await loss.simulation.clock.sleep(seconds(30))
     const { deps, events } = composeRebuild(loss, {}, { approver: makeGrantApprover('simulated') })
-    const { hint } = await executeRun(deps)
+    const { hint } = await executeRun({ ...deps, selection })
     expect(JSON.stringify(events)).not.toContain('recover multi-broker')
     expect(hint).toMatch(/^kdr recover single-broker --broker 2 /)
     await expectCommandsToSelect(cluster.name, events)

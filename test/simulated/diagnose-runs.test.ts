@@ -8,7 +8,6 @@ import { createDrillApprover } from '../../src/engine/approval.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { hours, seconds } from '../../src/units.ts'
-import { selectForTest } from '../helpers/selection.ts'
 import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
 import { runCommand } from './follow-next.ts'
 import { composeRealRun, openSimulation } from './harness.ts'
@@ -128,8 +127,7 @@ it('leaves it to the operator whether a run on another host has ended', async ()
   const held = await simulation.lock.inspect(survey.target)
   const now = simulation.clock.now()
   const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey.target, now)
-  selectForTest({ config: 'my.yaml' })
-  const cluster = { cluster: 'prod', hasPlatform: true }
+  const cluster = { cluster: 'prod', hasPlatform: true, selection: { config: 'my.yaml' } }
   expect(buildDiagnosisView(cluster, survey, diagnosis, open && adviseWithRun(diagnosis, open, now))).toMatchObject({
     next: [],
     instead: expect.stringMatching(

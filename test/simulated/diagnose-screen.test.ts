@@ -222,7 +222,7 @@ describe('one story', () => {
       Do not:  restart any other broker until this one is repaired
       By hand: renew the certificate of broker 3, then restart with:
                kdr recover single-broker --broker 3 --cluster simulated
-      Next:    do the above, then run kdr diagnose again"
+      Next:    do the above, then run kdr diagnose"
     `)
   })
 

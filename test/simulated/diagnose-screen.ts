@@ -3,6 +3,7 @@ import { adviseWithRun, findOpenRun } from '../../src/cli/commands/diagnose/open
 import { formatDiagnosis } from '../../src/cli/commands/diagnose/screen.ts'
 import { buildDiagnosisView, type DiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
+import type { CommandSelection } from '../../src/model/kdr-command.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { composeRun } from './harness.ts'
@@ -11,12 +12,12 @@ import type { Simulation } from './simulation.ts'
 const NO_ABORT = new AbortController().signal
 
 /** As a process of its own. */
-export const readDiagnosisView = async (world: Simulation): Promise<DiagnosisView> => {
+export const readDiagnosisView = async (world: Simulation, selection?: CommandSelection): Promise<DiagnosisView> => {
   const simulation = world.beside()
   const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
   const [diagnosis, now] = [diagnoseCluster(survey), simulation.clock.now()]
   const run = findOpenRun(simulation.store, await simulation.lock.inspect(survey.target), survey.target, now)
-  const cluster = { cluster: survey.target.cluster, config: undefined, hasPlatform: true }
+  const cluster = { cluster: survey.target.cluster, selection, hasPlatform: true }
   return buildDiagnosisView(cluster, survey, diagnosis, run && adviseWithRun(diagnosis, run, now))
 }
 

@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
+import { kdr } from '../../src/model/kdr-command.ts'
 import { unknown, unknownBecause } from '../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
@@ -59,7 +60,7 @@ it('waits once for a broker that stays silent, and advises a longer timeout', as
     {
       verdict: 'unknown',
       because: expect.stringContaining('is registered, but gave no answer'),
-      instead: 'kdr diagnose --timeout 30s',
+      instead: kdr('diagnose', '--timeout', '30s'),
     },
   )
 })
@@ -137,7 +138,7 @@ it('waits for running brokers that are all slow', async () => {
 
 it.each([
   [5, { verdict: 'single-broker' }],
-  [60, { verdict: 'unknown', instead: 'kdr diagnose --timeout 30s' }],
+  [60, { verdict: 'unknown', instead: kdr('diagnose', '--timeout', '30s') }],
 ])('waits for the election after the death of a controller: %i s', async (length, expected) => {
   const simulation = openSimulation(COMBINED)
   await simulation.faults.inject('kill-broker', { broker: 3 }, signal)

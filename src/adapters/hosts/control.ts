@@ -2,7 +2,7 @@
 // the service has not restarted since the survey.
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import type { NodeRef } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { findKafkaLogsDir } from '../log-dir/cleaner-log.ts'
@@ -79,7 +79,7 @@ const START_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}${SYSTEMCTL_FUNCTIONS}ctl reset-f
 if [ -z "$i" ]; then ctl start $3; elif may restart $3; then ctl restart $3; else ctl stop $3 && ctl start $3; fi`
 
 export const hostNodeChangedError = (name: string): KdrError =>
-  refusedChangeError(`${name} has changed since kdr checked it`, `look again: ${kdr('diagnose')}`, 'member-changed')
+  refusedChangeError(`${name} has changed since kdr checked it`, `look again: ${kdrNext('diagnose')}`, 'member-changed')
 
 /** `node` must be freshly read. The host itself checks that nothing has changed between that read and the command. */
 const runUnitScript = async (

@@ -2,7 +2,7 @@
 import { compact } from '../../collections.ts'
 import { errorCode, errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { type CommandSelection, kdr, spellCommands } from '../../model/kdr-command.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { postViaProxy } from '../http/proxy.ts'
@@ -147,10 +147,8 @@ const encodeMailHeader = (text: string): string => {
   return words.map((word) => `=?UTF-8?B?${Buffer.from(word).toString('base64')}?=`).join('\r\n ')
 }
 
-const sendMail = (to: readonly string[], page: PageMessage, signal: AbortSignal): Promise<void> => {
-  const text = Buffer.from(`${formatBody(page)}\n`)
-    .toString('base64')
-    .replaceAll(/.{76}/g, '$&\r\n')
+const sendMail = (to: readonly string[], page: PageMessage, body: string, signal: AbortSignal): Promise<void> => {
+  const text = Buffer.from(`${body}\n`).toString('base64').replaceAll(/.{76}/g, '$&\r\n')
   const lines = [
     `To: ${to.join(', ')}`,
     `Subject: ${encodeMailHeader(formatSubject(page))}`,
@@ -207,12 +205,11 @@ const HTML_PATTERN = /^\s*<(?:!doctype html|html)/i
 
 const postToChannel = async (
   channel: HttpChannel,
-  page: PageMessage,
+  { url, json, headers }: PageRequest,
   env: ProgramEnv,
   signal: AbortSignal,
 ): Promise<void> => {
   const code = 'page-failed'
-  const { url, json, headers } = buildRequest(channel, page)
   const request = { url, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(json) }
   const response = await postViaProxy(request, { env, signal, code }).catch((cause: unknown) => {
     // A timeout here is a network error, so it is transient. A program's timeout is not: the program may have sent the
@@ -230,6 +227,7 @@ const postToChannel = async (
 export const openChannelNotifier = (
   { patience: answerTimeout, levels }: NotifierSettings,
   env: ProgramEnv,
+  selection?: CommandSelection,
 ): Notifier => {
   const getChannel = (level: number, index: number): NotifierChannel => {
     const channel = levels[level]?.channels[index]
@@ -242,9 +240,9 @@ export const openChannelNotifier = (
     keepsAlerts: (level, index) => 'key' in getChannel(level, index),
     send: async (level, index, page, signal) => {
       const channel = getChannel(level, index)
-      if (channel.kind === 'email') await sendMail(channel.to, page, signal)
+      if (channel.kind === 'email') await sendMail(channel.to, page, spellCommands(formatBody(page), selection), signal)
       else if (channel.kind === 'command') await pipeToProgram(channel.command, `${JSON.stringify(page)}\n`, signal)
-      else await postToChannel(channel, page, env, signal)
+      else await postToChannel(channel, spellCommands(buildRequest(channel, page), selection), env, signal)
     },
   }
 }

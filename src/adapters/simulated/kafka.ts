@@ -4,7 +4,7 @@ import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
 import { ALLOW_EVERYONE_KEY } from '../../model/contents.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdrNext } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
   formatPartition,
@@ -134,7 +134,7 @@ const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   if (leader === null)
     throw new KdrError('no controller of the quorum leads', {
       code: 'no-quorum-leader',
-      hint: `see ${kdr('diagnose')}`,
+      hint: `see ${kdrNext('diagnose')}`,
     })
   const end = emptied
     ? countIdleRecords(cluster.time.now() - emptiedAt)
@@ -163,7 +163,7 @@ const connectToController = (cluster: SimCluster, controllers: readonly string[]
   const { leader, nodes } = cluster.ensemble
   const found = nodes.find((node) => controllers.includes(node.address) && isActiveInQuorum(node))
   if (found === undefined || leader === null)
-    throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: `see ${kdr('diagnose')}` })
+    throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: `see ${kdrNext('diagnose')}` })
   return found
 }
 

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, JournalFile, LockHolder, RunFolder, RunLock, RunStore } from '../../ports/run-store.ts'
 import type { InputFileReader } from '../../ports/world.ts'
@@ -71,7 +71,7 @@ export const createSimRunStore = (runs: Map<string, SimStoredRun>, life: Process
   find: (id) => {
     life.throwIfKilled()
     const run = runs.get(id)
-    if (run === undefined) throw usageError(`there is no run ${id}`, `see ${kdr('runs', 'list')}`, 'run-not-found')
+    if (run === undefined) throw usageError(`there is no run ${id}`, `see ${kdrNext('runs', 'list')}`, 'run-not-found')
     return createRunFolder(id, run, life)
   },
   // Run ids begin with their time, so their order is the runs' order.

@@ -3,7 +3,7 @@
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/formats/zookeeper-data.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdrNext } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { applyChroot } from '../zookeeper/open-zookeeper.ts'
@@ -219,7 +219,10 @@ const waitForSession = async (cluster: SimCluster, signal: AbortSignal): Promise
   if (cluster.ensemble.serving) return
   await waitForClientTimeout(cluster, signal)
   if (!cluster.ensemble.serving)
-    throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: `see ${kdr('diagnose')}` })
+    throw new KdrError('no ZooKeeper server serves', {
+      code: 'zookeeper-unreachable',
+      hint: `see ${kdrNext('diagnose')}`,
+    })
 }
 
 const toZNode = (node: SimZnode): ZNode =>

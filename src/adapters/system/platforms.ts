@@ -5,7 +5,7 @@ import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { parseFolderTopic } from '../../model/disks.ts'
 import { addBootstrapArgs } from '../../model/kafka-tools.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdrNext } from '../../model/kdr-command.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus, NodeRole, NodeVolume } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
@@ -40,7 +40,7 @@ const formatChange = (name: string, was: string | null, now: string | null): str
   `${name} has changed since kdr checked it: it was ${was ?? 'not running'} and is ${now ?? 'not running'}`
 
 export const nodeUidChangedError = ({ name, uid }: NodeRef, now: string | null): KdrError =>
-  refusedChangeError(formatChange(name, uid, now), `Look again: ${kdr('diagnose')}`, 'member-changed')
+  refusedChangeError(formatChange(name, uid, now), `Look again: ${kdrNext('diagnose')}`, 'member-changed')
 
 export type SurveyedApplication = Pick<KafkaApplication, 'name' | 'version'>
 

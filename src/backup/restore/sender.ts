@@ -4,7 +4,7 @@
 
 import { KdrError } from '../../errors.ts'
 import { patchForProduce } from '../../model/batches/rewrite.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { DEFAULT_STORE_RETRY_TIMEOUT_MS } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -325,7 +325,7 @@ const loadStallError = (sender: PartitionSender, leader: number): KdrError => {
   const duration = formatDuration(LOAD_STALL_TIMEOUT_MS)
   return new KdrError(`${partition} has stored no batch for ${duration}: ${sender.lastError}`, {
     code: 'load-stuck',
-    hint: `run ${kdr('diagnose')}; the loaded records stay, and the same command continues from there`,
+    hint: `run ${kdrNext('diagnose')}; the loaded records stay, and the same command continues from there`,
   })
 }
 

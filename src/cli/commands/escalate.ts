@@ -205,7 +205,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     actor,
     options: null,
   } as const
-  const journal = openCommandJournal(localState, terminal.redact, () => {}, start)
+  const journal = openCommandJournal(localState, terminal, () => {}, start)
   const sender = { invocation, clock, notifier, journal }
   const results = await Promise.all(
     calls.map((call) => placeCall(sender, call, page, formatAlertKey(id, levels.indexOf(call.level) + 1))),

@@ -285,6 +285,7 @@ const prepareRunbook = <O>(
     diagnose: diagnoseCluster,
     interrupt: interruption,
     redact: terminal.redact,
+    selection: terminal.selection,
     force: [],
   }
   return { deps, view: { scenario, parts, previews, gates, subject: undefined } }

@@ -3,12 +3,12 @@
 // without kdr.
 import process from 'node:process'
 import type { Gate } from '../../engine/events.ts'
+import { markStoredCommands } from '../../engine/old-journals.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { EXIT_CODES, type ExitName, errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import type { JobRunner, WorkerEvent } from '../../ports/workers.ts'
-import { reprintStoredAdvice } from '../../report/stored-advice.ts'
 import { type Millis, minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
@@ -54,7 +54,7 @@ const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessa
     ? new KdrError(String(message), {
         code: String(code) as ErrorCode,
         exit: toExitName(exitCode),
-        ...(typeof hint === 'string' ? { hint: reprintStoredAdvice(hint) ?? hint } : {}),
+        ...(typeof hint === 'string' ? { hint: markStoredCommands(hint) } : {}),
       })
     : null
 

@@ -56,7 +56,7 @@ const openJobJournal = ({ terminal, interruption }: Invocation, localState: Loca
     cluster,
   }
   const began = clock.monotonic()
-  const journal = openCommandJournal(localState, terminal.redact, interruption.watch, {
+  const journal = openCommandJournal(localState, terminal, interruption.watch, {
     ...about,
     options: { job, follow },
     mode,

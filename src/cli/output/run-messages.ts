@@ -1,11 +1,12 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
-import { readRunEnd } from '../../engine/old-journals.ts'
+import { readAdvice, readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
+import { toAdvice } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, spellCommands } from '../../model/kdr-command.ts'
 import { isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
@@ -21,7 +22,8 @@ import {
 } from '../../report/journal-summary.ts'
 import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
 import { formatDuration, type Millis, plural } from '../../units.ts'
-import { joinWithLimit } from './text.ts'
+import { type AdviceLayout, formatNext } from './next.ts'
+import { joinWithLimit, wrapText } from './text.ts'
 
 export type RunEventOfType<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 
@@ -254,21 +256,25 @@ export const formatRunVerdict = (
   ])
 }
 
-/** The verdict, and the next command. */
+/** The verdict and the next command, as lines that must not be wrapped again. */
 export const formatRunEnding = (
   finished: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
+  layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
 ): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
   const kind = started === null ? 'recovery' : getRunKind(started)
   const isMeasured = started !== null && !dryRun && hasObjectives(kind)
-  const next = finished.hint ?? (isMeasured ? formatUsualNext(finished, started) : null)
+  const next = readAdvice(finished) ?? (isMeasured ? toAdvice(formatUsualNext(finished, started)) : null)
   const isReportNext = isMeasured && finished.hint === null && isRunFinal(finished)
-  return compact([
+  const verdict = compact([
     ...formatRunVerdict(finished, started),
     !dryRun && !isReportNext && finished.run !== '' && `Record: ${kdr('runs', 'show', finished.run)}`,
-    next !== null && `Next: ${next}`,
   ])
+  return [
+    ...spellCommands(verdict, layout.selection).flatMap((line) => wrapText(line, layout.columns, '', '  ')),
+    ...(next === null ? [] : formatNext(next, layout)),
+  ]
 }
 
 /** `asks y/N` or `asks to type "kafka2"`, with the flags that grant the effect. */

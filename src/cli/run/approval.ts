@@ -1,6 +1,8 @@
 // Who approves the effects of a run: the flags (--allow, --confirm, --accept-loss, --force), or the operator, whom kdr
 // asks before an effect and after a failure. At a terminal, flags answer only y/N questions. Enter, n, Ctrl-D and a
 // closed terminal mean No; Ctrl-C interrupts.
+
+import { compact } from '../../collections.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { ALL_PARTITIONS, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import type { Gate } from '../../engine/events.ts'
@@ -13,11 +15,13 @@ import type {
   FailurePrompt,
   GateAnswer,
   PlannedChange,
+  TypedCommand,
 } from '../../engine/interaction.ts'
 import type { Effect } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { findGuardId, GUARDS } from '../../model/guards.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, omitFlags } from '../../model/kdr-command.ts'
 import { plural } from '../../units.ts'
 import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
@@ -50,6 +54,27 @@ export const parseGrants = ({
   acceptLoss: acceptLoss.flatMap(parseAcceptLossFlag),
   unfenced,
 })
+
+export const readTypedCommand = (
+  { argv, options }: SessionInvocation,
+  allow: readonly Effect[] = [],
+): TypedCommand | undefined => {
+  const valuesByFlag = {
+    '--allow': allow,
+    '--confirm': compact([options.confirm]),
+    '--accept-loss': options.acceptLoss ?? [],
+    '--unfenced': compact([options.unfenced]),
+    '--force': options.force ?? [],
+    // A retry was meant for one attempt.
+    '--step': (options.step ?? []).flatMap(([id, answer]) => (answer === 'retry' ? [] : `${id}=${answer}`)),
+  }
+  return (
+    argv && {
+      words: omitFlags(argv, Object.keys(valuesByFlag)).filter((word) => word !== '--non-interactive'),
+      grants: Object.entries(valuesByFlag).flatMap(([flag, all]) => all.map((value) => `${flag} ${shellQuote(value)}`)),
+    }
+  )
+}
 
 /**
  * The guards that --force names. Throws `usageError` for an unknown guard. The engine rejects the flag for a guard that

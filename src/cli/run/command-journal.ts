@@ -3,6 +3,7 @@
 import type { EventSink, JournalOutcome } from '../../engine/events.ts'
 import { Journal } from '../../engine/journal.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
+import { pinAdvice, toAdvice } from '../../model/advice.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import { buildVerdict } from '../../model/verdict.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -47,12 +48,12 @@ export const createCommandRunId = (clock: Clock, scenario: string): string =>
 /** Throws `run-store-unwritable`, `journal-failed`: the command must then change nothing. */
 export const openCommandJournal = (
   { store, clock }: LocalState,
-  redact: Terminal['redact'],
+  { redact, selection }: Pick<Terminal, 'redact' | 'selection'>,
   events: EventSink,
   start: CommandRunStart,
 ): CommandJournal => {
   const { run, scenario, title, cluster, planDigest = '', ...how } = start
-  const journal = new Journal(store.create(run), { clock, redact, events, check: () => {} })
+  const journal = new Journal(store.create(run), { clock, redact, selection, events, check: () => {} })
   const noTargets = { rtoTargetSeconds: 0, rpoTargetRecords: 0, pastRunsSeconds: [], fence: 0 }
   journal.record({
     type: 'run.started',
@@ -95,6 +96,7 @@ export const openCommandJournal = (
         rpoRecords: null,
         why,
         hint,
+        advice: hint === null ? null : pinAdvice(toAdvice(hint), selection),
         verdict: buildVerdict({ detail: why }),
       })
       journal.close()

@@ -9,7 +9,6 @@ import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, errorMessage, hasCode } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { getPair, getPairRecord, judgeWriteAccess, listMovedTopics, type WriteAccess } from '../../judgement/pair.ts'
-import { refineCommandSelection } from '../../model/kdr-command.ts'
 import type { PairRunKind, PairSettings } from '../../model/pair/pair.ts'
 import type { Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -24,6 +23,7 @@ import { createPairObserver } from '../../survey/pair/observe-pair.ts'
 import { plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatLabelledValues } from '../output/text.ts'
+import { refineSelection } from '../terminal.ts'
 import { findBackupStore } from '../wiring/backup-store.ts'
 import { withClusterName } from '../wiring/cluster-names.ts'
 import { openPair, type PairWorld } from '../wiring/pair.ts'
@@ -159,7 +159,9 @@ export const withPairRun = async <T>(
   }
   const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
   const target = kind === 'failback' ? primary : standby
-  refineCommandSelection({ cluster: { name: target.cluster, pair: name, config: invocation.globals.config } })
+  refineSelection(invocation.terminal, {
+    cluster: { name: target.cluster, pair: name, config: invocation.globals.config },
+  })
   const configured = Object.entries(run.world.settings.thresholds).filter(([, value]) => value !== undefined)
   const thresholds = { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) }
   try {

@@ -3,6 +3,7 @@
 import { Writable } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { stripVTControlCharacters } from 'node:util'
+import { spellCommands } from '../../model/kdr-command.ts'
 import { type TextStyle, wrapText } from '../output/text.ts'
 import { listenForKeys } from '../output/watch.ts'
 import type { PinnedFooter } from '../screen.ts'
@@ -98,7 +99,8 @@ export class TerminalPrompt {
   }
 
   wrap(text: string): readonly string[] {
-    return wrapText(text, this.#deps.terminal.columns, '  ')
+    const { columns, selection } = this.#deps.terminal
+    return wrapText(spellCommands(text, selection), columns, '  ')
   }
 
   /** The answer, or null at end of input. Throws the interrupt's reason on Ctrl-C or a signal. */

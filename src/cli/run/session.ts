@@ -40,6 +40,7 @@ import {
   describeIgnoredGrants,
   parseForcedGuards,
   parseGrants,
+  readTypedCommand,
   type SessionInvocation,
   STOP_ON_FAILURE,
 } from './approval.ts'
@@ -154,7 +155,8 @@ export const openRunSession = async (
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
-      for (const line of [...calls, '', ...formatRunEnding(end, started)]) printWrapped(terminal, line, 'out')
+      for (const line of calls) printWrapped(terminal, line, 'out')
+      printLines(terminal, ['', ...formatRunEnding(end, started, terminal)])
     }
     return result.exit
   }
@@ -206,6 +208,8 @@ export const buildRehearsalDeps = <Options>(
   events: session.events,
   interrupt: invocation.interruption,
   redact: invocation.terminal.redact,
+  selection: invocation.terminal.selection,
+  typed: readTypedCommand(invocation),
   actor: session.localState.actor,
   force: parseForcedGuards(invocation),
   ownSteps: {
@@ -255,6 +259,7 @@ export const buildRunDeps = async <Options>(
   for (const warning of await listAccessWarnings(world, need, signal)) printWrapped(terminal, `warning: ${warning}`)
   return {
     ...buildRehearsalDeps(invocation, world, session, scenario, options),
+    typed: readTypedCommand(invocation, grants.allow),
     write: world.write,
     baseline: createBaselineCapture(world),
     store: localState.store,

@@ -6,19 +6,20 @@ import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import type { CachedJournal } from '../../backup/runs/team-store.ts'
 import type { TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { compact, unique } from '../../collections.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
-import { kdr, refineCommandSelection } from '../../model/kdr-command.ts'
+import { readAdvice } from '../../engine/old-journals.ts'
+import { EXIT_CODES, errorMessage, KdrError } from '../../errors.ts'
+import { joinTextParts, kdr } from '../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunFolder, RunLock, RunStore, SharedRunInfo, TeamLock } from '../../ports/run-store.ts'
 import type { RunSummary } from '../../report/history.ts'
-import { reprintStoredAdvice } from '../../report/stored-advice.ts'
 import { type Millis, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { readRequestedCluster } from '../invocation.ts'
 import { openBusyLine } from '../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
+import { refineSelection } from '../terminal.ts'
 import { hasClusterFlags, withClusterOfRun } from '../wiring/cluster-names.ts'
 import { openTeams, type Team } from '../wiring/team.ts'
 import { openLocalState } from '../wiring/world.ts'
@@ -270,6 +271,10 @@ export const adoptClusterOfRun = (invocation: Invocation, summary: RunSummary): 
   const { started, finished } = summary
   // The advice of a move names either side of its pair.
   if (started === null || started.platform === 'store' || isPairRunKind(started.scenario)) return summary
-  refineCommandSelection({ cluster: readRequestedCluster(withClusterOfSummary(invocation, summary)) })
-  return { ...summary, finished: finished && { ...finished, hint: reprintStoredAdvice(finished.hint) } }
+  refineSelection(invocation.terminal, { cluster: readRequestedCluster(withClusterOfSummary(invocation, summary)) })
+  const advice = finished && readAdvice(finished, true)
+  if (finished === null || advice === null) return summary
+  // The command that was typed is only in the advice.
+  const hint = finished.exitCode === EXIT_CODES.approvalMissing.code ? finished.hint : joinTextParts(advice.text)
+  return { ...summary, finished: { ...finished, advice, hint } }
 }

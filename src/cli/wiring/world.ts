@@ -6,7 +6,6 @@ import { type ClusterSettings, loadConfig, type PlatformSettings, resolveStateDi
 import { type EscalationSettings, resolveEscalation } from '../../config/resolve-cluster.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import type { KafkaLogin } from '../../model/connection.ts'
-import { refineCommandSelection } from '../../model/kdr-command.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunStore } from '../../ports/run-store.ts'
@@ -14,7 +13,7 @@ import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/servi
 import type { JobRunner } from '../../ports/workers.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
-import { registerPublicNames } from '../terminal.ts'
+import { refineSelection, registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
@@ -95,7 +94,8 @@ export const resolveChosenCluster = async (
 ): Promise<ChosenCluster> => {
   const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
   registerPublicNames([chosen.name, ...(chosen.flags ?? []), ...Object.values(chosen.settings.platform)])
-  if (!invocation.isOtherCluster) refineCommandSelection({ cluster: { ...chosen, config: invocation.globals.config } })
+  if (!invocation.isOtherCluster)
+    refineSelection(invocation.terminal, { cluster: { ...chosen, config: invocation.globals.config } })
   return chosen
 }
 
@@ -148,9 +148,10 @@ export const readEscalationSettings = (invocation: Invocation, cluster: string |
 }
 
 export const loadNotifier = async (
-  { env }: Pick<Invocation, 'env'>,
+  { env, terminal }: Pick<Invocation, 'env' | 'terminal'>,
   escalation: EscalationSettings,
-): Promise<Notifier> => (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env)
+): Promise<Notifier> =>
+  (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env, terminal.selection)
 
 export const loadOwnStepExecutor = async ({ env }: Pick<Invocation, 'env'>): Promise<OwnStepExecutor> =>
   (await import('../../adapters/system/own-steps.ts')).openOwnStepExecutor(env)

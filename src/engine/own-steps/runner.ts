@@ -15,7 +15,7 @@ import {
 } from '../../model/own-steps.ts'
 import type { RunFolder } from '../../ports/run-store.ts'
 import { formatDuration } from '../../units.ts'
-import { approvalMissingError, askAtGate, buildGate } from '../approval.ts'
+import { ApprovalMissingError, askAtGate, buildGate } from '../approval.ts'
 import type { RunContext } from '../context.ts'
 import type { FailureChoice } from '../interaction.ts'
 import { type JournalLine, readJournal } from '../journal.ts'
@@ -96,7 +96,7 @@ export class OwnStepRunner {
       const answer = this.getAnswer(own)
       return (answer === undefined || answer === 'retry') && (states.length === 0 || states.some(isPending))
     })
-    if (waiting.length > 0) throw approvalMissingError(waiting.map(({ id }) => `--step ${id}=done`))
+    if (waiting.length > 0) throw new ApprovalMissingError(waiting.map(({ id }) => `--step ${id}=done`))
   }
 
   /** Throws `RunHalt` if the run cannot go on without the step. */

@@ -4,7 +4,7 @@
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import {
@@ -56,7 +56,7 @@ const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerT
     MIN_ISR_GUARD,
     because,
     names.length > 0 ? names : brokers,
-    `recover that broker or give it up first: ${kdr('diagnose')} shows the command`,
+    `recover that broker or give it up first: ${kdrNext('diagnose')} shows the command`,
   )
 }
 
@@ -196,7 +196,7 @@ export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusa
     MIN_ISR_GUARD,
     because,
     names.length > 0 ? names : labelBroker(target),
-    `bring the dead brokers back first: ${kdr('diagnose')} lists them`,
+    `bring the dead brokers back first: ${kdrNext('diagnose')} lists them`,
   )
 }
 

@@ -4,7 +4,7 @@
 
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
@@ -288,7 +288,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
       BLANK_DISK_GUARD,
       because,
       listNames(nodes),
-      `start the controllers that have their data first: ${kdr('recover', 'quorum')}`,
+      `start the controllers that have their data first: ${kdrNext('recover', 'quorum')}`,
     )
   }
   const left = nodes.filter(
@@ -501,6 +501,6 @@ export const rebuiltDisksGuard = <T>(): Guard<T> => ({
     const because = `${joinTruncatedNames(left)} may not have the copy of the metadata log`
     return left.every(({ disk }) => disk === 'unknown')
       ? buildUnknownRefusal(BLANK_DISK_GUARD, because, listNames(left))
-      : buildRefusal(BLANK_DISK_GUARD, because, listNames(left), `start a new run: ${kdr('recover', 'quorum')}`)
+      : buildRefusal(BLANK_DISK_GUARD, because, listNames(left), `start a new run: ${kdrNext('recover', 'quorum')}`)
   },
 })

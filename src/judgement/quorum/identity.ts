@@ -2,7 +2,7 @@
 // to it.
 import { compact } from '../../collections.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
@@ -122,7 +122,7 @@ export const findUnfollowedQuorum = (now: Survey): string | null => {
 }
 
 const adviseOnKraftMetadata = (): string =>
-  `restart no broker. Run ${kdr('recover', 'quorum')} now: it rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}. ` +
+  `restart no broker. Run ${kdrNext('recover', 'quorum')} now: it rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}. ` +
   'When the epoch of the empty controllers reaches the old one, the brokers exit'
 const adviseOnZooKeeperMetadata = (): string =>
   `restart no broker. Back up the cluster if brokers still serve (${kdr('backup', 'create')}). Stop every ZooKeeper server. ` +

@@ -18,7 +18,7 @@ import { getKraftView, listBrokersOnNodes } from '../../judgement/survey-views.t
 import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -202,7 +202,7 @@ const nodesStoppedGuard: Guard<NodesTarget> = {
     const because = `${joinTruncated(left)} may still run, and would continue with its old metadata log`
     return left.every((name) => observeNode(now, name) === null)
       ? buildUnknownRefusal(MAJORITY_GUARD, because, left)
-      : buildRefusal(MAJORITY_GUARD, because, left, `start a new run, which stops it: ${kdr('recover', 'quorum')}`)
+      : buildRefusal(MAJORITY_GUARD, because, left, `start a new run, which stops it: ${kdrNext('recover', 'quorum')}`)
   },
 }
 
@@ -359,7 +359,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       if (empty.length > 0)
         return {
           blocked: `${joinTruncated(empty)} does not have the copy`,
-          hint: `start a new run: ${kdr('recover', 'quorum')}`,
+          hint: `start a new run: ${kdrNext('recover', 'quorum')}`,
         }
       brokers = listBrokersOnNodes(now, members)
       const unpause = compact(members.map((name) => planOperatedStart(now, name)?.unpause)).slice(0, 1)

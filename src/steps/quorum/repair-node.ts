@@ -24,7 +24,7 @@ import {
   isSilentController,
 } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdrNext } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -254,7 +254,7 @@ export const startQuorumNode = (
         if (forgetful.length > 0)
           return {
             blocked: `${joinTruncated(forgetful)} has no metadata of this cluster, and ${inputs.member} may have none either`,
-            hint: `start a new run, which compares every copy of the metadata log: ${kdr('recover', 'quorum')}`,
+            hint: `start a new run, which compares every copy of the metadata log: ${kdrNext('recover', 'quorum')}`,
           }
       }
       if (

@@ -10,7 +10,7 @@ import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdrNext } from '../../model/kdr-command.ts'
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -167,7 +167,7 @@ export const waitForHighWatermarks = async (
   if (last.why === null) return last
   throw new KdrError(`${last.why}; this has not changed for ${formatDuration(REPLICATION_TIMEOUT_MS)}`, {
     code: 'load-stuck',
-    hint: `run ${kdr('diagnose')}; the loaded records stay, and the same command continues from there`,
+    hint: `run ${kdrNext('diagnose')}; the loaded records stay, and the same command continues from there`,
   })
 }
 

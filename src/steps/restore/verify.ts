@@ -23,7 +23,7 @@ import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
@@ -93,7 +93,7 @@ const surveyUntilReadable = async (
   throw new KdrError(`the offsets or settings of ${nameUnreadable(last)} could not be read: kdr has compared nothing`, {
     code: 'not-compared',
     exit: 'unknown',
-    hint: `run ${kdr('diagnose')}; once the brokers answer, run the same command again: the loaded records stay`,
+    hint: `run ${kdrNext('diagnose')}; once the brokers answer, run the same command again: the loaded records stay`,
   })
 }
 

@@ -7,11 +7,9 @@ import { parseAst } from 'vitest/node'
 import { loadCommandTree } from '../../../src/cli/command-loader.ts'
 import { CLUSTER_FLAGS } from '../../../src/cli/flags.ts'
 import { buildCommandTree } from '../../../src/cli/tree.ts'
-import { groupBy } from '../../../src/collections.ts'
 import { errorMessage, hasCode } from '../../../src/errors.ts'
 import { addSelection, COMMAND_SELECTORS } from '../../../src/model/kdr-command.ts'
 import { listCommands, parseCommand } from '../../helpers/advised-command.ts'
-import { selectForTest } from '../../helpers/selection.ts'
 
 const SRC = path.join(import.meta.dirname, '..', '..', '..', 'src')
 /** Help and templates are about no cluster. */
@@ -27,24 +25,20 @@ interface SyntaxNode {
   readonly type?: string
   readonly name?: string
   readonly value?: string | { readonly cooked?: string } | null
-  readonly id?: SyntaxNode | null
   readonly key?: SyntaxNode
   readonly callee?: SyntaxNode
   readonly arguments?: readonly SyntaxNode[]
 }
 
-/** `owner`: the declaration at the top of the file. `depth`: the number of functions around the node. */
-const found: { file: string; node: SyntaxNode; owner: string | undefined; depth: number }[] = []
-const collect = (file: string, node: SyntaxNode | null, owner: string | undefined, depth: number): void => {
+const found: { file: string; node: SyntaxNode }[] = []
+const collect = (file: string, node: SyntaxNode | null): void => {
   if (typeof node !== 'object' || node === null || HELP_FIELDS.includes(node.key?.name ?? '')) return
-  if (/^(Literal|TemplateElement|CallExpression)$/.test(node.type ?? '')) found.push({ file, node, owner, depth })
-  const inner = depth + Number(/Function/.test(node.type ?? ''))
-  for (const child of Object.values(node)) collect(file, child, owner ?? node.id?.name, inner)
+  if (/^(Literal|TemplateElement|CallExpression)$/.test(node.type ?? '')) found.push({ file, node })
+  for (const child of Object.values(node)) collect(file, child)
 }
 for (const file of readdirSync(SRC, { recursive: true, encoding: 'utf8' })) {
   const text = file.endsWith('.ts') && !HELP_FILE_PATTERN.test(file) ? readFileSync(path.join(SRC, file), 'utf8') : ''
-  if (FREE_COMMAND_PATTERN.test(text) || /kdr-command|advise|format\w*Command/.test(text))
-    collect(file, parseAst(text, { lang: 'ts' }), undefined, 0)
+  if (FREE_COMMAND_PATTERN.test(text) || text.includes('kdr-command')) collect(file, parseAst(text, { lang: 'ts' }))
 }
 
 it('no text has a command: write kdr(…), or nameCommand(…) for a mention', () => {
@@ -54,21 +48,9 @@ it('no text has a command: write kdr(…), or nameCommand(…) for a mention', (
   expect(texts.filter((text) => FREE_COMMAND_PATTERN.test(text))).toEqual([])
 })
 
-it('no command is printed while a module loads, before a cluster is selected', () => {
-  const printers = new Set(['kdr', 'kdrOn', 'formatKdrCommand'])
-  const calls = groupBy(found, ({ node }) => node.callee?.name)
-  const early: string[] = []
-  for (const printer of printers)
-    for (const { file, owner = '', depth } of calls.get(printer) ?? []) {
-      if (depth === 0) early.push(`${file}: ${owner}`)
-      if (depth === 1 && /^(advise|format|describe|explain|note|list)/.test(owner)) printers.add(owner)
-    }
-  expect(early).toEqual([])
-})
-
 it('every command in the source has the flags and arguments that kdr takes', async () => {
   const lines = found.flatMap(({ node }) => {
-    const at = ['kdr', 'kdrOn'].indexOf(node.callee?.name ?? '')
+    const at = ['kdr', 'kdrOn'].indexOf(node.callee?.name?.replace('kdrNext', 'kdr') ?? '')
     const words = (node.arguments ?? []).slice(at).filter(({ type }) => type !== 'SpreadElement')
     return at < 0 ? [] : words.map(({ value }) => value ?? '1').join(' ')
   })
@@ -86,7 +68,7 @@ it('every command in the source has the flags and arguments that kdr takes', asy
 
 it('the printer knows every command, and adds only flags that it takes', async () => {
   const flags = Object.keys(CLUSTER_FLAGS).flatMap((syntax) => syntax.split(' '))
-  selectForTest({ cluster: { name: 'a', flags }, config: 'b', store: 'c', timeout: 1000 })
+  const selection = { cluster: { name: 'a', flags }, config: 'b', store: 'c', timeout: 1000 }
   const [program, ...commands] = listCommands(await loadCommandTree(buildCommandTree('0', async () => {})))
   const paths: string[] = []
   for (const command of commands.filter((each) => each.commands.length === 0 || each.options.length > 0)) {
@@ -95,7 +77,7 @@ it('the printer knows every command, and adds only flags that it takes', async (
     const taken = [program, ...chain].flatMap((each) => each?.options.map(({ long }) => long))
     paths.push(words.join(' '))
     expect(
-      addSelection(words).filter((word) => word.startsWith('--') && !taken.includes(word)),
+      addSelection(words, selection).filter((word) => word.startsWith('--') && !taken.includes(word)),
       paths.at(-1),
     ).toEqual([])
   }

@@ -1,8 +1,17 @@
 import { expect, it } from 'vitest'
 import { wrapText } from '../../../src/cli/output/text.ts'
-import { addSelection, formatKdrCommand, kdr, kdrOn, splitOutsideCommands } from '../../../src/model/kdr-command.ts'
-import { reprintStoredAdvice } from '../../../src/report/stored-advice.ts'
-import { selectForTest } from '../../helpers/selection.ts'
+import { markStoredCommands } from '../../../src/engine/old-journals.ts'
+import {
+  addSelection,
+  adviseLongerTimeout,
+  formatKdrCommand,
+  kdr,
+  kdrOn,
+  spellCommands,
+  spellCommandsInJson,
+  splitAtCommands,
+  splitOutsideCommands,
+} from '../../../src/model/kdr-command.ts'
 
 const STAGING = { cluster: { name: 'staging' }, config: 'my.yaml', store: '/a $& b', timeout: 90_000 }
 const FILES = "--config my.yaml --store '/a $& b'"
@@ -18,29 +27,41 @@ it.each([
   ['drill quorum', 'drill quorum --config my.yaml'],
   ['recover topic --help', 'recover topic --help'],
 ])('prints %s with what it takes of the selection', (words, line) => {
-  selectForTest(STAGING)
-  expect(formatKdrCommand(words.split(' '))).toBe(`kdr ${line}`)
+  expect(spellCommands(formatKdrCommand(words.split(' ')), STAGING)).toBe(`kdr ${line}`)
 })
 
 it('names a cluster without a configuration by its flags, where the command has them', () => {
-  selectForTest({ cluster: { name: 'shop', flags: ['--project', 'shop'] }, timeout: 60_000 })
-  expect(kdr('doctor')).toBe('kdr doctor --project shop --timeout 1m')
-  expect(kdr('backup', 'list')).toBe('kdr backup list --cluster shop')
-  expect(kdrOn('standby', 'doctor')).toBe('kdr doctor --cluster standby --timeout 1m')
-  expect(addSelection([])).toEqual([])
+  const shop = { cluster: { name: 'shop', flags: ['--project', 'shop'] }, timeout: 60_000 }
+  expect(spellCommands(kdr('doctor'), shop)).toBe('kdr doctor --project shop --timeout 1m')
+  expect(spellCommands(kdr('backup', 'list'), shop)).toBe('kdr backup list --cluster shop')
+  expect(spellCommands(kdrOn('standby', 'doctor'), shop)).toBe('kdr doctor --cluster standby --timeout 1m')
+  expect(addSelection([], shop)).toEqual([])
 })
 
 it('finds the run of a move by the name of its pair', () => {
-  selectForTest({ cluster: { name: 'west', pair: 'shop' } })
-  expect([kdr('runs', 'resume'), kdr('doctor')]).toEqual([
+  expect(spellCommands([kdr('runs', 'resume'), kdr('doctor')], { cluster: { name: 'west', pair: 'shop' } })).toEqual([
     'kdr runs resume --cluster shop',
     'kdr doctor --cluster west',
   ])
 })
 
-it('never breaks a line within a command', () => {
-  selectForTest(STAGING)
-  const command = kdr('recover', 'offsets', '--group', "it's mine", '--dry-run')
+it('advises more time than the operator has given', () => {
+  expect([undefined, 30_000, 120_000].map((timeout) => spellCommands(adviseLongerTimeout(), { timeout }))).toEqual([
+    'kdr diagnose --timeout 30s',
+    'kdr diagnose --timeout 2m',
+    'kdr doctor --timeout 2m',
+  ])
+})
+
+it.each(["it's mine", '', 'a"\\b', 'two\nlines', '$& $1', "''"])('keeps the word %j, also within JSON', (group) => {
+  const text = `run ${kdr('recover', 'offsets', '--group', group)}.`
+  expect(splitAtCommands(text)).toEqual(['run ', { words: ['recover', 'offsets', '--group', group] }, '.'])
+  expect(JSON.parse(spellCommandsInJson(JSON.stringify([text]), STAGING))).toEqual([spellCommands(text, STAGING)])
+})
+
+const OFFSETS = kdr('recover', 'offsets', '--group', "it's mine", '--dry-run')
+
+it.each([OFFSETS, spellCommands(OFFSETS, STAGING)])('never breaks a line within a command (%#)', (command) => {
   expect(wrapText(`first look, then run ${command}; it asks`, 20)).toEqual([
     'first look, then run',
     `${command};`,
@@ -57,6 +78,5 @@ it.each([
   ['kdr doctor shows more', 'kdr doctor --cluster staging --store /b shows more'],
   ['check the disk', 'check the disk'],
 ])('prints the stored advice "%s" for its reader', (stored, printed) => {
-  selectForTest({ cluster: { name: 'staging' }, store: '/b' })
-  expect(reprintStoredAdvice(stored)).toBe(printed)
+  expect(spellCommands(markStoredCommands(stored), { cluster: { name: 'staging' }, store: '/b' })).toBe(printed)
 })

@@ -2,10 +2,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
+import { kdr, spellCommands } from '../../../src/model/kdr-command.ts'
 import { unknownBecause } from '../../../src/model/known.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
-import { selectForTest } from '../../helpers/selection.ts'
 import {
   asKnown,
   type ClusterKind,
@@ -679,11 +679,10 @@ describe('unknown is never health', () => {
 })
 
 it('names the recovery for a namespace without nodes, but leaves the verdict unknown', () => {
-  selectForTest({ cluster: { name: 'staging' } })
   const healthy = makeHealthySurvey('kraft')
   const target = { ...healthy.target, platform: 'kubernetes' as const }
   const gone = { ...healthy, target, members: asKnown([]), brokers: asKnown([]) }
-  expect(diagnoseCluster(gone)).toMatchObject({
+  expect(spellCommands(diagnoseCluster(gone), { cluster: { name: 'staging' } })).toMatchObject({
     verdict: 'unknown',
     next: [],
     instead: expect.stringMatching(/If the cluster is lost: kdr recover complete-loss --cluster \S+$/),
@@ -693,14 +692,17 @@ it('names the recovery for a namespace without nodes, but leaves the verdict unk
 
 it('names --timeout if the time ran out before the brokers were listed', () => {
   const brokers = unknownBecause('timeout', 'no answer within 1.3 s', 'test')
-  expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toBe('kdr diagnose --timeout 30s')
+  expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toBe(kdr('diagnose', '--timeout', '30s'))
 })
 
 it('names the cluster in a recovery also if the survey has no name, as for a deleted namespace', () => {
   const healthy = makeHealthySurvey('kraft')
   const survey = withDeadBroker({ ...healthy, target: { ...healthy.target, cluster: '' } }, 1)
-  selectForTest({ cluster: { name: 'lab/kafka', flags: ['--namespace', 'kafka'] } })
-  const cluster = { cluster: 'lab/kafka', hasPlatform: true }
+  const cluster = {
+    cluster: 'lab/kafka',
+    hasPlatform: true,
+    selection: { cluster: { name: 'lab/kafka', flags: ['--namespace', 'kafka'] } },
+  }
   const { command } = buildDiagnosisView(cluster, survey, diagnoseCluster(survey), null)
   expect(command).toBe('kdr recover single-broker --broker 1 --namespace kafka')
 })

@@ -1,6 +1,6 @@
 // The port for operators, for Strimzi. Each call reads the node and its resources again.
 import { KdrError } from '../../../errors.ts'
-import { kdr } from '../../../model/kdr-command.ts'
+import { kdrNext } from '../../../model/kdr-command.ts'
 import { isKnownFalse, valueOr } from '../../../model/known.ts'
 import type { OperatorWriter, PlatformWriter } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
@@ -20,7 +20,7 @@ interface FreshEntry {
 }
 
 const refusedError = (message: string): KdrError =>
-  new KdrError(message, { code: 'workload-changed', exit: 'refused', hint: `Look again: ${kdr('diagnose')}` })
+  new KdrError(message, { code: 'workload-changed', exit: 'refused', hint: `Look again: ${kdrNext('diagnose')}` })
 
 /** Makes the operator create the pod of a node that is about to start. Throws `workload-changed`. */
 export const prepareStrimziStart = async (client: KubeClient, { entry, snapshot }: FreshEntry, signal: AbortSignal) => {

@@ -87,7 +87,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     impact,
     evidence,
     compound,
-    incidents: incidents.map((incident) => ({ ...incident, next: addSelection(incident.next) })),
+    incidents: incidents.map((incident) => ({ ...incident, next: addSelection(incident.next, view.selection) })),
     notSeen,
     notChecked: listNotChecked(survey),
     left: listLeftChanges(survey),
@@ -106,7 +106,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
       lagSeconds: mirror.lag === null ? null : mirror.lag / 1000,
     },
     choices: (mirror?.choices ?? []).map(({ command, rto, loss }) => ({
-      command: addSelection(command),
+      command: addSelection(command, view.selection),
       rtoTargetSeconds: rto / 1000,
       loss,
     })),
@@ -245,7 +245,7 @@ export const diagnoseOnce = async (
   const hasPlatform = world.settings.platform.kind !== 'none'
   const diagnosis = hasPlatform ? general : (await import('../../wiring/no-platform.ts')).withManualRecovery(general)
   const run = findOpenRun(history.store, lock, survey.target, clock.now())
-  const naming = { cluster: world.name, hasPlatform }
+  const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
   return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)
 }

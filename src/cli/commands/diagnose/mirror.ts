@@ -6,7 +6,7 @@ import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
-import { kdr } from '../../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../../model/kdr-command.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import type { Diagnosis, Survey } from '../../../model/survey.ts'
@@ -106,7 +106,7 @@ const adviseOnMirror = (
   ({
     copying: null,
     unknown: null,
-    moving: `finish the move: ${kdr('runs', 'resume', record?.run ?? 'RUN')}`,
+    moving: `finish the move: ${kdrNext('runs', 'resume', record?.run ?? 'RUN')}`,
     'failed-over': `keep clients away from ${target}; ${
       record?.policy === 'default'
         ? `fill it from ${source} as a new standby`

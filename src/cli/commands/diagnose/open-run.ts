@@ -2,13 +2,14 @@
 // resume it, or take its lock. kdr diagnose never advises a command that would end at the lock.
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
+import { readAdvice } from '../../../engine/old-journals.ts'
+import { advisesCommand } from '../../../model/advice.ts'
 import { formatKdrCommand } from '../../../model/kdr-command.ts'
 import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
 import type { Diagnosis } from '../../../model/survey.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
 import { isResumable, type RunSummary, readRunSummary } from '../../../report/history.ts'
 import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
-import { hasAdvised } from '../../../report/stored-advice.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
 import { formatDuration, hours, type Instant, parseInstant } from '../../../units.ts'
@@ -76,7 +77,7 @@ export const findOpenRun = (
  */
 const canEndDifferently = ({ finished, lines }: RunSummary): boolean =>
   finished === null ||
-  hasAdvised(finished.hint, 'runs resume') ||
+  advisesCommand(readAdvice(finished), 'runs', 'resume') ||
   lines.findLast(isLineType('step.failed', 'step.intent', 'step.settled', 'step.skipped', 'run.resumed'))?.type !==
     'step.failed'
 

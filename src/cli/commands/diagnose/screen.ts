@@ -5,9 +5,11 @@ import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
-import { formatKdrCommand, kdr, splitOutsideCommands } from '../../../model/kdr-command.ts'
+import { isCommandPart } from '../../../model/advice.ts'
+import { kdr, spellCommand, spellCommands, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { formatDuration } from '../../../units.ts'
+import { describeNextCommand, formatRepair } from '../../output/next.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
 import { countScreenRows } from '../../output/watch.ts'
 import { formatDetachedVolumes } from './detached-volumes.ts'
@@ -135,25 +137,31 @@ const fitAdvice = (advice: string, rows: number, width: number, { busy }: TextSt
 }
 
 /** The recoveries and the failover, with time and loss. `Next:` stays a recovery: kdr never advises a loss. */
-const formatChoices = ({ mirror }: DiagnosisView, style: TextStyle, width: number): readonly string[] =>
+const formatChoices = ({ mirror, selection }: DiagnosisView, style: TextStyle, width: number): readonly string[] =>
   (mirror?.choices ?? []).flatMap(({ command, rto, loss }, at) => {
     const isFailover = command[0] === 'failover'
     const what = isFailover ? `failover to ${mirror?.target}` : command[1]
     const lines = wrapText(`${what}: target ${formatDuration(rto)}; ${loss}`, width, '', '  ')
-    const own = isFailover ? [`  ${style.bold(formatKdrCommand(command))}`] : []
+    const own = isFailover ? [`  ${style.bold(spellCommand({ words: command }, selection))}`] : []
     return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...own])
   })
 
 /** Advice that needs several lines stands above `Next:`, which stays the last line. It gets `rows` at most. */
 const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows: number): readonly string[] => {
-  const { command, instead } = view
+  const { command, instead, advice, selection } = view
   if (command !== null) return labelLines('Next:', [style.bold(command)])
-  if (instead === null) return labelLines('Next:', ['nothing to repair'])
-  const advice = fitAdvice(instead, rows - 1, width, style)
-  if (advice.length === 1) return labelLines('Next:', advice)
+  if (instead === null || advice === null) return labelLines('Next:', ['nothing to repair'])
+  if (advice.command !== null) {
+    const note = fitTexts(compact([describeNextCommand(advice, selection)]), rows - 1, width, style.busy).flat()
+    return [...labelLines('Note:', note), ...labelLines('Next:', [style.bold(spellCommand(advice.command, selection))])]
+  }
+  const whole = formatRepair(advice.text, { columns: width, selection })
+  const hasRoom = advice.text.some(isCommandPart) && sumBy(whole, (line) => countScreenRows(line, width)) < rows
+  const repair = hasRoom ? whole : fitAdvice(instead, rows - 1, width, style)
+  if (repair.length === 1) return labelLines('Next:', repair)
   return [
-    ...labelLines('By hand:', advice),
-    ...labelLines('Next:', [`do the above, then run ${kdr('diagnose')} again`]),
+    ...labelLines('By hand:', repair),
+    ...labelLines('Next:', [spellCommands(`do the above, then run ${kdr('diagnose')}`, selection)]),
   ]
 }
 
@@ -170,7 +178,7 @@ export const formatDiagnosis = (
   const width = columns - LABEL_COLUMNS
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
-  const left = listLeftChanges(view.survey).flatMap(({ what, command }) =>
+  const left = spellCommands(listLeftChanges(view.survey), view.selection).flatMap(({ what, command }) =>
     labelLines('Left:', [...wrapText(what, width), command]),
   )
   // Of any length, so the story is not cut for them.

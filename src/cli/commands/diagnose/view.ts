@@ -1,12 +1,14 @@
 // Everything that kdr diagnose says, for its screen and its JSON: the diagnosis, the impact, the open run, and the
 // advice with commands as the operator can type them here.
 import { type ClientImpact, computeClientImpact } from '../../../judgement/diagnosis/impact.ts'
-import { addSelection, formatKdrCommand } from '../../../model/kdr-command.ts'
+import { type Advice, toAdvice } from '../../../model/advice.ts'
+import { addSelection, type CommandSelection, formatKdrCommand, spellCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, nameNextCommand, type Survey } from '../../../model/survey.ts'
 import type { Millis } from '../../../units.ts'
 import type { OpenRun, RunAdvice } from './open-run.ts'
 
 interface DiagnosedCluster {
+  readonly selection?: CommandSelection | undefined
   readonly cluster: string
   /** false: kdr knows only the addresses of the brokers. */
   readonly hasPlatform: boolean
@@ -46,6 +48,8 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Diagnosis, 'doNot'
   readonly openRun: OpenRun | null
   /** The same for people. */
   readonly run: string | null
+  /** `instead` as data. */
+  readonly advice: Advice | null
   /** `next` as a shell line; null: there is none. */
   readonly command: string | null
 }
@@ -58,10 +62,10 @@ export const buildDiagnosisView = (
   mirror: MirrorDiagnosis | null = null,
 ): DiagnosisView => {
   const { doNot, next, instead } = advice ?? diagnosis
+  const { selection } = cluster
   const mirrorAdvice = diagnosis.verdict === 'healthy' && next.length === 0 ? (mirror?.advice ?? null) : null
-  return {
-    ...cluster,
-    survey,
+  const repair = instead ?? mirrorAdvice
+  const texts = {
     diagnosis,
     impact: computeClientImpact(survey, diagnosis),
     mirror: mirror && {
@@ -71,11 +75,17 @@ export const buildDiagnosisView = (
         command: nameNextCommand(choice.command, survey),
       })),
     },
-    openRun: advice?.run ?? null,
     run: advice?.text ?? null,
     doNot,
-    next: addSelection(next),
+    next: addSelection(next, selection),
     command: next.length === 0 ? null : formatKdrCommand(nameNextCommand(next, survey)),
-    instead: instead ?? mirrorAdvice,
+    instead: repair,
+  }
+  return {
+    ...cluster,
+    ...spellCommands(texts, selection),
+    survey,
+    openRun: advice?.run ?? null,
+    advice: repair === null ? null : toAdvice(repair),
   }
 }

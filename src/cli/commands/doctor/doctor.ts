@@ -3,6 +3,7 @@
 import { compact } from '../../../collections.ts'
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { isFailedOrUnknown } from '../../../judgement/findings.ts'
+import { spellCommands } from '../../../model/kdr-command.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
@@ -61,12 +62,12 @@ const formatFindingLabel = (style: TextStyle, { result, required }: DoctorFindin
 }
 
 export const printDoctorReport = (
-  terminal: Pick<Terminal, 'out' | 'columns'>,
+  terminal: Pick<Terminal, 'out' | 'columns' | 'selection'>,
   style: TextStyle,
   { cluster, findings }: DoctorReport,
   missing: readonly DoctorFinding[],
 ): void => {
-  for (const each of findings) {
+  for (const each of spellCommands(findings, terminal.selection)) {
     terminal.out(
       ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '),
     )

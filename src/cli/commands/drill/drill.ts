@@ -10,7 +10,7 @@ import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
 import { type ExitName, errorMessage, hasCode, usageError } from '../../../errors.ts'
-import { kdr, nameCommand, refineCommandSelection } from '../../../model/kdr-command.ts'
+import { kdr, nameCommand } from '../../../model/kdr-command.ts'
 import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
 import { listPastRtoSeconds } from '../../../report/history.ts'
@@ -24,6 +24,7 @@ import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { createBaselineCapture } from '../../run/saved-survey.ts'
 import { buildScenarioOptions, resolveScenario, withClusterTitle } from '../../run/scenario.ts'
 import { buildRehearsalDeps, openRunSession, RUN_PACE, type RunSession } from '../../run/session.ts'
+import { refineSelection } from '../../terminal.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
 import { formatFaultList, LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
@@ -200,7 +201,7 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (entry.rebuilds !== true && invocation.options.protect)
     throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')
   const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
-  refineCommandSelection({ cluster: drillCluster.world })
+  refineSelection(invocation.terminal, { cluster: drillCluster.world })
   try {
     const fault = named ?? chooseDefaultFault(entry, drillCluster)
     requirePossibleFault(fault, entry, drillCluster)

@@ -43,7 +43,7 @@ export const openProtectDeletions = async (
   }
   const answer = await createGrantApprover(grants, where).ask(gate, invocation.interruption.signal)
   const openRun = () => {
-    const journal = openCommandJournal(localState, invocation.terminal.redact, () => {}, {
+    const journal = openCommandJournal(localState, invocation.terminal, () => {}, {
       run: createCommandRunId(clock, PRUNE_RUNBOOK_ID),
       scenario: PRUNE_RUNBOOK_ID,
       title: 'Deletions of kdr protect',

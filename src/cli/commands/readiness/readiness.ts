@@ -25,7 +25,7 @@ import {
   type ReadinessResult,
   summarizeReadiness,
 } from '../../../judgement/readiness/readiness.ts'
-import { kdr } from '../../../model/kdr-command.ts'
+import { kdr, spellCommands } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { STANDARD_ASPECTS } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -359,7 +359,13 @@ export const run = async (invocation: ReadinessInvocation): Promise<ExitName> =>
     else
       printLines(
         terminal,
-        formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose),
+        formatReadiness(
+          world.name,
+          spellCommands(judged, terminal.selection),
+          await loadTextStyle(terminal),
+          terminal.columns,
+          terminal.verbose,
+        ),
       )
     return EXIT_BY_OUTCOME[outcome]
   })

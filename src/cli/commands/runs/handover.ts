@@ -4,7 +4,7 @@
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
-import { formatKdrCommand, kdr } from '../../../model/kdr-command.ts'
+import { formatKdrCommand, kdr, spellCommands } from '../../../model/kdr-command.ts'
 import { isSameCluster } from '../../../model/node.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
@@ -173,7 +173,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   else
     terminal.out(
       ...formatHandover(
-        handover,
+        spellCommands(handover, terminal.selection),
         summary.started?.platform === 'kubernetes' ||
           views.some(({ team, problem }) => team.where === summary.shared?.store && problem === null),
         terminal.columns,

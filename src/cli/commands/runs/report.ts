@@ -2,8 +2,10 @@
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
+import { readAdvice } from '../../../engine/old-journals.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
+import { advisesCommand } from '../../../model/advice.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import {
@@ -19,7 +21,6 @@ import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
 import { buildIncidentReport } from '../../../report/report.ts'
 import type { IncidentReport } from '../../../report/report-data.ts'
-import { hasAdvised } from '../../../report/stored-advice.ts'
 import { parseTimeFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
@@ -43,7 +44,7 @@ export const spec = defineCommand({
 const formatNextAction = (summary: RunSummary): string | null => {
   const { started, finished, run, shared } = summary
   // Another failure has ended the run.
-  if (finished !== null && hasAdvised(finished.hint, 'recover')) return finished.hint
+  if (finished !== null && advisesCommand(readAdvice(finished), 'recover')) return finished.hint
   if (finished === null && shared?.lock?.alive === true)
     return `Wait for the recovery: ${kdr('runs', 'show', run, '--follow')}`
   if (isResumable(summary)) return `Finish the recovery: ${formatResumeWithLock(run, shared?.lock)}`

@@ -6,7 +6,7 @@ import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.
 import { compact } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, onCode, usageError } from '../../../errors.ts'
-import { kdr, refineCommandSelection } from '../../../model/kdr-command.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import {
@@ -40,6 +40,7 @@ import { buildRunDeps } from '../../run/session.ts'
 import { findStoreOfRun } from '../../run/store-of-run.ts'
 import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
 import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
+import { refineSelection } from '../../terminal.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
@@ -148,7 +149,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   if (past.started?.config !== undefined && loadCommandConfig(runInvocation).path === null)
     printWrapped(invocation.terminal, `note: the run began with ${past.started.config}; name your own with --config`)
   const store = past.started === null ? undefined : findStoreOfRun(runInvocation, past.started)
-  if (store !== undefined) refineCommandSelection({ store })
+  if (store !== undefined) refineSelection(invocation.terminal, { store })
   if (id === RESTORE_RUNBOOK_ID)
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
   if (id === RETENTION_RUNBOOK_ID)

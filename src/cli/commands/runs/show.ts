@@ -62,13 +62,16 @@ const formatSettledLine = ({ key, seconds, detail, proves }: JournalLineOf<'step
   `${key} done in ${formatDurationSeconds(seconds)}: ${detail}${proves === null ? '' : ` [proves ${proves}]`}`
 
 /** Nothing if the journal is damaged: its last good line may be the one that was changed. */
-const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
+const formatRunSummary = (
+  { started, finished, broken, lines }: RunSummary,
+  { selection }: Terminal,
+): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
   return compact([
     '',
     failure !== null && `${describeDrillScore(failure)}. The run itself said:`,
-    ...formatRunEnding(finished, started),
+    ...formatRunEnding(finished, started, { columns: Number.POSITIVE_INFINITY, selection }),
   ])
 }
 
@@ -173,7 +176,7 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
       terminal,
       'note: this machine has lines of the run that this copy lacks; they stay in its state folder',
     )
-  if (finished !== null) printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, summary)))
+  if (finished !== null) printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, summary), terminal))
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following)
     terminal.out(isResumable(summary) ? formatOpenRun(summary) : `Unfinished: ${formatResumeCommand(started)}`)
@@ -261,7 +264,8 @@ const showRun = async (
         exit: 'stopped',
         hint: formatResumeHint(ended),
       })
-    if (terminal.format === 'text') printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, ended)))
+    if (terminal.format === 'text')
+      printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, ended), terminal))
     return ended.broken === null ? 'ok' : 'corrupt'
   }
   return summary.broken === null ? 'ok' : 'corrupt'

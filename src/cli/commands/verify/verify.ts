@@ -14,7 +14,7 @@ import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '.
 import { computeOverallGrade } from '../../../judgement/findings.ts'
 import { toPlainWord } from '../../../model/evidence.ts'
 import { withChecksum } from '../../../model/formats/checksum.ts'
-import { kdr } from '../../../model/kdr-command.ts'
+import { kdr, spellCommands } from '../../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
 import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
@@ -273,6 +273,7 @@ const runVerification = async (
     events: combineSinks(interruption.watch, follow),
     interrupt: { signal, cause: () => interruption.cause() },
     redact: terminal.redact,
+    selection: terminal.selection,
     actor: localState.actor,
     force: [],
     write: world.write,
@@ -338,7 +339,8 @@ const createVerifier = async (
     }
     const checks = found.flatMap((part) => part.checks)
     const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
-    if (file !== undefined) writeJunit(file, terminal.redact(toVerificationJunit(found)))
+    if (file !== undefined)
+      writeJunit(file, terminal.redact(toVerificationJunit(spellCommands(found, terminal.selection))))
     if (saves) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, found))
     const next = kdr('diagnose')
     return {
@@ -348,7 +350,7 @@ const createVerifier = async (
       at: world.ports.clock.now(),
       exit,
       exitCode: EXIT_CODES[exit].code,
-      parts: found,
+      parts: spellCommands(found, terminal.selection),
     }
   }
 }

@@ -17,6 +17,7 @@ import { planPrune } from '../../../../src/backup/prune/plan.ts'
 import type { PrunePolicy } from '../../../../src/backup/prune/retention-rules.ts'
 import type { UnlistedArchive } from '../../../../src/backup/read/unlisted-archives.ts'
 import { KdrError } from '../../../../src/errors.ts'
+import { spellCommands } from '../../../../src/model/kdr-command.ts'
 import { makeFullManifestFile, makeIncrementalManifestFile } from '../../../helpers/manifest-files.ts'
 
 const DAY = 86_400_000
@@ -389,7 +390,7 @@ describe('planPrune', () => {
       'keep whole.tar.gz',
       'keep cut.tar.gz',
     ])
-    expect(made.loose[3]?.why).toMatch(
+    expect(spellCommands(made.loose[3]?.why)).toMatch(
       /^complete, but its backup manifest is missing; kdr backup verify whole --relist/,
     )
   })

@@ -11,6 +11,7 @@ import { planPrune } from '../../../../src/backup/prune/plan.ts'
 import { listBackupRemovals, type RemovalJournal, removeBackups } from '../../../../src/backup/prune/remove.ts'
 import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { KdrError } from '../../../../src/errors.ts'
+import { spellCommands } from '../../../../src/model/kdr-command.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { listObjectNames, toSource } from '../../../contract/backup-store.contract.ts'
 import { writeSampleArchive } from '../../../helpers/sample-archive.ts'
@@ -259,7 +260,7 @@ describe('holdingsOf', () => {
     await store.remove([`${A}.manifest.json`], signal)
     const made = planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, NOW)
     expect(listBackupRemovals(made)).toEqual([])
-    expect(made.loose).toEqual([
+    expect(spellCommands(made.loose)).toEqual([
       expect.objectContaining({
         name: `${A}.tar.gz`,
         why: expect.stringMatching(

@@ -5,9 +5,9 @@ import type { Invocation } from '../../../../src/cli/invocation.ts'
 import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
 import { openNoPlatform, withKafkaNodeList } from '../../../../src/cli/wiring/no-platform.ts'
 import type { World } from '../../../../src/cli/wiring/world-type.ts'
+import { kdr } from '../../../../src/model/kdr-command.ts'
 import { SCENARIOS } from '../../../../src/scenarios/index.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
-import { selectForTest } from '../../../helpers/selection.ts'
 
 const reach = async (broken: boolean): Promise<World> => {
   const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'far:9092' })
@@ -47,11 +47,10 @@ it.each(SCENARIOS)('$id: prints the steps, then says what kdr cannot do', async 
     terminal,
     interruption,
   } as unknown as Invocation
-  selectForTest({ cluster: { name: 'far', flags: ['--bootstrap', 'far:9092'] } })
   await expect(printManualRecovery(invocation, await reach(true), entry)).rejects.toMatchObject({
     code: 'no-platform',
     exit: 'refused',
-    hint: expect.stringContaining('kdr diagnose --bootstrap far:9092'),
+    hint: expect.stringContaining(kdr('diagnose')),
   })
   const page = lines.join('\n')
   expect(page).toContain(`# ${entry.title}`)

@@ -12,6 +12,7 @@ import { createJobSupervisor } from '../../../../src/cli/jobs/supervisor.ts'
 import type { ChosenCluster } from '../../../../src/cli/wiring/cluster-names.ts'
 import { openLocalState } from '../../../../src/cli/wiring/world.ts'
 import { KdrError } from '../../../../src/errors.ts'
+import { spellCommands } from '../../../../src/model/kdr-command.ts'
 import type { JobRunner } from '../../../../src/ports/workers.ts'
 
 const never = new AbortController().signal
@@ -123,7 +124,7 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
   }
   notes.length = 0
   expect(await work('kdr-backup-create-two', ending)).toBe('done')
-  expect(notes.filter((note) => note.includes('to follow it'))).toEqual([
+  expect(spellCommands(notes).filter((note) => note.includes('to follow it'))).toEqual([
     `Job kdr-backup-create-one, which kdr started earlier, is still in the cluster; to follow it: ${command}`,
     `Job kdr-backup-create-far, which ada@laptop started, does the same work; to follow it: ${command.replace('one', 'far')}`,
   ])

@@ -8,10 +8,10 @@ import { chooseNamedCluster, getLabsFolder, type LabLookup } from '../../../../s
 import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
 import { openNoPlatform, withKafkaNodeList, withManualRecovery } from '../../../../src/cli/wiring/no-platform.ts'
 import { EXAMPLE_CONFIG } from '../../../../src/config/templates.ts'
+import { spellCommands } from '../../../../src/model/kdr-command.ts'
 import { STANDARD_ASPECTS } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
-import { selectForTest } from '../../../helpers/selection.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -100,9 +100,8 @@ describe('a cluster without a platform', () => {
       identity: expect.stringMatching(/^kafka cluster \S+$/),
     })
     const observe = createSurveyTaker({ ...ports, platform }, { endpoints, zookeeper: [], deadline: 8000 })
-    selectForTest({ cluster: { name: 'far', flags: ['--bootstrap', 'far:9092'] } })
     const told = withManualRecovery(diagnoseCluster(await observe(STANDARD_ASPECTS, null, signal)))
-    expect(told).toMatchObject({
+    expect(spellCommands(told, { cluster: { name: 'far', flags: ['--bootstrap', 'far:9092'] } })).toMatchObject({
       verdict: 'single-broker',
       brokers: [3],
       next: [],

@@ -13,6 +13,7 @@ import {
   outageStartGuards,
   voterMajorityGuard,
 } from '../../../../src/judgement/guards/start-stop.ts'
+import { kdr } from '../../../../src/model/kdr-command.ts'
 import type { Known } from '../../../../src/model/known.ts'
 import { PartitionTable } from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
@@ -337,7 +338,7 @@ describe('before a start', () => {
 
   it('names the command that brings a lost quorum back', () => {
     const lost = changeZooKeeper(withDeadBroker(makeHealthySurvey(), 2), { quorum: asKnown(false) })
-    expect(refusals(lost, 2)).toMatchObject([{ guard: 'G5', instead: 'kdr recover zookeeper' }])
+    expect(refusals(lost, 2)).toMatchObject([{ guard: 'G5', instead: kdr('recover', 'zookeeper') }])
   })
 
   it('starts no combined node by itself whose quorum is lost where a file lets a stale replica win: that has to be typed', () => {

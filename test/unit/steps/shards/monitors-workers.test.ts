@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest'
 import type { PartitionRestorePlan } from '../../../../src/backup/restore/plan.ts'
 import type { ShardedLoad } from '../../../../src/backup/restore/shard-markers.ts'
+import { spellCommands } from '../../../../src/model/kdr-command.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { WorkerShardMonitor } from '../../../../src/steps/shards/monitors.ts'
@@ -54,7 +55,7 @@ it('counts a newly started kdr as a sign of life, and what it cannot see neither
   expect(watched.allLoaded).toBe(false)
   expect(watched.describeWait(minutes(20))).toBe('waiting for shard 2 (25 %)')
   watched.update(ends(50, null, 150), load([3]), minutes(21))
-  expect(watched.describeWait(minutes(21))).toBe(
+  expect(spellCommands(watched.describeWait(minutes(21)))).toBe(
     'waiting for shard 2 (25 %): kdr cannot read the offsets of orders-1, which shard 2 of 3 loads: run kdr diagnose',
   )
   watched.update(ends(50, 150, 150), load([3]), minutes(21))

@@ -122,7 +122,7 @@ export const openPruneJournal = (
 ): PruneJournal => {
   const { clock, actor } = localState
   const id = createCommandRunId(clock, PRUNE_RUNBOOK_ID)
-  const journal = openCommandJournal(localState, invocation.terminal.redact, invocation.interruption.watch, {
+  const journal = openCommandJournal(localState, invocation.terminal, invocation.interruption.watch, {
     run: id,
     scenario: PRUNE_RUNBOOK_ID,
     title: 'Prune backups',

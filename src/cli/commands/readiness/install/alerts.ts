@@ -2,7 +2,7 @@
 // are those of the exporters' own documentation: the JMX exporter with its example configuration for Kafka, which
 // Strimzi also uses, and kafka_exporter, which Strimzi also deploys.
 import type { ReadinessLimits } from '../../../../judgement/readiness/check.ts'
-import { kdr } from '../../../../model/kdr-command.ts'
+import { type CommandSelection, kdr, spellCommands } from '../../../../model/kdr-command.ts'
 import type { PairSettings } from '../../../../model/pair/pair.ts'
 import { getBookmarkAgeLimit, getMirrorLagLimit } from '../../../../survey/mirror/pair-state.ts'
 
@@ -34,6 +34,8 @@ export interface AlertScope {
   readonly labels: Readonly<Record<string, string>>
   /** null: the cluster does not run on Kubernetes. */
   readonly namespace: string | null
+  /** For the commands that the alerts advise. */
+  readonly selection?: CommandSelection | undefined
   readonly limits: ReadinessLimits
   /** Whether kdr reaches the backups where it measures. */
   readonly seesBackups: boolean
@@ -379,7 +381,7 @@ export const buildAlertGroups = (scope: AlertScope) => {
     expr: each.alert,
     for: each.for,
     labels: { severity: each.severity, cluster: escapeTemplate(scope.name) },
-    annotations: { summary: each.summary, next: escapeTemplate(each.next) },
+    annotations: { summary: each.summary, next: escapeTemplate(spellCommands(each.next, scope.selection)) },
   })
   return { groups: [{ name: `kdr ${scope.name}`, rules: buildAlerts(scope).map(toRule) }] }
 }

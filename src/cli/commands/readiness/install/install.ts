@@ -136,6 +136,7 @@ const buildAlertScope = async (invocation: InstallInvocation, chosen: ChosenClus
     prefix: chooseNamePrefix(invocation, chosen, invocation.options.instance),
     labels: chosen.settings.prometheus?.labels ?? {},
     namespace,
+    selection: invocation.terminal.selection,
     limits: buildReadinessLimits(chosen),
     seesBackups: !inPods || !isFolderStore(invocation),
     pair: await findPairOfCluster(invocation, chosen.name),

@@ -26,7 +26,7 @@ describe('the owner of a node', () => {
     ).toEqual({
       name: 'Strimzi',
       minds: 'restart',
-      instead: expect.stringMatching(/kdr doctor .* annotate kafka my strimzi.io\/pause-reconciliation-$/),
+      instead: expect.stringMatching(/kdr doctor.* annotate kafka my strimzi.io\/pause-reconciliation-$/),
       pause: null,
     })
   })

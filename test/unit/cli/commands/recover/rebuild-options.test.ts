@@ -13,9 +13,9 @@ import { buildRebuildOptions } from '../../../../../src/cli/commands/recover/reb
 import type { RecoverInvocation } from '../../../../../src/cli/commands/recover/recover.ts'
 import { createLazyArchiveSource } from '../../../../../src/cli/wiring/backup-store.ts'
 import { openSimulatedWorld } from '../../../../../src/cli/wiring/labs.ts'
+import { kdr } from '../../../../../src/model/kdr-command.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
 import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
-import { selectForTest } from '../../../../helpers/selection.ts'
 
 const OLDER = 'full_backup_20260114_010000'
 const NEWER = 'full_backup_20260115_010000'
@@ -30,7 +30,6 @@ let said: string[] = []
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'kdr-rebuild-'))
   said = []
-  selectForTest({ cluster: { name: 'prod' } })
   const store = openDirectoryStore({ path: folder })
   for (const [name, date] of [
     [OLDER, '2026-01-14T01:00:00Z'],
@@ -114,7 +113,7 @@ it('kdr doctor reports the records that a complete loss would cost now', async (
     {
       result: 'FAIL',
       detail: expect.stringContaining('but this cluster has rebuilt'),
-      fix: expect.stringMatching(/^kdr backup create/),
+      fix: kdr('backup', 'create'),
     },
   ])
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
@@ -139,7 +138,7 @@ it('names the next best backup and its command if the newest is cut off', async 
   )
   expect(error).toMatchObject({
     exit: 'corrupt',
-    hint: `kdr recover complete-loss --backup ${folder}/${OLDER} --cluster prod`,
+    hint: kdr('recover', 'complete-loss', '--backup', `${folder}/${OLDER}`),
   })
   expect(said.join('\n')).toContain('CORRUPT')
 })

@@ -58,7 +58,7 @@ export interface Guard<T> {
   readonly check: (now: Survey, target: T) => GuardRefusal | null
 }
 
-interface PossibleLosses {
+export interface PossibleLosses {
   /** All partitions, for example `orders-3`. */
   readonly partitions: readonly string[]
   /** These are all partitions of the backup: `--accept-loss all` covers them. */
@@ -200,7 +200,7 @@ export interface WriteStep<T> extends StepDefinition<T> {
    * Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types their number.
    * Such a step is `lose-data`.
    */
-  readonly losses?: (target: T) => PossibleLosses
+  readonly losses?: (target: T) => PossibleLosses | undefined
   /** A step of the team's own. No survey shows whether it ran, so own-steps/runner.ts does it. */
   readonly own?: OwnStep
   /** The text to type at a `stop` or `delete` gate, from the live target. */

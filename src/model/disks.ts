@@ -229,6 +229,14 @@ export const isFullVolume = ({
 
 // The replica of a partition on the disks of one broker is read from its files, for when the broker does not answer.
 
+/** Replicas with the same history have the same batch at an offset. */
+export interface BatchIdentity {
+  /** The offset after its last record. */
+  readonly end: number
+  readonly epoch: number
+  readonly crc: number
+}
+
 export interface ReplicaOnDisk {
   readonly topic: string
   readonly partition: number
@@ -268,6 +276,29 @@ export interface ReplicaOnDisk {
   readonly modifiedAt?: Instant
   /** The high watermark checkpoint names the partition, but the log directory has no folder with a segment of it. */
   readonly missing?: true
+  /** Its log directory has no mark of a clean shutdown: the broker has crashed, or it runs. */
+  readonly crashed?: true
+  /** The offset of the first batch with a wrong checksum, in the part of the last segment that kdr has read. */
+  readonly corruptFrom?: number
+  /** The last batch before that. Omitted: the part has none. */
+  readonly lastValidBatch?: BatchIdentity
+}
+
+/** The folder of a partition that kdr copies to another broker. */
+export interface ReplicaFolder {
+  readonly name: string
+  /** Where its valid records must end. */
+  readonly end: number
+  readonly modifiedAt: Instant | null
+  /** The last valid batch of the log that it replaces. */
+  readonly replaces: BatchIdentity | null
+}
+
+export interface ReplicaCopyFailure {
+  readonly name: string
+  readonly why: string
+  /** The two logs have different records at one offset of the same leader epoch. */
+  readonly diverged: boolean
 }
 
 /** A replica of which only the line in the high watermark checkpoint is left. */

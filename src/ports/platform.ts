@@ -6,7 +6,7 @@ import type { KdrError } from '../errors.ts'
 import type { PasswordLogin } from '../model/connection.ts'
 import type { AccessForecast, ClientAccess, DeclaredTopics } from '../model/contents.ts'
 import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
-import type { ReplicaOnDisk } from '../model/disks.ts'
+import type { ReplicaCopyFailure, ReplicaFolder, ReplicaOnDisk } from '../model/disks.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
@@ -267,6 +267,20 @@ export interface OperatorWriter {
   hold(node: string, saveManifest: (manifest: string) => void, signal: AbortSignal): Promise<void>
 }
 
+export interface ReplicaCopyRequest {
+  readonly from: NodeRef
+  readonly to: NodeRef
+  readonly folders: readonly ReplicaFolder[]
+  readonly onProgress: (progress: { readonly folders: number; readonly bytesLeft: number }) => void
+}
+
+export interface ReplicaCopyResult {
+  /** Where the replaced folders are now. */
+  readonly kept: readonly string[]
+  /** Folders that stay as they were. */
+  readonly failures: readonly ReplicaCopyFailure[]
+}
+
 export interface PlatformWriter {
   /**
    * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform
@@ -314,6 +328,11 @@ export interface PlatformWriter {
   moveAside(node: NodeRef, entries: readonly LogDirEntries[], signal: AbortSignal): Promise<readonly string[]>
   /** The same for the metadata log of a KRaft node. It creates the node's disk if that is gone. */
   installMetadataLog(node: NodeRef, install: MetadataLogInstall, signal: AbortSignal): Promise<string | null>
+  /**
+   * Copies folders of partitions between two stopped brokers, each whole or not at all. The replaced ones move to
+   * `KEPT_FILES_DIR`. Throws `member-changed`, `data-unreachable`; some folders may be copied by then.
+   */
+  copyReplicas(request: ReplicaCopyRequest, signal: AbortSignal): Promise<ReplicaCopyResult>
   /** `PlatformReader.metadataLog` of a stopped node, through a pod as in `inspect`. Omitted: no node needs that. */
   readonly mountMetadataLog?: (node: NodeRef, signal: AbortSignal) => Promise<MetadataLogCopy>
   /** null: the platform has none. */

@@ -56,6 +56,8 @@ export interface PairSideWriter extends WritePorts {
 export interface ProgressUpdate {
   readonly detail: string
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
+  /** A text that changes while the work goes on, if `measure` may not change for long. */
+  readonly activity?: string
 }
 
 export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {

@@ -5,6 +5,7 @@ import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type Step, type StepPreview, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
+import { type MissingRecords, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
 import { isKnownFalse, known, valueOr } from '../model/known.ts'
 import {
@@ -165,16 +166,27 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
   return projectOperator(starting, { heldDown: null, pause: null })
 }
 
+export interface StartTarget {
+  readonly member: string
+  /** The loss that the start makes final. */
+  readonly missing: readonly MissingRecords[]
+}
+
 /** Starts a node that does not run. */
-export const buildStartStep = <T extends { readonly member: string; readonly operated?: OperatedStart | null }>(
-  spec: NodeStepSpec<T, never> & { readonly onStart: (target: T) => void },
+export const buildStartStep = <T extends StartTarget & { readonly operated?: OperatedStart | null }>(
+  spec: NodeStepSpec<T, never> & {
+    readonly onStart: (target: T) => void
+    readonly acceptLoss: (missing: StartTarget['missing']) => void
+  },
 ): Step =>
   act<T>({
     ...spec,
     effect: 'restart',
     guards: [strandedClaimsGuard<T>(), ...spec.guards],
     recheckOnResume: true,
+    losses: ({ missing }) => (missing.length === 0 ? undefined : summarizeMissingRecords(missing)),
     raiseEffect: (target) => {
+      if (target.missing.length > 0) return 'lose-data'
       if (target.operated?.lostClaims.length) return 'delete'
       return target.operated?.unpause ? 'change' : (spec.raiseEffect?.(target) ?? 'restart')
     },
@@ -191,10 +203,14 @@ export const buildStartStep = <T extends { readonly member: string; readonly ope
     act: async (world, target, signal) => {
       const { member: name, operated } = target
       spec.onStart(target)
+      spec.acceptLoss(target.missing)
       if (operated?.lostClaims.length) await world.change.platform.replaceVolumes?.(name, operated.lostClaims, signal)
       await world.change.platform.start({ name, uid: null }, signal)
     },
-    expect: (now, target) => spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target),
+    expect: (now, target) => {
+      spec.acceptLoss(target.missing)
+      return spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target)
+    },
   })
 
 /** Docker containers can lose their network. `done` is asked once the node has it again. */

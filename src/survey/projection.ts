@@ -245,6 +245,9 @@ export const projectBrokerBack = (survey: Survey, id: number): Survey =>
 export const projectBrokerLeading = (id: number, survey: Survey): Survey =>
   projectRows(survey, (row) => (row.leader < 0 ? rejoinIsr(row, id) : row))
 
+export const projectElrLeft = (survey: Survey, partitions: readonly TopicPartition[], id: number): Survey =>
+  projectSelectedRows(survey, partitions, (row) => ({ ...row, elr: row.elr?.filter((each) => each !== id) ?? null }))
+
 const leaveIsr = (row: PartitionRow, id: number): PartitionRow => {
   if (!row.replicas.includes(id)) return row
   const isr = row.isr.filter((replica) => replica !== id)

@@ -71,11 +71,11 @@ export const composeRealRun = (simulation: Simulation, given: Parameters<typeof 
   return composeRun(simulation, { ports: { ...ports, platform: { ...ports.platform, identity } }, ...given }).deps
 }
 
-export const makeGrantApprover = (cluster: string, ...allow: ('restart' | 'change' | 'stop')[]) =>
+export const makeGrantApprover = (cluster: string, ...allow: ('restart' | 'change' | 'stop' | 'delete')[]) =>
   createGrantApprover({ allow, confirm: cluster, acceptLoss: [] }, cluster)
 
 /** These steps stop or start all nodes that their one intent names. */
-const STEPS_ON_SEVERAL_NODES = ['stop-controllers', 'start-controllers']
+const STEPS_ON_SEVERAL_NODES = ['stop-controllers', 'start-controllers', 'hold-brokers']
 
 const countIntendedEffects = (line: JournalLine): number => {
   if (line.type !== 'step.intent') return 0

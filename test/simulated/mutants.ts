@@ -35,7 +35,8 @@ export const withoutGuards = (guards: readonly string[]) =>
  * Starts a broker without comparing the replicas on the disks. That guard is the last one of a start; all others stay.
  */
 export const withoutDiskComparison = mutateSteps((step) => {
-  if (step.id === 'elect-whole' || step.id === 'elect-furthest') return []
+  if (['elect-whole', 'elect-furthest', 'elect-longer', 'copy-replicas', 'copy-longer-replicas'].includes(step.id))
+    return []
   return [
     isWriteStep(step) && (step.id === 'start-broker' || step.id === 'start-member')
       ? { ...step, guards: step.guards.slice(0, -1) }

@@ -9,6 +9,7 @@ import { METADATA_LOG_DIR, type ReplicaOnDisk } from '../../model/disks.ts'
 import type { ZooKeeperFile } from '../../model/formats/zookeeper-data.ts'
 import type { MetadataLogCopy, MetadataLogInstall } from '../../model/metadata-log.ts'
 import type { DataDirArchive } from '../../ports/platform.ts'
+import { type BrokerDisks, REPLICA_COPY_LIFETIME_MS } from '../log-dir/copy-replicas.ts'
 import { openLocalShell, type ShellPathResolver } from '../log-dir/data-files.ts'
 import { measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
@@ -224,12 +225,13 @@ const withDiskContainer = async <T>(
   mode: 'ro' | 'rw',
   work: (run: DiskShell) => Promise<T>,
   signal: AbortSignal,
+  lifetimeSeconds = DISK_CONTAINER_SECONDS,
 ): Promise<T> => {
   const what = `mount the volumes of ${name}`
   const own = await engine.call(what, signal, (abortSignal) =>
     engine.docker.createContainer({
       Image: inspected.Image,
-      Entrypoint: ['sleep', String(DISK_CONTAINER_SECONDS)],
+      Entrypoint: ['sleep', String(lifetimeSeconds)],
       Cmd: [],
       User: inspected.Config.User,
       Labels: { 'kdr.dev/purpose': 'damaged-files' },
@@ -271,4 +273,18 @@ export const withContainerShell = async <T>(
     return withDiskContainer(engine, container, mode, work, signal)
   }
   return work(openLocalShell(signal), (path) => resolveVolumeHostPath(engine, container, path, signal))
+}
+
+/** The disks of a stopped broker, for a copy of replicas. Throws what the engine refuses. */
+export const withBrokerDisks = async <T>(
+  engine: DockerEngine,
+  container: DockerContainer,
+  mode: 'ro' | 'rw',
+  signal: AbortSignal,
+  work: (disks: BrokerDisks) => Promise<T>,
+): Promise<T> => {
+  const folders = await resolveDataHostPaths(engine, container, signal).catch(onCode(null, 'data-unreachable'))
+  if (folders !== null) return work({ run: openLocalShell(signal), paths: folders })
+  const inContainer = (run: DiskShell) => work({ run, paths: listContainerDataPaths(container), runsAsBroker: true })
+  return withDiskContainer(engine, container, mode, inContainer, signal, REPLICA_COPY_LIFETIME_MS / 1000)
 }

@@ -8,6 +8,7 @@ import { mapKnown, valueOr } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
+import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
 import { isLoopbackAddress, listNodeAddresses } from '../nodes/environment.ts'
@@ -40,6 +41,7 @@ import {
   readContainerMetadataLog,
   readContainerReplicas,
   resolveDataHostPaths,
+  withBrokerDisks,
   withContainerShell,
 } from './data-dirs.ts'
 import { createDockerDialer } from './dial.ts'
@@ -303,6 +305,15 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         'rw',
         (run, resolve) => moveAsideByShell(run, entries, resolve),
         signal,
+      )
+    },
+    copyReplicas: async ({ from, to, ...request }, signal) => {
+      const requireStopped = () => Promise.all([from, to].map((ref) => findUnchanged(ref, signal)))
+      const [source, target] = [await requireContainer(from.name, signal), await requireContainer(to.name, signal)]
+      return withBrokerDisks(engine, source, 'ro', signal, (read) =>
+        withBrokerDisks(engine, target, 'rw', signal, (write) =>
+          copyReplicasByShell(read, { ...write, requireStopped }, request),
+        ),
       )
     },
     metadataLog: async (nodeName, previous, signal) =>

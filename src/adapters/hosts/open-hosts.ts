@@ -5,8 +5,10 @@ import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import { isKnownAs } from '../../model/known.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
+import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLeftoversByShell, measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { createShellInstaller, installZkData } from '../log-dir/install-files.ts'
@@ -213,6 +215,18 @@ export const openHosts = ({
       const node = await findFresh(ref.name, signal)
       if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
       return moveAsideByShell(shell(node.host, signal), entries)
+    },
+    copyReplicas: async ({ from, to, ...request }, signal) => {
+      const open = async (name: string) => {
+        const node = await find(name, signal)
+        return { run: shell(node.host, signal), paths: listDataPaths(node) }
+      }
+      const requireStopped = async () => {
+        await refresh(signal)
+        for (const { name } of [from, to])
+          if (!isKnownAs((await find(name, signal)).view.state, 'stopped')) throw hostNodeChangedError(name)
+      }
+      return copyReplicasByShell(await open(from.name), { ...(await open(to.name)), requireStopped }, request)
     },
     metadataLog: async (name, previous, signal) => {
       const node = await find(name, signal)

@@ -7,6 +7,7 @@ import { type ClusterNode, extendOrdinalRange, type PodSelectors } from '../../m
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
+import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog } from '../log-dir/metadata-log.ts'
@@ -31,7 +32,9 @@ import {
   placeCopyOnClaims,
   readDataFilesOnClaims,
   readMetadataLogOnClaims,
+  readMountedDisks,
   readUnmountedDisks,
+  withBrokerClaims,
 } from './disks/disk-pod.ts'
 import { replaceStrandedClaims } from './disks/stranded-claims.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
@@ -302,6 +305,17 @@ const createKubeWriter = (
       const { kept, ...contents } = await moveAsideOnClaims(client, withDiskPod, entry, { entries, replicas }, signal)
       if (claims !== null) inspector.remember(ref.name, claims, contents)
       return kept
+    },
+    copyReplicas: async ({ from, to, ...request }, signal) => {
+      const requireStopped = () => Promise.all([findWithoutPod(from, signal), findWithoutPod(to, signal)])
+      const [[source, target], { claims }] = [await requireStopped(), await findWithClaims(to.name, signal)]
+      return withBrokerClaims(withDiskPod, source, 'ro', signal, (read) =>
+        withBrokerClaims(withDiskPod, target, 'rw', signal, (write) =>
+          copyReplicasByShell(read, { ...write, requireStopped }, request).finally(async () => {
+            if (claims !== null) inspector.remember(to.name, claims, await readMountedDisks(write, true))
+          }),
+        ),
+      )
     },
     diskSpace: {
       clear: async (name, signal) => {

@@ -22,8 +22,8 @@ const inflate = promisify(gunzip)
 /** A shell on this machine. */
 export const openLocalShell =
   (signal: AbortSignal): DiskShell =>
-  async ([program = '', ...args]) => {
-    const { code, stdout, stderr, error } = await runProgram(program, args, { signal })
+  async ([program = '', ...args], input) => {
+    const { code, stdout, stderr, error } = await runProgram(program, args, { signal, ...(input && { input }) })
     signal.throwIfAborted()
     return { code: code ?? -1, stdout, stderr: error?.message ?? stderr }
   }
@@ -160,7 +160,7 @@ export const readDataFilesByShell = async (
  * Prints a new folder for what is moved. Kafka 2.8 opens the folder above it like a partition, so that gets the owner
  * of Kafka's files.
  */
-const PREPARE_SCRIPT = `
+export const CREATE_KEPT_DIR_SCRIPT = `
 cd "$1" && k=$2 && mkdir -p "$k" || exit 1
 set -- $(ls -ldn meta.properties 2> /dev/null || ls -ldn .)
 chown "$3:$4" "$k" 2> /dev/null
@@ -210,7 +210,7 @@ export const moveAsideByShell = async (
         hint: `move these out of ${dir} yourself, then run the same command again: ${everything ? 'all files and folders' : names.join(', ')}`,
       })
     }
-    const folder = await runScript(PREPARE_SCRIPT, [keptIn])
+    const folder = await runScript(CREATE_KEPT_DIR_SCRIPT, [keptIn])
     for (const part of inChunks(names, EXEC_LIMITS.files)) await runScript(MOVE_SCRIPT, [folder, ...part])
     if (everything) await runScript(MOVE_ALL_SCRIPT, [folder])
     kept.push(posix.join(dir, folder))

@@ -7,13 +7,13 @@ import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { type Instant, MIB } from '../../units.ts'
 import {
-  addMissingReplicas,
-  EMPTY_SEGMENT_END,
+  CLEAN_SHUTDOWN_FILE,
+  completeLogDirReplicas,
   findLastIndexedPosition,
   parsePartitionDirName,
   pickRemoteStart,
-  scanSegmentEnd,
 } from './replicas.ts'
+import { EMPTY_SEGMENT_END, SegmentScanner } from './segments.ts'
 import type { DiskShell } from './shell.ts'
 
 const inflate = promisify(gunzip)
@@ -26,7 +26,7 @@ const EXEC_LIMITS = { bytes: 16 * MIB, files: 50 }
 
 /**
  * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>,
- * s<topic-partition> <log start>,
+ * s<topic-partition> <log start>, `clean` after a clean shutdown,
  * p<directory> <last segment> <bytes> <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the
  * segment was changed, in s> <first segment>. A folder that may not be read ends the script: it is not missing.
  */
@@ -36,6 +36,7 @@ for d in "$@"; do
   for l in "$d" "$d"/*; do
     [ -f "$l/meta.properties" ] || continue
     echo "@$l"
+    [ -e "$l/${CLEAN_SHUTDOWN_FILE}" ] && echo clean
     c=$l/replication-offset-checkpoint
     [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "h$t-$p $o"; done < "$c"
     c=$l/log-start-offset-checkpoint
@@ -64,7 +65,7 @@ echo end
  * For each file: its path, the first byte, counted from 1, and how many bytes. Compressed, because an
  * index is mostly zeros, and because gzip notices a cut.
  */
-const READ_SCRIPT = 'while [ "$#" -gt 2 ]; do tail -c "+$2" "$1" | head -c "$3"; shift 3; done | gzip -c'
+const READ_SCRIPT = 'while [ "$#" -gt 2 ]; do tail -c "+$2" "$1" | head -c "$3"; shift 3; done | gzip -1 -c'
 
 interface ListedSegment extends Omit<ReplicaOnDisk, 'end' | 'written' | 'writtenAt' | 'producerId'> {
   readonly path: string
@@ -87,6 +88,7 @@ const parseSeconds = (field: string | undefined): Instant | null => parseOptiona
 interface LogDirListing {
   readonly found: readonly ListedSegment[]
   readonly watermarks: ReadonlyMap<string, number>
+  readonly isClean: boolean
 }
 
 const parseLogDirListing = (text: string, machineSince: number | null): LogDirListing => {
@@ -131,10 +133,10 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
         },
       ]
     })
-  return { found, watermarks }
+  return { found, watermarks, isClean: lines.includes('clean') }
 }
 
-interface FileByteRange {
+export interface FileByteRange {
   readonly path: string
   readonly from: number
   readonly bytes: number
@@ -157,7 +159,7 @@ const batchRanges = (ranges: readonly FileByteRange[]): readonly (readonly FileB
 }
 
 /** The answer must be exactly as long as listed: a running broker continues to write, and begins new segments. */
-const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): Promise<readonly Buffer[]> => {
+export const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): Promise<readonly Buffer[]> => {
   const { stdout, stderr } = await run([
     'sh',
     '-c',
@@ -240,7 +242,11 @@ const readSegmentEnds = async (run: DiskShell, found: readonly ListedSegment[]):
       bytes: bytes - (positions.get(path) ?? 0),
     }),
   )
-  const ends = await readRanges(run, ranges, scanSegmentEnd)
+  const ends = await readRanges(
+    run,
+    ranges,
+    (content, path) => new SegmentScanner(path, content.length).add(content).end,
+  )
   return found.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
     const { end, ...written } = ends[at] ?? EMPTY_SEGMENT_END
     if (end === null && (positions.get(path) ?? 0) > 0)
@@ -277,8 +283,8 @@ export const readReplicasByShell = async (
   for (let attempt = 1; ; attempt += 1) {
     try {
       const replicas: (readonly ReplicaOnDisk[])[] = []
-      for (const { found, watermarks } of await listLogDirs(run, paths, ownDisks))
-        replicas.push(addMissingReplicas(await readSegmentEnds(run, found), watermarks))
+      for (const { found, watermarks, isClean } of await listLogDirs(run, paths, ownDisks))
+        replicas.push(completeLogDirReplicas(await readSegmentEnds(run, found), watermarks, isClean))
       return replicas.flat()
     } catch (error) {
       if (attempt === MAX_ATTEMPTS || !hasCode(error, 'data-unreachable')) throw error

@@ -1,17 +1,18 @@
 // Reads a broker's log directory from its files, whether the broker runs or not: each replica's log end offset, leader
-// epoch and topic id. The files are on this machine, or come as a tar stream. The batch and index parsers also serve
+// epoch and topic id. The files are on this machine, or come as a tar stream. The index parser also serves
 // disks that only a shell can reach.
-// Formats of kafka.log.LogManager, LeaderEpochCheckpointFile, PartitionMetadataFile and DefaultRecordBatch.
+// Formats of kafka.log.LogManager, LeaderEpochCheckpointFile and PartitionMetadataFile.
 import { open, readdir, readFile } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { inChunks } from '../../collections.ts'
-import { KdrError, onCode } from '../../errors.ts'
+import { onCode } from '../../errors.ts'
 import { EPOCH_ENTRY_PATTERN, OFFSET_ENTRY_PATTERN } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { KIB, MIB } from '../../units.ts'
 import { type ChunkCollector, createChunkCollector, readTarEntries } from '../system/tar.ts'
+import { EMPTY_SEGMENT_END, SEGMENT_FILE_PATTERN, type SegmentEnd, SegmentScanner } from './segments.ts'
 
 /** `topic-3`; directories that are being deleted or moved have another ending (LocalLog). */
 const PARTITION_DIR_PATTERN = /^(.+)-(\d+)$/
@@ -24,17 +25,18 @@ export const parsePartitionDirName = (name: string): { readonly topic: string; r
     : { topic, partition: Number(index) }
 }
 
-/** Adds the partitions that the checkpoint of a log directory names, and that have no segment there. */
-export const addMissingReplicas = (
+/** Adds the partitions that only the checkpoint of the log directory names, and how its broker has stopped. */
+export const completeLogDirReplicas = (
   found: readonly ReplicaOnDisk[],
   highWatermarks: ReadonlyMap<string, number>,
+  isClean: boolean,
 ): readonly ReplicaOnDisk[] => {
   const names = new Set(found.map(formatPartition))
   const missing = [...highWatermarks].flatMap(([name, offset]) => {
     const parsed = names.has(name) ? null : parsePartitionDirName(name)
     return parsed === null ? [] : [buildMissingReplica(parsed.topic, parsed.partition, offset)]
   })
-  return [...found, ...missing]
+  return [...found, ...missing].map((replica) => (isClean ? replica : { ...replica, crashed: true }))
 }
 
 /**
@@ -53,83 +55,11 @@ export const findLastIndexedPosition = (index: Buffer, size: number): number => 
   return 0
 }
 
-/** Bytes of a batch's beginning in format 2 (KIP-98), with its last offset, latest time and producer id. */
-const SEGMENT_BATCH_HEADER_BYTES = 61
-const HEADER_OFFSETS = {
-  length: 8,
-  epoch: 12,
-  magic: 16,
-  lastOffsetDelta: 23,
-  maxTimestamp: 35,
-  producerId: 43,
-} as const
-
-interface SegmentBatch {
-  readonly bytes: number
-  /** The offset after its last record. */
-  readonly end: number
-  readonly epoch: number
-  /** Below 0: none. */
-  readonly maxTimestamp: number
-  /** Below 0: none. */
-  readonly producerId: bigint
-}
-
-/** null: the batch was cut short, is being written, or is preallocated zeros. Throws `data-unreachable`. */
-const parseSegmentBatch = (header: Buffer, remainingBytes: number, path: string): SegmentBatch | null => {
-  if (remainingBytes < SEGMENT_BATCH_HEADER_BYTES) return null
-  const bytes = header.readInt32BE(HEADER_OFFSETS.length) + 12
-  if (bytes <= 12 || bytes > remainingBytes) return null
-  if (header[HEADER_OFFSETS.magic] !== 2)
-    throw new KdrError(`${path} is in a record format older than KIP-98`, { code: 'data-unreachable' })
-  const end = Number(header.readBigInt64BE(0)) + header.readInt32BE(HEADER_OFFSETS.lastOffsetDelta) + 1
-  const maxTimestamp = Number(header.readBigInt64BE(HEADER_OFFSETS.maxTimestamp))
-  return {
-    bytes,
-    end,
-    epoch: header.readInt32BE(HEADER_OFFSETS.epoch),
-    maxTimestamp,
-    producerId: header.readBigInt64BE(HEADER_OFFSETS.producerId),
-  }
-}
-
-interface SegmentEnd {
-  /** null: there is no complete batch. */
-  readonly end: number | null
-  /** The leader epoch of the last batch. */
-  readonly written: number | null
-  /** The latest time in any batch, in ms; null: no batch has one. */
-  readonly writtenAt: number | null
-  readonly producerId: bigint | null
-}
-
-export const EMPTY_SEGMENT_END: SegmentEnd = { end: null, written: null, writtenAt: null, producerId: null }
-
-const maxIfSet = <T extends number | bigint>(a: T | null, b: T): T | null => (b < 0 || (a !== null && a >= b) ? a : b)
-
-const advanceSegmentEnd = ({ writtenAt, producerId }: SegmentEnd, batch: SegmentBatch): SegmentEnd => ({
-  end: batch.end,
-  written: batch.epoch,
-  writtenAt: maxIfSet(writtenAt, batch.maxTimestamp),
-  producerId: maxIfSet(producerId, batch.producerId),
-})
-
-/** The end of a segment whose last part is `content`, beginning with a batch. Throws `data-unreachable`. */
-export const scanSegmentEnd = (content: Buffer, path: string): SegmentEnd => {
-  let found = EMPTY_SEGMENT_END
-  for (let at = 0; ; ) {
-    const batch = parseSegmentBatch(content.subarray(at), content.length - at, path)
-    if (batch === null) return found
-    found = advanceSegmentEnd(found, batch)
-    at += batch.bytes
-  }
-}
-
+export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown'
 export const HIGH_WATERMARK_FILE = 'replication-offset-checkpoint'
 const LOG_START_FILE = 'log-start-offset-checkpoint'
 const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
 const PARTITION_METADATA_FILE = 'partition.metadata'
-const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
 
 const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).catch(onCode(null, 'ENOENT'))
 
@@ -206,18 +136,14 @@ const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment']
     const { size, mtimeMs } = await file.stat()
     const chunk = Buffer.alloc(Math.min(READ_CHUNK_BYTES, size))
     const scan = async (first: number): Promise<SegmentEnd> => {
-      let [from, until] = [first, first]
-      let found = EMPTY_SEGMENT_END
-      for (let at = first; ; ) {
-        if (at + SEGMENT_BATCH_HEADER_BYTES > until && at + SEGMENT_BATCH_HEADER_BYTES <= size) {
-          from = at
-          until = at + (await file.read(chunk, 0, chunk.length, at)).bytesRead
-        }
-        const batch = parseSegmentBatch(chunk.subarray(at - from), size - at, path)
-        if (batch === null) return found
-        found = advanceSegmentEnd(found, batch)
-        at += batch.bytes
+      const scanner = new SegmentScanner(path, size - first)
+      for (let at = first; at < size && !scanner.isOver; ) {
+        const { bytesRead } = await file.read(chunk, 0, Math.min(chunk.length, size - at), at)
+        if (bytesRead === 0) break
+        scanner.add(chunk.subarray(0, bytesRead))
+        at += bytesRead
       }
+      return scanner.end
     }
     const index = size > FULL_SCAN_MAX_BYTES ? await readFileOrNull(path.replace(/log$/, 'index')) : null
     const tail = index === null ? EMPTY_SEGMENT_END : await scan(findLastIndexedPosition(index, size))
@@ -257,40 +183,16 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
   // Before the segments: a running broker must not seem to have committed more than it has.
   const watermarks = parseOffsetCheckpoint(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
   const starts = parseOffsetCheckpoint(await readTextOrNull(join(folder, LOG_START_FILE)))
-  const names = (await readdir(folder, { withFileTypes: true })).filter(
-    (entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null,
-  )
+  const entries = await readdir(folder, { withFileTypes: true })
+  const isClean = entries.some(({ name }) => name === CLEAN_SHUTDOWN_FILE)
+  const names = entries.filter((entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null)
   const machineSince = Date.now() - uptime() * 1000
   const found: ReplicaOnDisk[] = []
   for (const some of inChunks(names, PARALLEL_PARTITION_READS)) {
     const part = await Promise.all(some.map(({ name }) => readPartitionFiles(folder, name)))
     found.push(...part.flat().flatMap((files) => toReplica(files, { watermarks, starts }, machineSince)))
   }
-  return addMissingReplicas(found, watermarks)
-}
-
-/** Follows the batches of a segment as its bytes arrive, and keeps only one header. */
-const createSegmentScanner = (path: string, size: number): ChunkCollector & { readonly end: () => SegmentEnd } => {
-  let found = EMPTY_SEGMENT_END
-  let header: Buffer = Buffer.alloc(0)
-  let [received, next] = [0, 0]
-  return {
-    add: (part) => {
-      const from = received
-      received += part.length
-      while (next + header.length < received) {
-        const at = next + header.length - from
-        header = Buffer.concat([header, part.subarray(at, at + SEGMENT_BATCH_HEADER_BYTES - header.length)])
-        if (header.length < SEGMENT_BATCH_HEADER_BYTES) return
-        const batch = parseSegmentBatch(header, size - next, path)
-        if (batch !== null) found = advanceSegmentEnd(found, batch)
-        next = batch === null ? size : next + batch.bytes
-        header = Buffer.alloc(0)
-      }
-    },
-    finish: () => Buffer.alloc(0),
-    end: () => found,
-  }
+  return completeLogDirReplicas(found, watermarks, isClean)
 }
 
 /**
@@ -309,14 +211,15 @@ export const readTarReplicas = async (
     return parsePartitionDirName(name) === null || below.length > 0 ? { name, file: '' } : { name, file }
   }
   let logStarts: string | null = null
-  let scanner = createSegmentScanner('', 0)
+  let isClean = false
+  let scanner = new SegmentScanner('', 0)
   const chooseCollector = (path: string, size: number): ChunkCollector | null => {
     const { name, file } = locate(path)
     if (name === LOG_START_FILE) return createChunkCollector()
     if (!SEGMENT_FILE_PATTERN.test(file))
       return file === EPOCH_CHECKPOINT_FILE || file === PARTITION_METADATA_FILE ? createChunkCollector() : null
-    scanner = createSegmentScanner(path, size)
-    return scanner
+    scanner = new SegmentScanner(path, size)
+    return { add: (part) => scanner.add(part), finish: () => Buffer.alloc(0) }
   }
   for await (const { name: path, content, modifiedAt } of readTarEntries(tar, {
     chooseCollector,
@@ -324,11 +227,12 @@ export const readTarReplicas = async (
   })) {
     const { name, file } = locate(path)
     if (name === LOG_START_FILE) logStarts = content.toString('utf8')
+    isClean ||= name === CLEAN_SHUTDOWN_FILE
     const files = partitions.get(name) ?? {}
     if (file === EPOCH_CHECKPOINT_FILE) files.epochs = content.toString('utf8')
     if (file === PARTITION_METADATA_FILE) files.metadata = content.toString('utf8')
     if (SEGMENT_FILE_PATTERN.test(file) && file > (files.segment?.name ?? ''))
-      files.segment = { name: file, end: scanner.end(), modifiedAt }
+      files.segment = { name: file, end: scanner.end, modifiedAt }
     if (SEGMENT_FILE_PATTERN.test(file) && file <= (files.firstSegment ?? file)) files.firstSegment = file
     partitions.set(name, files)
   }
@@ -338,5 +242,5 @@ export const readTarReplicas = async (
       ? []
       : toReplica({ name, epochs, metadata, firstSegment, segment }, { watermarks, starts }, machineSince),
   )
-  return addMissingReplicas(found, watermarks)
+  return completeLogDirReplicas(found, watermarks, isClean)
 }

@@ -6,6 +6,7 @@ import { usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import type { PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
 import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
+import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { createLocalInstaller, installZkData } from '../log-dir/install-files.ts'
@@ -118,6 +119,11 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     moveAside: async (ref, entries, signal) => {
       await recheckNodeProcess(getNode(ref.name), ref)
       return moveAsideByShell(openLocalShell(signal), entries)
+    },
+    copyReplicas: async ({ from, to, ...request }, signal) => {
+      const open = async (name: string) => ({ run: openLocalShell(signal), paths: await listDataDirs(name, signal) })
+      const requireStopped = () => Promise.all([from, to].map((ref) => recheckNodeProcess(getNode(ref.name), ref)))
+      return copyReplicasByShell(await open(from.name), { ...(await open(to.name)), requireStopped }, request)
     },
     metadataLog: async (nodeName, previous, signal) => {
       const [dir = ''] = await listKraftDirs(getNode(nodeName))

@@ -2,11 +2,11 @@
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type DataFile, KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
-import { METADATA_LOG_DIR } from '../../model/disks.ts'
+import { METADATA_LOG_DIR, type ReplicaCopyFailure } from '../../model/disks.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
-import type { DiskSpaceWriter, DiskUsageReader, VolumeClaimSize } from '../../ports/platform.ts'
+import type { DiskSpaceWriter, DiskUsageReader, ReplicaCopyResult, VolumeClaimSize } from '../../ports/platform.ts'
 import { GIB } from '../../units.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
@@ -319,6 +319,31 @@ export const moveSimFilesAside = (cluster: SimCluster, node: SimNode, names: rea
     if (isMoved(cluster.mode === 'kraft' ? `${folder}/partition.metadata` : folder)) cluster.drop(node.id, partition)
   }
   return `${getSimDataDir(node)}/${KEPT_FILES_DIR}/kept-1`
+}
+
+/** The high watermark checkpoint of the target stays as it is. */
+export const copySimReplicas = (
+  cluster: SimCluster,
+  from: SimNode,
+  to: SimNode,
+  names: ReadonlySet<string>,
+): ReplicaCopyResult => {
+  if (to.startupFault?.kind === 'disk-full')
+    throw new KdrError(`${getSimDataDir(to)} has no free space`, { code: 'data-unreachable' })
+  const failures: ReplicaCopyFailure[] = []
+  for (const partition of listHostedPartitions(cluster, to)) {
+    const name = `${partition.topic.name}-${partition.index}`
+    if (!names.has(name)) continue
+    const [source, log] = [cluster.getLog(from.id, partition), cluster.getLog(to.id, partition)]
+    const last = log.records.at(-1)
+    if (last !== undefined && source.records[last.offset]?.epoch === last.epoch && !source.has(last)) {
+      failures.push({ name, diverged: true, why: `the logs differ at offset ${last.offset}, in the same leader epoch` })
+      continue
+    }
+    log.follow(source, cluster.now)
+    log.damage &&= { ...log.damage, kind: 'shortened' }
+  }
+  return { kept: [`${getSimDataDir(to)}/${KEPT_FILES_DIR}/kept-1`], failures }
 }
 
 /** With the last disk, the old cluster is gone. */

@@ -20,6 +20,7 @@ import { getSimNode, type SimCluster } from './cluster.ts'
 import { createSimRebuildReader, createSimRebuildWriter } from './deployment.ts'
 import {
   applyFreeSpace,
+  copySimReplicas,
   createSimDiskReader,
   createSimDiskWriter,
   emptySimDisk,
@@ -182,12 +183,12 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
   }
 }
 
-const listReplicasOnDisk = (cluster: SimCluster, { id, disk }: SimNode): readonly ReplicaOnDisk[] =>
+const listReplicasOnDisk = (cluster: SimCluster, { id, disk, cleanShutdown }: SimNode): readonly ReplicaOnDisk[] =>
   disk === 'blank'
     ? []
     : [...cluster.partitions()]
         .filter(({ replicas }) => replicas.includes(id))
-        .map((partition) => toReplicaOnDisk(cluster, id, partition))
+        .map((partition) => ({ ...toReplicaOnDisk(cluster, id, partition), ...(!cleanShutdown && { crashed: true }) }))
 
 /** There is nothing to connect to, because the simulation's ports work without sockets. */
 const dial = (host: string, port: number): Duplex => {
@@ -337,6 +338,12 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
         record('move-aside', node.name)
         if (entries.some(({ everything }) => everything)) emptySimDisk(cluster, node)
         return entries.map(({ names }) => moveSimFilesAside(cluster, node, names))
+      }),
+    copyReplicas: ({ from, to, folders }, signal) =>
+      call('platform.files.copy', signal, () => {
+        const [source, target] = [getUnchangedNode(cluster, from), getUnchangedNode(cluster, to)]
+        record('copy-replicas', target.name)
+        return copySimReplicas(cluster, source, target, new Set(folders.map(({ name }) => name)))
       }),
     installMetadataLog: (ref, install, signal) =>
       call('platform.place', signal, () => {

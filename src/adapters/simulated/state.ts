@@ -315,6 +315,7 @@ export interface SimEffect {
     | 'wipe'
     | 'place'
     | 'move-aside'
+    | 'copy-replicas'
     | 'exit'
     | 'create-topic'
     | 'delete-topic'

@@ -146,6 +146,7 @@ export const openNoPlatform = (cluster: string, bootstrap: readonly string[]): P
     exec: refuse,
     inspect: refuse,
     moveAside: refuse,
+    copyReplicas: refuse,
     installZooKeeperData: refuse,
     installMetadataLog: refuse,
     workloads: null,

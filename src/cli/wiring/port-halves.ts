@@ -100,6 +100,7 @@ export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
     'inspect',
     'inspectDataFiles',
     'moveAside',
+    'copyReplicas',
     'installZooKeeperData',
     'installMetadataLog',
     'mountMetadataLog',

@@ -1,7 +1,7 @@
 // UNCLEAN, by the disks: no broker starts if that makes Kafka delete acknowledged records. Either the broker would lead
 // without them, or it has them and would follow a leader that lacks them. Can be forced only as a loss, for each
 // partition.
-import { unique } from '../../collections.ts'
+import { groupBy, unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
 import { RESTORE_EPOCHS_BY_HAND } from '../../model/damaged-files/tiering.ts'
@@ -25,6 +25,7 @@ import {
 } from '../loss/compare-replicas.ts'
 import { listContestedCopies } from '../loss/folder-identity.ts'
 import { lacksTieredEpochs } from '../loss/tiering.ts'
+import { staysStopped } from '../plans/replica-copies.ts'
 import { hasDied, listBrokersOnNodes, listDamageLines } from '../survey-views.ts'
 import { getDiskFitness } from './partitions.ts'
 
@@ -91,30 +92,49 @@ const checkContestedCopy = (mayLead: readonly ReplicaComparison[], broker: numbe
   return refuseAsDataLoss(because, listNames(found), instead)
 }
 
-const adviseCompleteReplicaFirst = (name: string, { copy, ahead }: IncompleteReplica, partitions: number): string => {
-  const repeat = partitions > 1 ? ', and so for each partition,' : ''
-  return (
-    `${kdr('recover', 'multi-broker')} first starts a broker that has the records, and elects it. ` +
-    `If that broker cannot start first, copy the folder ${name} from broker ${ahead.broker} ` +
-    `to broker ${copy.broker}${repeat} and run this again`
-  )
+type LaggingCopy = Omit<ReplicaComparison, 'behind'> & { readonly behind: IncompleteReplica }
+
+/** Another recovery helps only if it starts a broker that this run does not. */
+const adviseOnLaggingCopies = (
+  now: Survey,
+  { starting = [] }: ReplicaFacts,
+  found: readonly LaggingCopy[],
+  broker: number,
+): string => {
+  if (found.some(({ whole }) => whole.length === 0))
+    return 'no replica has every record: keep a copy of the folders of these partitions, then accept a loss'
+  const bySource = groupBy(found, ({ behind }) => behind.ahead.broker)
+  if (now.partitions.known && [...bySource.keys()].some((id) => !starting.includes(id) && isOutOfService(now, id)))
+    return `${kdr('recover', 'multi-broker')} first starts or copies the replicas that have the records`
+  const running = [broker, ...bySource.keys()].filter((id) => !staysStopped(now, id))
+  if (running.length > 0)
+    return `stop broker ${running.join(', ')} so that it stays stopped, then run this again: kdr then copies the records`
+  const routes = [...bySource].map(([source, own]) => `${listNames(own).join(', ')} from broker ${source}`)
+  const byHand = `copy the folder ${routes.join('; ')} to broker ${broker}, with its owner. Then run this again`
+  return found.some(({ copyFailures }) => copyFailures.length > 0)
+    ? `repair what made the copy fail, or ${byHand}`
+    : byHand
 }
 
-const checkLaggingCopy = (now: Survey, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
+const checkLaggingCopy = (
+  now: Survey,
+  facts: ReplicaFacts,
+  mayLead: readonly ReplicaComparison[],
+  broker: number,
+): GuardRefusal | null => {
   const found = mayLead.flatMap((compared) =>
     compared.behind.flatMap((behind) =>
       behind.harmful && behind.copy.broker === broker ? [{ ...compared, behind }] : [],
     ),
   )
-  const [first] = found
-  if (first === undefined) return null
+  if (found.length === 0) return null
+  const causes = unique(found.flatMap(({ copyFailures }) => copyFailures.map(({ why }) => why)))
   const details = found.map(({ name, behind }) => describeIncompleteReplica(name, behind))
   const because =
     `Kafka may make broker ${broker} the leader of these partitions, ` +
-    `and the other replicas then delete the records that it lacks: ${joinTruncated(details, 3)}`
-  const instead = found.some(({ whole }) => whole.length === 0)
-    ? 'no replica has every record: keep a copy of the folders of these partitions, then accept a loss'
-    : adviseCompleteReplicaFirst(first.name, first.behind, found.length)
+    `and the other replicas then delete the records that it lacks: ${joinTruncated(details, 3)}` +
+    (causes.length === 0 ? '' : `. The copy failed: ${joinTruncated(causes, 3)}`)
+  const instead = adviseOnLaggingCopies(now, facts, found, broker)
   // The controller may be about to elect another broker that has just come back.
   const pending = found.every(
     ({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && isBrokerUp(now, id)),
@@ -275,7 +295,7 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
     checkUnreadDisk(facts, mayLead, broker),
     checkDamagedCopy(mayLead, broker),
     checkContestedCopy(mayLead, broker),
-    checkLaggingCopy(now, mayLead, broker),
+    checkLaggingCopy(now, facts, mayLead, broker),
     checkMissingFolder(mayLead, broker),
     checkDamagedSegment(now, offline, broker),
     checkTieredEpochs(now, mayLead, broker),

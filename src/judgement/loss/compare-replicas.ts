@@ -1,10 +1,10 @@
 // Compares the replicas of a partition by their files: which records each has, and whether the others may have been
 // acknowledged.
 import { unique } from '../../collections.ts'
-import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
-import { isKnownFalse, type Known, known } from '../../model/known.ts'
+import { buildMissingReplica, type ReplicaCopyFailure, type ReplicaOnDisk } from '../../model/disks.ts'
+import { isKnownAs, isKnownFalse, type Known, known } from '../../model/known.ts'
 import { formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
-import { type LogEndOffsets, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, type LogEndOffsets, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
@@ -26,6 +26,18 @@ export interface DiskListing {
 const getAppendTime = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Instant | null =>
   written === null ? null : (modifiedAt ?? writtenAt)
 
+/**
+ * The replica as its broker will have it. After a crash Kafka cuts the last segment off at the first wrong checksum
+ * (LogSegment.recover). A broker that runs has no mark of a clean shutdown either, but has not crashed.
+ */
+export const applyLogRecovery = (found: ReplicaOnDisk, isStopped: boolean): ReplicaOnDisk => {
+  const { crashed, ...replica } = found
+  if (!crashed || !isStopped) return replica
+  return found.corruptFrom === undefined
+    ? found
+    : { ...found, end: found.corruptFrom, written: found.lastValidBatch?.epoch ?? null }
+}
+
 export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing => {
   const replicas = new Map<string, ReplicaOnDisk>()
   let lastWriteAt: Instant | null = null
@@ -37,6 +49,21 @@ export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing =
     if (at !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, at)
   }
   return { replicas, lastWriteAt }
+}
+
+/** The listing of `target` after a copy. Its checkpoint is outside the folders, and stays. */
+export const projectCopiedReplicas = (
+  source: DiskListing,
+  target: DiskListing,
+  folders: readonly { readonly name: string }[],
+): DiskListing => {
+  const replicas = new Map(target.replicas)
+  for (const { name } of folders) {
+    const copied = source.replicas.get(name)
+    if (copied !== undefined)
+      replicas.set(name, { ...copied, highWatermark: replicas.get(name)?.highWatermark ?? null })
+  }
+  return { ...target, replicas }
 }
 
 /**
@@ -187,6 +214,11 @@ const mayHaveLostRecords = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
 // known ISR, not by the disk, and the followers then delete what the leader lacks. So kdr finds out first which brokers
 // may lead, and which have every record.
 
+export interface FailedReplicaCopy extends ReplicaCopyFailure {
+  readonly from: number
+  readonly to: number
+}
+
 /** What a run has read of the replicas. */
 export interface ReplicaFacts {
   /** By broker id. A broker without an entry was not listed. */
@@ -200,9 +232,15 @@ export interface ReplicaFacts {
   readonly uncleanTopics: ReadonlySet<string>
   /** Brokers that the operator has given up. */
   readonly gone: readonly number[]
+  /** Brokers that the run starts. */
+  readonly starting?: readonly number[]
+  /** By partition. */
+  readonly copyFailures?: ReadonlyMap<string, readonly FailedReplicaCopy[]>
+  /** By partition: the missing records whose loss the operator has accepted. */
+  readonly accepted?: ReadonlyMap<string, number>
 }
 
-/** A broker that may lead, and lacks records of another disk. */
+/** A broker that was in sync, and lacks records of another disk. */
 export interface IncompleteReplica {
   readonly copy: ReplicaCopy
   /** The copy that has the most of what it lacks. */
@@ -213,6 +251,10 @@ export interface IncompleteReplica {
   readonly lost: boolean
   /** False: the records may have been in transit when the brokers died, and nothing speaks against that. */
   readonly harmful: boolean
+  /** Its segment was cut, or its machine has started again since the records were written. */
+  readonly mayBeCut: boolean
+  /** False: it leaves the ELR when it starts. */
+  readonly mayLead: boolean
 }
 
 export interface ReplicaComparison extends PartitionIdentity {
@@ -234,6 +276,7 @@ export interface ReplicaComparison extends PartitionIdentity {
   readonly committed: number
   /** Committed records that no disk has any more. */
   readonly missing: number
+  readonly copyFailures: readonly FailedReplicaCopy[]
 }
 
 /**
@@ -269,13 +312,27 @@ interface ComparedPartition
   readonly clean: boolean
 }
 
+/** See `findLastLeader`. If the last leader is back already, it is this broker's start that gets it elected. */
+const leavesElrAtStart = (
+  now: Survey,
+  { lastLeader, clean }: ComparedPartition,
+  { broker, crashed }: ReplicaCopy,
+): boolean => {
+  if (!crashed || !clean || lastLeader === null || lastLeader === broker) return false
+  return [broker, lastLeader].every((id) => {
+    const node = findBrokerNode(now, id)
+    return node !== undefined && isKnownAs(node.state, 'stopped')
+  })
+}
+
 const compareCopies = (
   now: Survey,
-  { disks, gone, uncleanTopics }: ReplicaFacts,
+  { disks, gone, uncleanTopics, copyFailures }: ReplicaFacts,
   subject: ComparedPartition,
 ): ReplicaComparison => {
   const { replicas, eligible, clean } = subject
   const kraft = usesKraft(now)
+  const failures = copyFailures?.get(formatPartition(subject)) ?? []
   const copies = replicas.flatMap((broker) => {
     const listing = disks.get(broker)
     return listing?.known === true ? [getReplicaCopy(broker, listing.value, subject, kraft)] : []
@@ -303,6 +360,8 @@ const compareCopies = (
       .filter((other) => lacksCommitted(copy, other) || (compareLogEnds(other, copy) > 0 && !wasInTransit(copy, other)))
       .sort((a, b) => compareLogEnds(b, a))
   const isHarmful = (copy: ReplicaCopy, other: ReplicaCopy): boolean => {
+    if (failures.some(({ to, diverged }) => to === copy.broker && (diverged || mayHaveLostRecords(other, copy))))
+      return true
     // Without the ISR, only a copy's own damage tells it from that of a stale replica, which Kafka does not elect.
     if (eligible === null || copy.damage !== null) return copy.damage !== null
     // The topic's own setting has let this broker take over, and it has written since. That loss is counted, but asks
@@ -314,8 +373,12 @@ const compareCopies = (
     const others = listAhead(copy)
     const harmful = others.find((other) => isHarmful(copy, other))
     const ahead = harmful ?? others[0]
-    const lost = others.some((other) => lacksCommitted(copy, other) || mayHaveLostRecords(other, copy))
-    return ahead === undefined ? [] : [{ copy, ahead, lost, harmful: harmful !== undefined }]
+    const mayBeCut = others.some((other) => mayHaveLostRecords(other, copy))
+    const lost = mayBeCut || others.some((other) => lacksCommitted(copy, other))
+    const mayLead = !leavesElrAtStart(now, subject, copy)
+    return ahead === undefined
+      ? []
+      : [{ copy, ahead, lost, mayBeCut, mayLead, harmful: mayLead && harmful !== undefined }]
   })
   const isLost = (broker: number): boolean => isDataProvenLost(now, broker, gone) || isBrokerWithoutNode(now, broker)
   return {
@@ -329,7 +392,8 @@ const compareCopies = (
     crashed: subject.lastLeader !== null,
     copies,
     unread: replicas.filter((broker) => disks.get(broker)?.known !== true && !isLost(broker)),
-    whole: copies.filter((copy) => listAhead(copy).length === 0),
+    copyFailures: failures,
+    whole: failures.some(({ diverged }) => diverged) ? [] : copies.filter((copy) => listAhead(copy).length === 0),
     behind,
     committed,
     missing: Math.max(0, committed - Math.max(0, ...copies.map(({ end }) => end))),

@@ -15,6 +15,7 @@ import { findConnectionFailure, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
+import { hasSafeLeader, planReplicaCopy } from './replica-copies.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
 /** Kafka's own defaults (KIP-537, KIP-631). */
@@ -99,13 +100,6 @@ const listStaleOn = ({ leaderless, live }: StartOrderState, broker: number): rea
   )
 
 /**
- * Kafka elects a live eligible broker by itself, unless all replicas crashed. A live broker with every record can be
- * elected by kdr.
- */
-const hasSafeLeader = ({ live }: StartOrderState, { whole, eligible, crashed }: ReplicaComparison): boolean =>
-  whole.some(({ broker }) => live.has(broker)) || (!crashed && eligible?.some((id) => live.has(id)) === true)
-
-/**
  * What the broker would lead without, if it started now. `harmful`: only records that were, or may well have been,
  * acknowledged.
  */
@@ -113,19 +107,27 @@ const listMissingRecords = (
   state: StartOrderState,
   broker: number,
   harmful: boolean,
-): readonly { readonly name: string; readonly detail: string }[] =>
+): readonly { readonly name: string; readonly detail: string; readonly canCopy: boolean }[] =>
   state.uneven.flatMap((compared) => {
-    const behind = compared.behind.find((each) => each.copy.broker === broker && (each.harmful || !harmful))
-    return behind === undefined || hasSafeLeader(state, compared)
+    const behind = compared.behind.find(
+      (each) => each.copy.broker === broker && (harmful ? each.harmful : each.mayLead),
+    )
+    return behind === undefined || hasSafeLeader(state.live, compared)
       ? []
-      : [{ name: compared.name, detail: describeIncompleteReplica(compared.name, behind) }]
+      : [
+          {
+            name: compared.name,
+            detail: describeIncompleteReplica(compared.name, behind),
+            canCopy: planReplicaCopy(state.survey, compared, behind) !== null,
+          },
+        ]
   })
 
 /** Partitions that another broker would lead without their records, and of which this one has every record. */
 const listRescuedBy = (state: StartOrderState, broker: number): readonly ReplicaComparison[] =>
   state.uneven.filter(
     (each) =>
-      !hasSafeLeader(state, each) &&
+      !hasSafeLeader(state.live, each) &&
       each.behind.some(({ harmful }) => harmful) &&
       each.whole.some((copy) => copy.broker === broker),
   )
@@ -136,14 +138,16 @@ const explainStart = (state: StartOrderState, broker: number): string => {
       'kdr cannot read the last known ISRs, or whether unclean election is on, ' +
       'and does not start the broker before it can'
     )
-  const lacked = listMissingRecords(state, broker, true).map(({ detail }) => detail)
+  const missing = listMissingRecords(state, broker, true)
+  const lacked = missing.flatMap(({ detail, canCopy }) => (canCopy ? [] : [detail]))
   if (lacked.length > 0) return `no broker with every record can start before it: ${joinTruncated(lacked, 3)}`
+  if (missing.length > 0) return `kdr first copies ${joinTruncatedNames(missing)} to it from other brokers`
   const rescued = listRescuedBy(state, broker)
   if (rescued.length > 0)
     return `it has the records of ${joinTruncatedNames(rescued)} that another broker would lead without`
   const settled = new Set(
     state.uneven
-      .filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state, each))
+      .filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state.live, each))
       .map(({ name }) => name),
   )
   const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !settled.has(name))
@@ -253,7 +257,8 @@ function* pickBestBrokers(
   while (left.size > 0) {
     const ranked = [...left].map((broker) => ({
       broker,
-      lacked: listMissingRecords(state, broker, true).map(({ name }) => name),
+      lacked: listMissingRecords(state, broker, true).flatMap(({ name, canCopy }) => (canCopy ? [] : [name])),
+      copies: listMissingRecords(state, broker, true).length,
       stale: listStaleOn(state, broker).length,
       shorter: listMissingRecords(state, broker, false).length,
       unlocked: listUnlockedBy(state, broker).length + listRescuedBy(state, broker).length,
@@ -261,6 +266,7 @@ function* pickBestBrokers(
     const [next] = ranked.sort(
       (a, b) =>
         a.lacked.length - b.lacked.length ||
+        a.copies - b.copies ||
         a.stale - b.stale ||
         a.shorter - b.shorter ||
         b.unlocked - a.unlocked ||

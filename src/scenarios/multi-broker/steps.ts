@@ -4,6 +4,7 @@
 
 import { choose, phase, type RunbookPart } from '../../engine/step.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
+import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { identifyOutage } from '../../steps/brokers/outage.ts'
 import { allowParallelPodStart, checkPodOrder, restoreOrderedPodStart } from '../../steps/brokers/pod-order.ts'
@@ -61,6 +62,7 @@ export const buildMultiBrokerSteps = (options: RecoveryOptions, sources: Scenari
     phase(
       'revive',
       'Bring the dead brokers back in place',
+      holdBrokersForCopy(disks),
       allowParallelPodStart(podOrder, disks),
       decisions.uncleanTopics.step,
       disableUncleanElection(),

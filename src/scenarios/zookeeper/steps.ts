@@ -4,6 +4,7 @@
 
 import { choose, forEach, phase, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth, ZOOKEEPER_CASES } from '../../judgement/quorum/status.ts'
+import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -11,6 +12,7 @@ import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/los
 import { withNewestBackup } from '../../steps/checks/newest-backup.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
+import { copyBeforeQuorumStart } from '../../steps/partitions/copy-replicas.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import {
   checkQuorumClusterId,
@@ -53,6 +55,7 @@ export const buildZooKeeperSteps = (options: RecoveryOptions, sources: ScenarioS
   const decisions = declareDecisions(options, sources)
   const { inputs, snapshotPlan, watchedNodes, proof } = decisions
   const { failedQuorum: quorum, disks } = inputs
+  const hasMetadata = () => ['kraft', ZOOKEEPER_CASES.majorityHasData].includes(quorum.valueOrNull()?.case ?? '')
   return [
     buildInspectionPhase(
       quorum.step,
@@ -66,6 +69,8 @@ export const buildZooKeeperSteps = (options: RecoveryOptions, sources: ScenarioS
       'Bring the quorum back; the brokers stay up',
       // A rebuild holds the controllers down first.
       ensureOperatorCreatesPods('operator', disks, () => quorum.valueOrNull()?.case !== 'kraft-lost'),
+      holdBrokersForCopy(disks, hasMetadata),
+      copyBeforeQuorumStart(disks, hasMetadata),
       decisions.repairByCase,
       repairExitedNodes(inputs),
       ...replaceVotersOfLostDisks(inputs),

@@ -11,21 +11,30 @@ import {
   type Step,
 } from '../../engine/step.ts'
 import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, isBrokerUp, isOutOfService } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
-import { type BrokerStartOrder, type PlannedBrokerStart, planStartOrder } from '../../judgement/plans/start-order.ts'
+import {
+  type BrokerStartOrder,
+  computeSessionExpiryWait,
+  type PlannedBrokerStart,
+  planStartOrder,
+} from '../../judgement/plans/start-order.ts'
+import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { repairBrokerFiles } from '../disks/repair-and-start.ts'
-import { buildElections, electBeforeBrokerStart } from '../partitions/elect-replica.ts'
+import { copyBeforeBrokerStart } from '../partitions/copy-replicas.ts'
+import { buildElections, electBeforeBrokerStart, findPartitionRow } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import {
   disableUncleanElection,
   recordUncleanElectionTopics,
   type UncleanElectionTopics,
 } from '../partitions/unclean-election.ts'
+import { surveyUntil } from '../polling.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
 import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
@@ -36,6 +45,17 @@ const describeStartOrder = ({ order, held }: BrokerStartOrder): readonly string[
   ...order.map((each, at) => `${at + 1}. ${describeStart(each)}`),
   ...held.map((each) => `not now: ${describeStart(each)}`),
 ]
+
+/** A KRaft controller fences dead brokers one by one. Only the result says which of them it will elect. */
+const surveyAfterFencing = (world: ReadWorld, disks: ReplicaDisks): Promise<Survey> => {
+  const start = world.clock.monotonic()
+  const hasDeadLeader = (now: Survey) =>
+    disks.endangered().some((at) => isOutOfService(now, findPartitionRow(now, at)?.leader ?? -1))
+  const isOver = (now: Survey) =>
+    !usesKraft(now) || !hasDeadLeader(now) || world.clock.monotonic() - start >= computeSessionExpiryWait(now)
+  const onWait = () => world.reportProgress({ detail: 'waiting for the sessions of the dead brokers to end' })
+  return surveyUntil(world, isOver, { onWait })
+}
 
 /** `plan-starts` is the first plan. `plan-rest` follows after elections, when brokers on empty disks may start too. */
 export const planBrokerStarts = (
@@ -51,7 +71,7 @@ export const planBrokerStarts = (
       'The broker that most partitions wait for starts first, brokers on empty disks last.',
     budget: { expected: seconds(3), deadline: minutes(20) },
     resolve: async (world) => {
-      const now = await world.survey()
+      const now = await surveyAfterFencing(world, disks)
       const { dead, gone } = outage.value()
       const brokers = dead
         .map(({ broker }) => broker)
@@ -78,6 +98,7 @@ const buildReviveSteps = (
   broker: number,
   disks: ReplicaDisks,
   isFirstRound: boolean,
+  later: readonly number[],
 ): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
   const guards = outageStartGuards()
@@ -86,6 +107,7 @@ const buildReviveSteps = (
     ...electBeforeBrokerStart(disks, broker),
     reconnectBroker({ from, guards, disks }),
     stopFailedBroker({ from, guards: deadBrokerStopGuards(), disks }),
+    ...(disks.endangered().length === 0 ? [] : copyBeforeBrokerStart(disks, broker, later)),
     waitForRegistrationExpiry({ from }),
     ...repairBrokerFiles({ from, disks }, isFirstRound),
     startFailedBroker({ from, guards, disks, continueOnFailure: true }),
@@ -118,14 +140,20 @@ export const reviveEachBroker = (
     sample: () => [
       getUncleanCheck(0).step,
       ...buildElections(disks, 0, []),
-      ...buildReviveSteps(outage, 0, disks, id === 'revive'),
+      ...copyBeforeBrokerStart(disks, 0, []),
+      ...buildReviveSteps(outage, 0, disks, id === 'revive', []),
     ],
     items: () =>
-      (plan.valueOrNull()?.order ?? []).map(({ broker }) => ({
-        key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
-        title: `broker ${broker}`,
-        parts: [getUncleanCheck(broker).step, ...buildReviveSteps(outage, broker, disks, id === 'revive')],
-      })),
+      (plan.valueOrNull()?.order ?? [])
+        .map(({ broker }) => broker)
+        .map((broker, at, all) => ({
+          key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
+          title: `broker ${broker}`,
+          parts: [
+            getUncleanCheck(broker).step,
+            ...buildReviveSteps(outage, broker, disks, id === 'revive', all.slice(at + 1)),
+          ],
+        })),
   })
   return { each, uncleanSeen: () => [...uncleanChecks.values()].flatMap((check) => check.valueOrNull()?.on ?? []) }
 }

@@ -7,12 +7,14 @@ import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
+import { compareOfflinePartitions, type ReplicaFacts } from '../../judgement/loss/compare-replicas.ts'
+import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { findLongestSession } from '../../judgement/plans/start-order.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
-import { projectBroker, projectBrokerLeading } from '../../survey/projection.ts'
+import { projectBroker, projectBrokerLeading, projectElrLeft } from '../../survey/projection.ts'
 import { type Instant, minutes, seconds } from '../../units.ts'
 import {
   buildReconnectStep,
@@ -23,6 +25,7 @@ import {
   type OperatedStart,
   observeNode,
   planOperatedStart,
+  type StartTarget,
   unknownNodeState,
   withNodeRunning,
 } from '../nodes.ts'
@@ -122,6 +125,16 @@ const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 
   )
 }
 
+/** A broker that has crashed leaves the ELR. That matters only where a replica lacks records. */
+const withoutCrashedElrMember = (now: Survey, facts: ReplicaFacts, broker: number): Survey => {
+  const compared = compareOfflinePartitions(now, facts, [broker])
+  const left = compared.filter(
+    ({ behind, crashed, copies }) =>
+      crashed && behind.length > 0 && copies.some((copy) => copy.broker === broker && copy.crashed),
+  )
+  return left.length === 0 ? now : projectElrLeft(now, left, broker)
+}
+
 interface ContinueOnFailureOption {
   /** Other brokers start after this one. If it keeps exiting, the recovery continues and asks for it at the end. */
   readonly continueOnFailure?: true
@@ -191,7 +204,7 @@ const recordConfirmedRepair = ({ step }: Decision<unknown>, broker: number, { li
 const hasDiedOfSameCause = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): boolean =>
   confirmedRepairs.get(step)?.get(broker) === line
 
-interface StartBrokerTarget extends NodeTarget {
+interface StartBrokerTarget extends NodeTarget, StartTarget {
   readonly broker: number
   readonly disk: 'intact' | 'blank' | 'unknown'
   readonly question: RepairQuestion | null
@@ -257,6 +270,7 @@ export const startFailedBroker = ({
               uid: null,
               disk: classifyStartDisk(node),
               question,
+              missing: listMissingRecordsAtStart(now, disks.facts(), listCoStartedBrokers(now, broker)),
               operated: planOperatedStart(now, name),
             },
           }
@@ -269,12 +283,13 @@ export const startFailedBroker = ({
     },
     raiseEffect: ({ disk }) => (disk === 'intact' ? 'restart' : 'change'),
     describe: describeBrokerStart,
+    acceptLoss: disks.acceptLoss,
     onStart: ({ broker, question }) => {
       tried = true
       disks.expire([broker])
       if (question !== null) recordConfirmedRepair(from, broker, question)
     },
-    expect: withBrokerRejoined,
+    expect: (now, target) => withBrokerRejoined(withoutCrashedElrMember(now, disks.facts(), target.broker), target),
     done: (now) =>
       tried && continueOnFailure === true
         ? skipIfHopeless(now, from.value(), checkBrokerRejoined(now, from.value()))

@@ -10,6 +10,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } fro
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
+import { countUnacceptedRecords } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
@@ -180,19 +181,42 @@ interface ProtectiveElectionsTarget {
   readonly elections: readonly ProtectiveElection[]
 }
 
+const ELECTION_TITLES = {
+  'elect-whole': 'Elect the replicas that have every record',
+  'elect-furthest': 'Elect the replicas that have the most records, and lose the rest',
+  'elect-longer': 'Elect the replicas whose last records may have been acknowledged',
+} as const
+
+type ElectionStepId = keyof typeof ELECTION_TITLES
+
+/** Without a sign that the records were acknowledged, the election is optional, and is never held at a loss. */
+const chooseElectionStep = (harmful: boolean, lost: number | null): ElectionStepId | null => {
+  if (lost === 0) return harmful ? 'elect-whole' : 'elect-longer'
+  return harmful ? 'elect-furthest' : null
+}
+
 /** The elections that keep records from being deleted when `broker` starts, and others that can be held already. */
-const planProtectiveElections = (now: Survey, disks: ReplicaDisks, broker: number): readonly ProtectiveElection[] => {
+const planProtectiveElections = (
+  now: Survey,
+  disks: ReplicaDisks,
+  broker: number,
+  step: ElectionStepId,
+): readonly ProtectiveElection[] => {
   const [facts, starting] = [disks.facts(), listCoStartedBrokers(now, broker)]
   const rows = new Map(disks.endangered().map((at) => [formatPartition(at), findPartitionRow(now, at)]))
   return [...rows.values()].flatMap((row): ProtectiveElection[] => {
     if (row === undefined || (row.leader >= 0 && !isOutOfService(now, row.leader))) return []
-    const { name, copies, behind, whole, eligible, crashed, unread, missing } = compareReplicas(now, facts, row)
+    const compared = compareReplicas(now, facts, row)
+    const { name, copies, behind, whole, eligible, crashed, unread } = compared
     const live = listLiveReplicas(now, row)
     const leader = live.find((id) => whole.some((copy) => copy.broker === id && !lacksTieredEpochs(now, copy)))
     const harmful = behind.filter((each) => each.harmful)
     // Kafka itself elects an eligible broker that has every record, once that is back.
     const waits = !crashed && whole.some((copy) => eligible?.includes(copy.broker))
-    const cause = harmful.find(({ copy }) => starting.includes(copy.broker)) ?? (waits ? undefined : harmful[0])
+    const cause =
+      harmful.find(({ copy }) => starting.includes(copy.broker)) ??
+      (waits ? undefined : harmful[0]) ??
+      behind.find(({ copy, mayLead }) => mayLead && starting.includes(copy.broker))
     if (leader === undefined || cause === undefined || (waits && eligible?.includes(leader))) return []
     const reordered = live[0] === leader ? null : [leader, ...row.replicas.filter((id) => id !== leader)]
     const { topic, partition, leaderEpoch } = row
@@ -201,17 +225,10 @@ const planProtectiveElections = (now: Survey, disks: ReplicaDisks, broker: numbe
     const isLossUnknown =
       unread.length > 0 ||
       copies.some(({ broker: id, foreignRecords }) => foreignRecords > furthestEnd && eligible?.includes(id))
+    const lost = isLossUnknown ? null : countUnacceptedRecords(facts, compared)
+    if (chooseElectionStep(cause.harmful, lost) !== step) return []
     return [
-      {
-        topic,
-        partition,
-        name,
-        leader,
-        leaderEpoch,
-        reordered,
-        because: describeIncompleteReplica(name, cause),
-        lost: isLossUnknown ? null : missing,
-      },
+      { topic, partition, name, leader, leaderEpoch, reordered, because: describeIncompleteReplica(name, cause), lost },
     ]
   })
 }
@@ -244,11 +261,11 @@ const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
 }
 
 /** A dead leader keeps its partitions until its session has expired, which takes less than a minute. */
-const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: number, withLoss: boolean) => {
+const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: number, step: ElectionStepId) => {
   let elections: readonly ProtectiveElection[] = []
   const areLeaderless = async (now: Survey): Promise<boolean> => {
     await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-    elections = planProtectiveElections(now, disks, broker).filter(({ lost }) => (lost !== 0) === withLoss)
+    elections = planProtectiveElections(now, disks, broker, step)
     return (
       isProjected(now) ||
       (now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1))
@@ -270,14 +287,12 @@ const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
   challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${sumBy(elections, ({ lost }) => lost ?? 0)}`,
 })
 
-const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boolean): Step =>
+const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionStepId): Step =>
   act<ProtectiveElectionsTarget>({
-    id: withLoss ? 'elect-furthest' : 'elect-whole',
-    title: withLoss
-      ? 'Elect the replicas that have the most records, and lose the rest'
-      : 'Elect the replicas that have every record',
+    id,
+    title: ELECTION_TITLES[id],
     why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
-    effect: withLoss ? 'lose-data' : 'change',
+    effect: id === 'elect-furthest' ? 'lose-data' : 'change',
     aspects: ['partitions'],
     budget: { expected: seconds(5), deadline: minutes(20) },
     guards: [
@@ -287,8 +302,9 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boo
         elections.filter(({ reordered }) => reordered !== null).map(({ name }) => name),
       ),
     ],
-    ...(withLoss ? { losses: summarizeElectionLoss } : {}),
-    resolve: (world) => resolveElections(world, disks, broker, withLoss),
+    ...(id === 'elect-furthest' && { losses: summarizeElectionLoss }),
+    ...(id === 'elect-longer' && { optional: true }),
+    resolve: (world) => resolveElections(world, disks, broker, id),
     preview: ({ elections }, commands) => ({
       sentence: `elect ${joinTruncatedBy(elections, ({ name, leader }) => `broker ${leader} for ${name}`, 3)}`,
       changes: [
@@ -322,8 +338,9 @@ export const buildElections = (
   broker: number,
   endangered: ReturnType<ReplicaDisks['endangered']>,
 ) => [
-  electFullestReplicas(disks, broker, false),
-  electFullestReplicas(disks, broker, true),
+  electFullestReplicas(disks, broker, 'elect-whole'),
+  electFullestReplicas(disks, broker, 'elect-furthest'),
+  electFullestReplicas(disks, broker, 'elect-longer'),
   restoreReplicaOrder(endangered),
 ]
 

@@ -1,21 +1,24 @@
 // Reads the replicas on the disks of brokers, once for each disk. The guards of every start judge by these listings,
 // and the loss of the run is measured against the baselines that are taken from them. A resumed run lists again: the
 // operator may have repaired a disk.
-import { compact, unique } from '../../collections.ts'
+import { compact, pushToGroup, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getDiskFitness } from '../../judgement/guards/partitions.ts'
 import {
+  applyLogRecovery,
   buildDiskListing,
   buildRunningIsrLookup,
   compareOfflinePartitions,
   compareReplicas,
   type DiskListing,
   describeIncompleteReplica,
+  type FailedReplicaCopy,
   getLastRecordEpoch,
   getReplicaCopy,
+  projectCopiedReplicas,
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../../judgement/loss/compare-replicas.ts'
@@ -29,6 +32,7 @@ import {
   type RecordLossBaseline,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
+import type { MissingRecords } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
@@ -71,6 +75,8 @@ interface RecordedBaseline extends RecordLossBaseline {
   readonly endangered: readonly EndangeredPartition[]
   /** Without a quorum: the nodes that lack committed records, in the order in which they may start. */
   readonly lateNodes: readonly string[]
+  /** A replica lacks records of another disk. Older journals lack it. */
+  readonly isUneven: boolean
   readonly uncleanTopics: readonly string[]
   readonly summary: string
   readonly hasFindings: boolean
@@ -93,6 +99,12 @@ export interface ReplicaDisks {
   readonly baselines: () => readonly RecordLossBaseline[]
   readonly endangered: () => readonly EndangeredPartition[]
   readonly lateNodes: () => readonly string[]
+  readonly isUneven: () => boolean
+  readonly recordCopyFailures: (failures: readonly FailedReplicaCopy[]) => void
+  /** For a dry run: the listing of `to` gets these folders of `from`. */
+  readonly projectCopy: (from: number, to: number, folders: readonly { readonly name: string }[]) => void
+  /** This process does not ask for these losses again. */
+  readonly acceptLoss: (missing: readonly MissingRecords[]) => void
 }
 
 type EpochEndQuery = TopicPartition & { readonly epoch: number }
@@ -188,7 +200,7 @@ const listDisk = async (
     // An empty folder in place of a disk that is not mounted can be listed too.
     return found.length === 0 && !getDiskFitness(node).fit
       ? unknown(`${node.name} shows no data, and its disk may not be mounted`, by)
-      : known(buildDiskListing(found), by)
+      : known(buildDiskListing(found.map((each) => applyLogRecovery(each, getNodeState(node) === 'stopped'))), by)
   } catch (error) {
     return unknown(timeout.aborted ? 'no answer in time' : errorMessage(error), by)
   }
@@ -250,6 +262,8 @@ export const createReplicaDisks = (
   const disks = new Map<number, Known<DiskListing>>()
   const listedAt = new Map<number, string>()
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
+  const copyFailures = new Map<string, FailedReplicaCopy[]>()
+  const accepted = new Map<string, number>()
   const decisions: Decision<RecordedBaseline>[] = []
   /** From listings after the journalled baselines: of a broker that died again, or in a resumed run. */
   const later: RecordLossBaseline[] = []
@@ -258,6 +272,9 @@ export const createReplicaDisks = (
     disks,
     leaderEnds,
     gone,
+    starting: failed().map(({ broker }) => broker),
+    copyFailures,
+    accepted,
     uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)),
   })
 
@@ -347,8 +364,8 @@ export const createReplicaDisks = (
     const singleReplica = listPartitionRows(now)
       .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
       .map((row) => compareReplicas(now, currentFacts, row))
-    const isHarmfulAndFit = ({ harmful, copy }: ReplicaComparison['behind'][number]) =>
-      harmful && getDiskFitness(findBrokerNode(now, copy.broker)).fit
+    const isFit = ({ copy }: ReplicaComparison['behind'][number]) =>
+      getDiskFitness(findBrokerNode(now, copy.broker)).fit
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
     return {
       processes: listRunningProcesses(now, restarted),
@@ -358,9 +375,10 @@ export const createReplicaDisks = (
         ...compared.map((one) => [one.name, buildPartitionBaseline(one)]),
       ]),
       endangered: compared
-        .filter(({ behind, eligible }) => eligible !== null && behind.some(isHarmfulAndFit))
+        .filter(({ behind, eligible }) => eligible !== null && behind.some(isFit))
         .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
+      isUneven: compared.some(({ behind }) => behind.some(isFit)),
       uncleanTopics,
       ...summarizeComparison(compared, currentFacts, table?.size ?? null),
     }
@@ -374,6 +392,18 @@ export const createReplicaDisks = (
     },
     endangered: () => recorded().flatMap(({ endangered }) => endangered),
     lateNodes: () => recorded()[0]?.lateNodes ?? [],
+    isUneven: () => recorded().some((each) => ('isUneven' in each ? each.isUneven : true)),
+    recordCopyFailures: (failures) => {
+      for (const failure of failures) pushToGroup(copyFailures, failure.name, failure)
+    },
+    projectCopy: (from, to, folders) => {
+      const [source, target] = [disks.get(from), disks.get(to)]
+      if (source?.known && target?.known)
+        disks.set(to, known(projectCopiedReplicas(source.value, target.value, folders), target.by))
+    },
+    acceptLoss: (missing) => {
+      for (const { name, records } of missing) accepted.set(name, records)
+    },
     refresh: async (world, now, brokers) => {
       // After a recovery without a replica in sync, the leader may lack what a later broker has.
       const compared = recorded().some(({ ends }) => Object.keys(ends).length > 0)

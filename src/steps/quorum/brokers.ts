@@ -16,6 +16,7 @@ import { getBrokerStatus, hasQuorum, isBrokerUp, isBrokerWithoutNode } from '../
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
+import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
@@ -41,6 +42,7 @@ import {
   getNodeState,
   isAutoRestarting,
   observeNode,
+  type StartTarget,
   unknownNodeState,
   withNodeRunning,
 } from '../nodes.ts'
@@ -187,7 +189,7 @@ const isOldRegistrationGone = (now: Survey, id: number): boolean => {
 }
 
 const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
-  buildStartStep<Pick<FailedBroker, 'broker' | 'member'>>({
+  buildStartStep<Pick<FailedBroker, 'broker'> & StartTarget>({
     id: 'start-stopped-broker',
     title: 'Start the broker again and wait until it serves',
     why: 'The first broker that is up may become leader. Brokers that lack records start last.',
@@ -201,12 +203,14 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
       if (node.state.value !== 'stopped') return { nothing: `${node.name} is ${node.state.value}` }
       if (isAutoRestarting(node)) return { nothing: `the platform is starting ${node.name}` }
       await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-      return { target: { broker, member: node.name } }
+      const missing = listMissingRecordsAtStart(now, disks.facts(), listCoStartedBrokers(now, broker))
+      return { target: { broker, member: node.name, missing } }
     },
     describe: ({ member }) => ({
       sentence: `start ${member} (broker ${broker})`,
       changes: [`broker ${broker} registers again`],
     }),
+    acceptLoss: disks.acceptLoss,
     onStart: () => disks.expire([broker]),
     expect: (now, { member }) => projectBrokerBack(withNodeRunning(now, member), broker),
     done: (now, { member }) => {

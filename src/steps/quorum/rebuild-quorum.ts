@@ -21,6 +21,7 @@ import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import {
   asProjected,
@@ -101,7 +102,7 @@ interface StopTarget extends NodesTarget {
   readonly backup: string | null
 }
 
-const findScaledSets = (now: Survey, names: readonly string[]) => {
+export const findScaledSets = (now: Survey, names: readonly string[]) => {
   const sets = compact(names.map((name) => getNodeStatefulSet(findNodeByName(now, name))))
   return [...new Map(sets.filter(({ replicas }) => replicas > 0).map((set) => [set.name, set])).values()]
 }
@@ -113,7 +114,7 @@ const listNotStopped = (now: Survey, names: readonly string[]): readonly string[
 const MAX_STOP_ROUNDS = 3
 
 /** The leader stops last: an election in an empty quorum could reach the epoch of the brokers, which would then exit. */
-const stopNodes = async (world: WriteWorld, { members }: StopTarget, signal: AbortSignal): Promise<void> => {
+export const stopNodes = async (world: WriteWorld, { members }: NodesTarget, signal: AbortSignal): Promise<void> => {
   const { platform } = world.change
   const first = await world.survey(QUORUM_ASPECTS)
   const leaderId = valueOr(getKraftView(first)?.leaderId ?? asProjected(null), null)
@@ -132,6 +133,22 @@ const stopNodes = async (world: WriteWorld, { members }: StopTarget, signal: Abo
     }
     await Promise.all(listNodesToStop(now, names).map(stop))
   }
+}
+
+export const formatHoldCommands = (
+  { members, sets }: Pick<StopTarget, 'members' | 'sets'>,
+  commands: PlatformCommands,
+) =>
+  sets.length > 0
+    ? sets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+    : members.map((name) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace))
+
+export const checkNodesHeld = (now: Survey, { members }: NodesTarget): StepProgress => {
+  if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
+  const left = [...listNames(findScaledSets(now, members)), ...listNodesToStop(now, members)]
+  return left.length === 0
+    ? { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
+    : { state: 'not-started', detail: `${joinTruncated(left)} still runs` }
 }
 
 const projectStopped = (now: Survey, { members, brokers }: StopTarget): Survey => {
@@ -167,20 +184,11 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
           : `partitions that broker ${joinTruncated(brokers)} leads are down until the quorum is back`,
         ...offerBackup(backup),
       ],
-      commands:
-        sets.length > 0
-          ? sets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
-          : members.map((name) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace)),
+      commands: formatHoldCommands({ members, sets }, commands),
     }),
     act: stopNodes,
     expect: projectStopped,
-    done: (now, { members }) => {
-      if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
-      const left = [...listNames(findScaledSets(now, members)), ...listNodesToStop(now, members)]
-      return left.length === 0
-        ? { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
-        : { state: 'not-started', detail: `${joinTruncated(left)} still runs` }
-    },
+    done: checkNodesHeld,
   })
 
 // Installs the chosen metadata log on each controller.

@@ -14,6 +14,7 @@ import {
   quorumStartGuards,
   quorumStopGuards,
 } from '../../judgement/guards/start-stop.ts'
+import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { adviseOnAddressSwap, needsHeadStart } from '../../judgement/quorum/address-swap.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { findQuorumRepair } from '../../judgement/quorum/repairs.ts'
@@ -43,6 +44,7 @@ import {
   type OperatedStart,
   observeNode,
   planOperatedStart,
+  type StartTarget,
   unknownNodeState,
   withNodeStopped,
 } from '../nodes.ts'
@@ -229,7 +231,7 @@ export const startQuorumNode = (
   let tried = false
   /** The brokers on this node and on those that start with it. */
   let brokers: readonly number[] = []
-  return buildStartStep<QuorumNodeTarget>({
+  return buildStartStep<QuorumNodeTarget & StartTarget>({
     id,
     title: 'Start the node and wait until it takes part',
     why: 'These nodes have the metadata of the cluster on their disks. An empty node copies it from the others.',
@@ -264,8 +266,11 @@ export const startQuorumNode = (
         const now = await world.survey()
         brokers = listBrokersOnNodes(now, [inputs.member, ...resolution.target.besides])
         await inputs.disks.refresh(world, now, brokers)
+        return {
+          target: { ...resolution.target, missing: listMissingRecordsAtStart(now, inputs.disks.facts(), brokers) },
+        }
       }
-      return resolution
+      return 'target' in resolution ? { target: { ...resolution.target, missing: [] } } : resolution
     },
     describe: ({ member, disk, besides, operated }) => ({
       sentence: `start ${member} on ${DISK_LABELS[disk]}`,
@@ -278,6 +283,7 @@ export const startQuorumNode = (
           `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
       ]),
     }),
+    acceptLoss: inputs.disks.acceptLoss,
     onStart: () => {
       tried = true
       inputs.disks.expire(brokers)

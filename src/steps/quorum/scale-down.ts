@@ -64,7 +64,7 @@ const resolveScaleDown = (now: Survey, { sets: found }: ClusterStopPlan): StepRe
   return doubt === null ? { target: { sets, members, running } } : { unknown: doubt }
 }
 
-const projectScaledDown = (node: ClusterNode): Partial<ClusterNode> => ({
+export const projectScaledDown = (node: ClusterNode): Partial<ClusterNode> => ({
   state: known('stopped', 'projected'),
   uid: known(null, 'projected'),
   waiting: known({ reason: 'ScaledDown', message: 'its StatefulSet has 0 replicas' }, 'projected'),

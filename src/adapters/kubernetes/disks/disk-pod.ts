@@ -12,6 +12,7 @@ import { createSerialQueue } from '../../../ports/async.ts'
 import type { DiskCleanupResult } from '../../../ports/platform.ts'
 import { KDR_CONTAINER_NAME, NO_SIDECAR_METADATA } from '../../../ports/workers.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
+import { type BrokerDisks, REPLICA_COPY_LIFETIME_MS } from '../../log-dir/copy-replicas.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../../log-dir/data-files.ts'
 import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { createShellInstaller, type FileInstaller } from '../../log-dir/install-files.ts'
@@ -61,6 +62,7 @@ const NAME_PREFIXES = {
   'place-copy': 'kdr-place',
   'clear-leftovers': 'kdr-clear',
   'move-aside': 'kdr-move',
+  'copy-replicas': 'kdr-copy',
 } as const
 
 interface DiskPodRequest {
@@ -117,6 +119,7 @@ const INHERITED_FIELDS = [
 const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1Affinity | undefined): V1Pod => {
   const { name, pod, container } = entry
   const template: Partial<V1PodSpec> = getPodTemplate(entry)?.spec ?? {}
+  const lifetime = request.purpose === 'copy-replicas' ? REPLICA_COPY_LIFETIME_MS : MAX_LIFETIME_MS
   const spec: V1PodSpec = {
     ...pick(template, INHERITED_FIELDS),
     // A pod that crashes keeps its volumes attached to its Kubernetes node.
@@ -125,7 +128,7 @@ const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1A
     ...(request.purpose === 'place-copy' ? pick(template, ['affinity']) : {}),
     ...omitUndefined({ affinity }),
     restartPolicy: 'Never',
-    activeDeadlineSeconds: MAX_LIFETIME_MS / 1000,
+    activeDeadlineSeconds: lifetime / 1000,
     terminationGracePeriodSeconds: 1,
     automountServiceAccountToken: false,
     containers: [
@@ -134,7 +137,7 @@ const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1A
         // The image of an old revision may be the one that does not exist.
         image: (isStuckOnOldRevision(entry) ? findMainContainer(getPodTemplate(entry)?.spec) : container)?.image ?? '',
         ...(container && pick(container, ['imagePullPolicy', 'securityContext'])),
-        command: ['sh', '-c', `exec sleep ${MAX_LIFETIME_MS / 1000}`],
+        command: ['sh', '-c', `exec sleep ${lifetime / 1000}`],
         resources: { requests: { cpu: '10m', memory: '32Mi' }, limits: { cpu: '500m', memory: '128Mi' } },
         volumeMounts: [...request.mounts],
       },
@@ -338,6 +341,29 @@ export const readDataFilesOnClaims = (
 ): Promise<readonly LogDirFiles[]> =>
   withDiskPod(entry, mountReadOnly(entry), (run) => readDataFilesByShell(run, paths), signal)
 
+/** For claims that are mounted at the node's own paths. */
+export const readMountedDisks = async (
+  { run, paths }: BrokerDisks,
+  replicas: boolean,
+): Promise<UnmountedDiskContents> => ({
+  disks: parseDiskScriptOutput(await run(buildDiskCommand(paths))),
+  replicas: replicas ? await readReplicasByShell(run, paths).catch(onCode(null, 'data-unreachable')) : null,
+})
+
+/** The disks of a stopped broker, for a copy of replicas. Throws what `DiskPodRunner` throws. */
+export const withBrokerClaims = <T>(
+  withDiskPod: DiskPodRunner,
+  entry: ExpectedPod,
+  mode: 'ro' | 'rw',
+  signal: AbortSignal,
+  work: (disks: BrokerDisks) => Promise<T>,
+): Promise<T> => {
+  const [claims, purpose] = [listClaimMounts(entry), 'copy-replicas' as const]
+  const request = mode === 'ro' ? { ...mountReadOnly(entry), purpose } : mountForWriting(purpose, claims)
+  const paths = claims.map(({ path }) => path)
+  return withDiskPod(entry, request, (run) => work({ run, paths, runsAsBroker: true }), signal)
+}
+
 /**
  * The kubelet starts a container that crashes again and again, also while kdr's pod starts. So kdr moves the files only
  * once it has ended again. `replicas`: read them afterwards. Throws `member-changed`, and what `readUnmountedDisks`
@@ -358,11 +384,7 @@ export const moveAsideOnClaims = (
     if ('error' in last) throw last.error
     const uid = getPodIncarnation(last.pod)
     if (uid !== null) throw podChangedError({ name: entry.name, uid: null }, uid)
-    return {
-      kept: await moveAsideByShell(run, entries),
-      disks: parseDiskScriptOutput(await run(buildDiskCommand(paths))),
-      replicas: replicas ? await readReplicasByShell(run, paths).catch(onCode(null, 'data-unreachable')) : null,
-    }
+    return { kept: await moveAsideByShell(run, entries), ...(await readMountedDisks({ run, paths }, replicas)) }
   }
   return withDiskPod(entry, mountForWriting('move-aside', claims), move, signal)
 }

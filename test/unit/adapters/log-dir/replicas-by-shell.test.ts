@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { readLogDirReplicas, readTarReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
 import { readReplicasByShell } from '../../../../src/adapters/log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
+import { updateBatchCrc } from '../../../helpers/batches.ts'
 
 let root: string
 beforeEach(() => {
@@ -31,7 +32,7 @@ const batch = (base: number, count: number, producerId: bigint, body: number) =>
   buffer[16] = 2
   buffer.writeInt32BE(count - 1, 23)
   buffer.writeBigInt64BE(producerId, 43)
-  return buffer
+  return updateBatchCrc(buffer)
 }
 
 const segment = (base: number, ending = 'log') => `${String(base).padStart(20, '0')}.${ending}`

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { readLogDirReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
+import { updateBatchCrc } from '../../../helpers/batches.ts'
 
 let root: string
 beforeEach(() => {
@@ -21,7 +22,7 @@ const batch = (base: number, count: number, producerId: bigint, body = 30, magic
   buffer.writeInt32BE(count - 1, 23)
   buffer.writeBigInt64BE(BigInt(at), 35)
   buffer.writeBigInt64BE(producerId, 43)
-  return buffer
+  return updateBatchCrc(buffer)
 }
 const segment = (base: number) => `${String(base).padStart(20, '0')}.log`
 
@@ -54,6 +55,7 @@ describe("a broker's log directory", () => {
     )
     const machineSince = expect.toSatisfy((since: number) => since > 0 && since <= Date.now() + 1000)
     const none = {
+      crashed: true,
       epoch: null,
       epochStart: null,
       writtenAt: null,
@@ -62,12 +64,23 @@ describe("a broker's log directory", () => {
       modifiedAt: machineSince,
     }
     expect(found).toEqual([
-      { ...none, topic: 'my-topic.v2', partition: 11, topicId: null, end: 1, highWatermark: null, written: 3 },
+      {
+        ...none,
+        topic: 'my-topic.v2',
+        partition: 11,
+        topicId: null,
+        end: 1,
+        highWatermark: null,
+        written: 3,
+        lastValidBatch: { end: 1, epoch: 3, crc: batch(0, 1, -1n).readUInt32BE(17) },
+      },
       {
         topic: 'orders',
         partition: 0,
         topicId: 'Wq3tYxk2QxWmJwHk0sZ1uA',
         end: 15,
+        crashed: true,
+        lastValidBatch: { end: 15, epoch: 3, crc: expect.any(Number) },
         highWatermark: 14,
         epoch: 4,
         epochStart: 12,

@@ -7,6 +7,7 @@ import {
   compareOfflinePartitions,
   type ReplicaFacts,
 } from '../../../../src/judgement/loss/compare-replicas.ts'
+import { planCopiesForOrder } from '../../../../src/judgement/plans/replica-copies.ts'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
@@ -149,15 +150,23 @@ describe('several brokers in sync', () => {
     ).toEqual([1])
   })
 
-  it('hold back two brokers that each lack what only the other has, and name what a forced start loses', () => {
+  it('need one copy if each lacks what only the other has, and are held back once the copies have failed', () => {
     const crossed = allDown('zookeeper', waitingFor([1], 0, [1, 2]), waitingFor([2], 1, [1, 2]))
     const disks = [
       [...makeRemovedReplica(10), ...makeReplicaLog(10, { partition: 1 })],
       [...makeReplicaLog(10), ...makeRemovedReplica(10, 1)],
       [],
     ]
-    expect(planOf(crossed, disks).held.map(({ broker }) => broker)).toEqual([1, 2])
-    expect(planOf(crossed, disks, 'too').atRisk).toEqual(['orders-0'])
+    const compared = compareOfflinePartitions(crossed, makeReplicaFacts(disks), [])
+    expect(planCopiesForOrder(crossed, compared, orderOf(crossed, disks))).toMatchObject([
+      { name: 'orders-0', from: { broker: 2 }, to: { broker: 1 } },
+    ])
+    const failed = compared.map((each) => ({
+      ...each,
+      copyFailures: [1, 2].map((to) => ({ name: each.name, from: 3 - to, to, why: 'no space', diverged: false })),
+    }))
+    expect(planStartOrder(crossed, [1, 2, 3], 'held', failed).held.map(({ broker }) => broker)).toEqual([1, 2])
+    expect(planStartOrder(crossed, [1, 2, 3], 'too', failed).atRisk).toEqual(['orders-0'])
   })
 })
 

@@ -1,0 +1,335 @@
+// Copies the folders of partitions from one stopped broker to another, by two shells that reach their disks. The bytes
+// pass through kdr, which checks every batch. A folder gets its name only when it is whole, and the old one is kept.
+import { randomUUID } from 'node:crypto'
+import { posix } from 'node:path'
+import { promisify } from 'node:util'
+import { gzip } from 'node:zlib'
+import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import { buildOwnKeptDir, KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
+import { isDiskFull, type ReplicaCopyFailure, type ReplicaFolder } from '../../model/disks.ts'
+import type { ReplicaCopyRequest, ReplicaCopyResult } from '../../ports/platform.ts'
+import { formatBytes, GIB, hours, MIB } from '../../units.ts'
+import { CREATE_KEPT_DIR_SCRIPT } from './data-files.ts'
+import { HIGH_WATERMARK_FILE } from './replicas.ts'
+import { type FileByteRange, readRangeBatch } from './replicas-by-shell.ts'
+import { SEGMENT_FILE_PATTERN, type SegmentBatch, SegmentScanner } from './segments.ts'
+import { type DiskShell, parseDfLine } from './shell.ts'
+
+const deflate = promisify(gzip)
+
+export interface BrokerDisks {
+  readonly run: DiskShell
+  /** As the shell finds them. The log directories are at or directly below these paths. */
+  readonly paths: readonly string[]
+  /** The shell has the broker's own user, who need not own the older files. */
+  readonly runsAsBroker?: boolean
+}
+
+interface TargetDisks extends BrokerDisks {
+  /** Throws if one of the two brokers has started. */
+  readonly requireStopped: () => Promise<unknown>
+}
+
+/** Of a pod or container that mounts the disks. */
+export const REPLICA_COPY_LIFETIME_MS = hours(12)
+/** The command line and the output of an exec are limited. */
+const EXEC_LIMITS = { bytes: 8 * MIB, files: 100 }
+/** Folders that are swapped together. After a kill, kdr copies only the last group again. */
+const GROUP_LIMITS = { bytes: GIB, folders: 100 }
+const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
+/** Without its indexes Kafka recovers a segment, even after a clean shutdown. Those of an open one have 20 MiB. */
+const SKIPPED_FILE_PATTERN = /\.(?:index|timeindex|deleted)$/
+
+const copyFailedError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
+
+/** Runs the script in `dir`. */
+const runIn = async (run: DiskShell, dir: string, script: string, args: readonly string[] = [], input?: Buffer) => {
+  const whole = `export LC_ALL=C; cd "$1" && shift || exit 1\n${script}`
+  const { code, stdout, stderr } = await run(['sh', '-c', whole, 'kdr', dir, ...args], input)
+  if (code !== 0) throw copyFailedError(`in ${dir}: ${stderr.trim().split('\n')[0] || `exit ${code}`}`)
+  return stdout.toString('utf8')
+}
+
+/** Lines: @log directory, ls for its meta.properties, /folder, and h<partition that its checkpoint names>. */
+const LIST_DIRS_SCRIPT = `
+for l in . ./*; do
+  [ -f "$l/meta.properties" ] || continue
+  echo "@$l"; ls -ldnL "$l/meta.properties" || exit 1
+  for p in "$l"/*-*; do [ ! -d "$p" ] || echo "/\${p##*/}"; done
+  [ ! -f "$l/${HIGH_WATERMARK_FILE}" ] || while read -r t p o; do echo "h$t-$p"; done < "$l/${HIGH_WATERMARK_FILE}"
+done
+`
+
+interface ListedLogDir {
+  readonly path: string
+  /** `uid:gid` and the umask of the broker, by its meta.properties. */
+  readonly owner: string
+  readonly umask: string
+  readonly lines: ReadonlySet<string>
+}
+
+const UMASK_DIGITS: Readonly<Record<string, number>> = { rw: 0, 'r-': 2 }
+
+const listLogDirs = async ({ run, paths }: BrokerDisks): Promise<readonly ListedLogDir[]> => {
+  const dirs: ListedLogDir[] = []
+  for (const root of paths)
+    for (const listing of (await runIn(run, root, LIST_DIRS_SCRIPT)).split(/^@/m).slice(1)) {
+      const [dir = '', meta = '', ...lines] = listing.split('\n')
+      const [mode = '', , uid, gid] = meta.split(/\s+/)
+      const umask = `0${UMASK_DIGITS[mode.slice(4, 6)] ?? 7}${UMASK_DIGITS[mode.slice(7, 9)] ?? 7}`
+      dirs.push({ path: posix.join(root, dir), owner: `${uid}:${gid}`, umask, lines: new Set(lines) })
+    }
+  return dirs
+}
+
+/** A broker exits if two of its log directories have the same partition. */
+const chooseLogDir = (dirs: readonly ListedLogDir[], name: string): ListedLogDir => {
+  const dir =
+    dirs.find(({ lines }) => lines.has(`/${name}`)) ?? dirs.find(({ lines }) => lines.has(`h${name}`)) ?? dirs[0]
+  if (dir === undefined) throw copyFailedError(`kdr found no log directory for ${name}`)
+  return dir
+}
+
+interface FolderFile {
+  readonly folder: string
+  readonly name: string
+  readonly bytes: number
+}
+
+/** BusyBox's wc would read each file. */
+const LIST_FILES_SCRIPT = 'for p in "$@"; do echo "@$p"; ls -lnL "./$p/" || exit 1; done'
+
+/** Sorted by name in each folder. */
+const listFolderFiles = async (run: DiskShell, dir: string, folders: readonly ReplicaFolder[]) => {
+  const files: FolderFile[] = []
+  for (const some of inChunks(folders, EXEC_LIMITS.files)) {
+    const text = await runIn(
+      run,
+      dir,
+      LIST_FILES_SCRIPT,
+      some.map(({ name }) => name),
+    )
+    for (const [folder = '', ...lines] of text.split(/^@/m).map((listing) => listing.split('\n')))
+      for (const line of lines) {
+        const [, bytes, name] = /^-(?:\S+\s+){4}(\d+)\s+(?:\S+\s+){3}([\w.-]+)$/.exec(line) ?? []
+        if (name !== undefined && !SKIPPED_FILE_PATTERN.test(name)) files.push({ folder, name, bytes: Number(bytes) })
+      }
+  }
+  return groupBy(files, ({ folder }) => folder)
+}
+
+/** Checks the segments of one folder as they pass. */
+const createLogCheck = ({ name, end, replaces }: ReplicaFolder, files: readonly FolderFile[]) => {
+  let divergesAt: number | null = null
+  const compare = (batch: SegmentBatch): void => {
+    if (replaces?.epoch !== batch.epoch || batch.base >= replaces.end || batch.end < replaces.end) return
+    if (batch.end !== replaces.end || (batch.crc !== replaces.crc && !batch.isCompacted)) divergesAt = replaces.end - 1
+  }
+  const segments = files.filter((file) => SEGMENT_FILE_PATTERN.test(file.name))
+  const scanners = new Map(
+    segments.map((file) => [file, new SegmentScanner(`${name}/${file.name}`, file.bytes, compare)]),
+  )
+  const lastSegment = segments.at(-1)
+  const findFailure = (): ReplicaCopyFailure | null => {
+    if (divergesAt !== null)
+      return { name, diverged: true, why: `the logs differ at offset ${divergesAt}, in the same leader epoch` }
+    // Kafka cuts a log off at its first damage.
+    const final = segments.find((file) => !scanners.get(file)?.isWhole) ?? lastSegment
+    const validEnd = final && (scanners.get(final)?.end.lastValidBatch?.end ?? Number.parseInt(final.name, 10))
+    return validEnd === end
+      ? null
+      : { name, diverged: false, why: `the valid records of the source end at offset ${validEnd ?? 0}, not at ${end}` }
+  }
+  return { add: (file: FolderFile, content: Buffer) => scanners.get(file)?.add(content), lastSegment, findFailure }
+}
+
+interface SourceFolder extends ReplicaFolder {
+  readonly dir: string
+  readonly files: readonly FolderFile[]
+  readonly bytes: number
+  readonly check: ReturnType<typeof createLogCheck>
+}
+
+const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaFolder[]) => {
+  const dirs = await listLogDirs(source)
+  const found: SourceFolder[] = []
+  for (const [dir, own] of groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
+    const byFolder = await listFolderFiles(source.run, dir, own)
+    for (const folder of own) {
+      const files = byFolder.get(folder.name) ?? []
+      found.push({
+        ...folder,
+        dir,
+        files,
+        bytes: sumBy(files, ({ bytes }) => bytes),
+        check: createLogCheck(folder, files),
+      })
+    }
+  }
+  return found
+}
+
+/** One log directory of the target. `staging` and `kept` are relative to it. */
+interface CopyDestination extends ListedLogDir, TargetDisks {
+  readonly staging: string
+  readonly kept: string
+}
+
+/** The shell of a killed kdr may still swap folders. The rename keeps it from taking one that is half deleted. */
+const CLEAN_SCRIPT = `
+for s in "$1"/incoming-*; do [ ! -d "$s" ] || { mv "$s" "$s-" && rm -rf "$s-"; } || exit 1; done
+df -Pk . || true
+`
+
+/**
+ * Appends parts of its input to files. `head` stops after this many bytes: closing the input would end the connection
+ * before the answer. gzip notices a damaged or cut input.
+ */
+const APPEND_SCRIPT = `
+umask "$1"; head -c "$2" | gzip -dc > .input || exit 1
+shift 2; at=1
+while [ "$#" -gt 1 ]; do tail -c "+$at" .input | head -c "$2" >> "./$1" || [ "$2" = 0 ] || exit 1; at=$((at + $2)); shift 2; done
+`
+
+const appendToStaged = async (to: CopyDestination, parts: readonly (readonly [path: string, content: Buffer])[]) => {
+  const input = await deflate(Buffer.concat(parts.map(([, content]) => content)), { level: 1 })
+  const args = parts.flatMap(([path, content]) => [path, `${content.length}`])
+  await runIn(to.run, `${to.path}/${to.staging}`, APPEND_SCRIPT, [to.umask, `${input.length}`, ...args], input)
+}
+
+function* splitIntoRanges(folders: readonly SourceFolder[]) {
+  for (const { dir, files, check } of folders)
+    for (const file of files)
+      for (let from = 0; from === 0 || from < file.bytes; from += EXEC_LIMITS.bytes) {
+        const bytes = Math.min(EXEC_LIMITS.bytes, file.bytes - from)
+        const range: FileByteRange = { path: `${dir}/${file.folder}/${file.name}`, from, bytes }
+        yield { ...range, file, check }
+      }
+}
+
+const stageFolders = async (
+  source: DiskShell,
+  to: CopyDestination,
+  folders: readonly SourceFolder[],
+  onBytes: (bytes: number) => void,
+): Promise<void> => {
+  const create = 'umask "$1" && mkdir -p "$2" && cd "$2" && shift 2 && mkdir -- "$@"'
+  await runIn(to.run, to.path, create, [to.umask, to.staging, ...folders.map(({ name }) => name)])
+  for (const ranges of inChunksBySize(
+    splitIntoRanges(folders),
+    ({ bytes }) => bytes,
+    EXEC_LIMITS.bytes,
+    EXEC_LIMITS.files,
+  )) {
+    const contents = await readRangeBatch(source, ranges)
+    const parts = ranges.map(({ file, check }, at) => {
+      const content = contents[at] ?? Buffer.alloc(0)
+      check.add(file, content)
+      return [`${file.folder}/${file.name}`, content] as const
+    })
+    await appendToStaged(to, parts)
+    onBytes(sumBy(ranges, ({ bytes }) => bytes))
+  }
+  const staged = await listFolderFiles(to.run, `${to.path}/${to.staging}`, folders)
+  const short = folders.find(({ name, bytes }) => sumBy(staged.get(name) ?? [], (file) => file.bytes) !== bytes)
+  if (short !== undefined)
+    throw copyFailedError(`the copy of ${short.name} in ${to.path} has another size than its source`)
+}
+
+/** Kafka then checks every segment of these partitions (LogLoader.recoverLog). An empty file means that for all. */
+const stageRecoveryPoints = async (to: CopyDestination, names: readonly string[]): Promise<void> => {
+  const old = await runIn(to.run, to.path, '[ ! -f "$1" ] || cat "$1"', [RECOVERY_POINT_FILE])
+  const reset = old.replace(/^(\S+) (\d+) \d+/gm, (line, topic: string, partition: string) =>
+    names.includes(`${topic}-${partition}`) ? `${topic} ${partition} 0` : line,
+  )
+  await appendToStaged(to, [[RECOVERY_POINT_FILE, Buffer.from(reset)]])
+}
+
+/** Keeps the time of each last segment, by which kdr judges a disk. Small images lack `sync`. */
+const FINISH_SCRIPT = `
+chown -R "$1" . || [ "$2" = true ] || [ "$(id -u)" = "\${1%:*}" ] || exit 1
+shift 2
+while [ "$#" -gt 1 ]; do TZ=UTC0 touch -c -t "$2" "./$1"; shift 2; done
+! command -v sync > /dev/null || sync ./* ./*/* 2> /dev/null || sync
+`
+
+/** `202501311200.59`. */
+const formatTouchTime = (at: number): string =>
+  new Date(at).toISOString().slice(0, 19).replace(/\D/g, '').replace(/\d\d$/, '.$&')
+
+/**
+ * POSIX cannot exchange two folders, so this takes two renames, and goes on if kdr is killed. If the machine dies
+ * between them, the folder is missing, and the next run copies it again.
+ */
+const SWAP_SCRIPT = `
+trap '' HUP INT TERM PIPE
+new=$1; kept=$2; shift 2
+mv -f "$new/${RECOVERY_POINT_FILE}" . || exit 1
+for p in "$@"; do
+  [ ! -e "./$p" ] || mv "./$p" "$kept/" || exit 1
+  mv "$new/$p" . || { mv "$kept/$p" .; exit 1; }
+done
+sync . "$kept" 2> /dev/null || true
+`
+
+const swapFolders = async (to: CopyDestination, folders: readonly SourceFolder[]): Promise<void> => {
+  const names = folders.map(({ name }) => name)
+  await stageRecoveryPoints(to, names)
+  const times = folders.flatMap(({ name, modifiedAt, check: { lastSegment } }) =>
+    modifiedAt === null || lastSegment === undefined
+      ? []
+      : [`${name}/${lastSegment.name}`, formatTouchTime(modifiedAt)],
+  )
+  await runIn(to.run, `${to.path}/${to.staging}`, FINISH_SCRIPT, [to.owner, `${to.runsAsBroker === true}`, ...times])
+  await to.requireStopped()
+  await runIn(to.run, to.path, SWAP_SCRIPT, [to.staging, to.kept, ...names])
+}
+
+const openDestination = async (target: TargetDisks, dir: ListedLogDir, keptIn: string, bytes: number) => {
+  const { totalBytes, usableBytes } = parseDfLine(await runIn(target.run, dir.path, CLEAN_SCRIPT, [keptIn]))
+  if (usableBytes !== null && isDiskFull(usableBytes - bytes, totalBytes))
+    throw copyFailedError(
+      `${dir.path} has ${formatBytes(usableBytes)} free, too little for ${formatBytes(bytes)} of copies`,
+    )
+  const kept = (await runIn(target.run, dir.path, CREATE_KEPT_DIR_SCRIPT, ['.', keptIn])).trim()
+  return { ...target, ...dir, kept, staging: `${keptIn}/incoming-${randomUUID()}` }
+}
+
+/** Throws `data-unreachable`, and what the shells and `requireStopped` throw. Folders that it has swapped then stay. */
+export const copyReplicasByShell = async (
+  source: BrokerDisks,
+  target: TargetDisks,
+  { folders, onProgress }: Pick<ReplicaCopyRequest, 'folders' | 'onProgress'>,
+): Promise<ReplicaCopyResult> => {
+  await target.requireStopped()
+  const [found, dirs] = [await listSourceFolders(source, folders), await listLogDirs(target)]
+  const progress = { folders: 0, bytesLeft: sumBy(found, ({ bytes }) => bytes) }
+  const onBytes = (bytes: number): void => {
+    progress.bytesLeft -= bytes
+    onProgress(progress)
+  }
+  const result = { kept: [] as string[], failures: [] as ReplicaCopyFailure[] }
+  for (const [dir, own] of groupBy(found, ({ name }) => chooseLogDir(dirs, name))) {
+    const keptIn = dirs.length > 1 ? buildOwnKeptDir(dir.path) : KEPT_FILES_DIR
+    const to = await openDestination(
+      target,
+      dir,
+      keptIn,
+      sumBy(own, ({ bytes }) => bytes),
+    )
+    try {
+      for (const group of inChunksBySize(own, ({ bytes }) => bytes, GROUP_LIMITS.bytes, GROUP_LIMITS.folders)) {
+        await stageFolders(source.run, to, group, onBytes)
+        const valid = group.filter(({ check }) => check.findFailure() === null)
+        result.failures.push(...group.flatMap(({ check }) => check.findFailure() ?? []))
+        if (valid.length > 0) await swapFolders(to, valid)
+        progress.folders += group.length
+      }
+    } finally {
+      await runIn(to.run, to.path, CLEAN_SCRIPT, [keptIn]).catch(() => undefined)
+    }
+    result.kept.push(`${to.path}/${to.kept}`)
+  }
+  return result
+}

@@ -1,0 +1,134 @@
+// Follows the record batches of a segment as its bytes arrive, and checks their checksums (DefaultRecordBatch).
+import { KdrError } from '../../errors.ts'
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, crc32c } from '../../model/batches/batch.ts'
+import type { BatchIdentity, ReplicaOnDisk } from '../../model/disks.ts'
+
+export const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
+
+const HEADER_BYTES = BATCH_FIELD_OFFSET.records
+
+export interface SegmentBatch extends BatchIdentity {
+  readonly bytes: number
+  readonly base: number
+  /** Below 0: none. */
+  readonly maxTimestamp: number
+  /** Below 0: none. */
+  readonly producerId: bigint
+  /** The log cleaner has written it again, so it has another checksum than on other brokers. */
+  readonly isCompacted: boolean
+}
+
+/** null: the batch was cut short, is being written, or is zeros. Throws `data-unreachable`. */
+const parseBatchHeader = (header: Buffer, bytesLeft: number, path: string, isFirst: boolean): SegmentBatch | null => {
+  const bytes = header.readInt32BE(BATCH_FIELD_OFFSET.length) + BATCH_FIELD_OFFSET.leaderEpoch
+  if (bytes <= BATCH_FIELD_OFFSET.leaderEpoch || bytes > bytesLeft) return null
+  const isCurrentFormat = header[BATCH_FIELD_OFFSET.magic] === BATCH_MAGIC
+  if (!isCurrentFormat && isFirst)
+    throw new KdrError(`${path} is in a record format older than KIP-98`, { code: 'data-unreachable' })
+  if (!isCurrentFormat || bytes < HEADER_BYTES) return null
+  const base = Number(header.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset))
+  const offsets = header.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta) + 1
+  return {
+    bytes,
+    base,
+    end: base + offsets,
+    epoch: header.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch),
+    crc: header.readUInt32BE(BATCH_FIELD_OFFSET.crc),
+    maxTimestamp: Number(header.readBigInt64BE(BATCH_FIELD_OFFSET.maxTimestamp)),
+    producerId: header.readBigInt64BE(BATCH_FIELD_OFFSET.producerId),
+    isCompacted:
+      header.readInt32BE(BATCH_FIELD_OFFSET.count) !== offsets ||
+      (header.readInt16BE(BATCH_FIELD_OFFSET.attributes) & BATCH_ATTRIBUTE.deleteHorizon) !== 0,
+  }
+}
+
+export interface SegmentEnd
+  extends Pick<ReplicaOnDisk, 'written' | 'writtenAt' | 'producerId' | 'lastValidBatch' | 'corruptFrom'> {
+  /** null: there is no complete batch. */
+  readonly end: number | null
+}
+
+export const EMPTY_SEGMENT_END: SegmentEnd = { end: null, written: null, writtenAt: null, producerId: null }
+
+const maxIfSet = <T extends number | bigint>(a: T | null, b: T): T | null => (b < 0 || (a !== null && a >= b) ? a : b)
+
+/** Keeps only one header in memory. `add` throws `data-unreachable`. */
+export class SegmentScanner {
+  readonly #path: string
+  readonly #size: number
+  readonly #onValidBatch: (batch: SegmentBatch) => void
+  readonly #header = Buffer.alloc(HEADER_BYTES)
+  readonly #found: { -readonly [Key in keyof SegmentEnd]: SegmentEnd[Key] } = { ...EMPTY_SEGMENT_END }
+  /** Where the current batch begins, and how many of its bytes have arrived. */
+  #position = 0
+  #received = 0
+  #batch: SegmentBatch | null = null
+  #crc = 0
+  #isOver = false
+
+  /** `size`: the bytes that will arrive, beginning with a batch. */
+  constructor(path: string, size: number, onValidBatch: (batch: SegmentBatch) => void = () => {}) {
+    this.#path = path
+    this.#size = size
+    this.#onValidBatch = onValidBatch
+  }
+
+  get end(): SegmentEnd {
+    return this.#found
+  }
+
+  /** No further batch can follow. */
+  get isOver(): boolean {
+    return this.#isOver
+  }
+
+  /** Every byte belongs to a batch with a valid checksum. */
+  get isWhole(): boolean {
+    return this.#position === this.#size && this.#found.corruptFrom === undefined
+  }
+
+  add(part: Buffer): this {
+    for (let at = 0; at < part.length && !this.#isOver; )
+      at += this.#batch === null ? this.#readHeader(part.subarray(at)) : this.#readBody(this.#batch, part, at)
+    return this
+  }
+
+  /** Returns how many bytes it has used, like `#readBody`. It copies only a header that is split between parts. */
+  #readHeader(rest: Buffer): number {
+    const isSplit = this.#received > 0 || rest.length < HEADER_BYTES
+    const used = isSplit ? rest.copy(this.#header, this.#received) : BATCH_FIELD_OFFSET.attributes
+    this.#received += used
+    if (isSplit && this.#received < HEADER_BYTES) return used
+    const header = isSplit ? this.#header : rest
+    this.#batch = parseBatchHeader(header, this.#size - this.#position, this.#path, this.#position === 0)
+    this.#isOver = this.#batch === null
+    this.#crc = isSplit ? crc32c(header.subarray(BATCH_FIELD_OFFSET.attributes)) : 0
+    if (this.#batch?.bytes === this.#received) this.#endBatch(this.#batch)
+    return used
+  }
+
+  #readBody(batch: SegmentBatch, part: Buffer, at: number): number {
+    const piece = part.subarray(at, at + batch.bytes - this.#received)
+    this.#crc = crc32c(piece, this.#crc)
+    this.#received += piece.length
+    if (batch.bytes === this.#received) this.#endBatch(batch)
+    return piece.length
+  }
+
+  #endBatch(batch: SegmentBatch): void {
+    const found = this.#found
+    const { end, epoch, crc } = batch
+    if (crc !== this.#crc) found.corruptFrom ??= found.end ?? batch.base
+    if (found.corruptFrom === undefined) {
+      found.lastValidBatch = { end, epoch, crc }
+      this.#onValidBatch(batch)
+    }
+    found.end = end
+    found.written = epoch
+    found.writtenAt = maxIfSet(found.writtenAt, batch.maxTimestamp)
+    found.producerId = maxIfSet(found.producerId, batch.producerId)
+    this.#position += batch.bytes
+    this.#received = 0
+    this.#batch = null
+  }
+}

@@ -1,0 +1,54 @@
+// Acknowledged records that a checkpoint shows and no disk has. The start of a broker makes that loss final: a leader
+// gives their offsets out again, and any broker overwrites its checkpoint.
+import { sumBy } from '../../collections.ts'
+import type { PossibleLosses } from '../../engine/step.ts'
+import type { Survey } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { recordLossGuard } from '../guards/replicas.ts'
+import { compareOfflinePartitions, type ReplicaComparison, type ReplicaFacts } from './compare-replicas.ts'
+
+export interface MissingRecords {
+  readonly name: string
+  readonly records: number
+}
+
+export const countUnacceptedRecords = ({ accepted }: ReplicaFacts, { name, missing }: ReplicaComparison): number =>
+  missing > (accepted?.get(name) ?? 0) ? missing : 0
+
+const isMadeFinalBy = ({ eligible, replicas, copies, committed, unread }: ReplicaComparison, broker: number): boolean =>
+  (eligible ?? replicas).includes(broker) ||
+  (unread.length === 0 && copies.some((copy) => copy.broker === broker && copy.highWatermark === committed))
+
+/**
+ * What the operator must accept before these brokers start. The first such start asks for all partitions. Those for
+ * which the guard refuses it are left to `--force`.
+ */
+export const listMissingRecordsAtStart = (
+  now: Survey,
+  facts: ReplicaFacts,
+  brokers: readonly number[],
+): readonly MissingRecords[] => {
+  const compared = facts.disks.size === 0 ? [] : compareOfflinePartitions(now, facts, brokers)
+  const unaccepted = compared.filter((each) => countUnacceptedRecords(facts, each) > 0)
+  if (unaccepted.length === 0) return []
+  const refused = new Set(
+    recordLossGuard(
+      () => facts,
+      () => brokers,
+    ).check(now, null)?.protects,
+  )
+  const open = unaccepted.filter(({ name }) => !refused.has(name))
+  const isFinal = (each: ReplicaComparison) => brokers.some((broker) => isMadeFinalBy(each, broker))
+  return (open.some(isFinal) ? open : [])
+    .filter((each) => each.unread.length === 0 || isFinal(each))
+    .map(({ name, missing }) => ({ name, records: missing }))
+}
+
+export const summarizeMissingRecords = (missing: readonly MissingRecords[]): PossibleLosses => ({
+  partitions: missing.map(({ name }) => name),
+  statement: [
+    ...missing.map(({ name, records }) => `${name}: the disks lack at least ${plural(records, 'acknowledged record')}`),
+    'After this start Kafka gives their offsets to new records. If you have a newer disk, answer no and put it back',
+  ],
+  challenge: `${sumBy(missing, ({ records }) => records)}`,
+})

@@ -1,0 +1,146 @@
+// Which folders kdr copies between stopped brokers. After a power cut each broker may have the longest log of other
+// partitions. The first one to start would then lead some without their last records, whichever it is.
+import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
+import { type ClusterNode, parsePodOrdinal } from '../../model/node.ts'
+import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { isBrokerUp } from '../brokers/status.ts'
+import { getDiskFitness } from '../guards/partitions.ts'
+import {
+  compareLogEnds,
+  type IncompleteReplica,
+  type ReplicaComparison,
+  type ReplicaCopy,
+} from '../loss/compare-replicas.ts'
+import { listContestedCopies } from '../loss/folder-identity.ts'
+import { lacksTieredEpochs } from '../loss/tiering.ts'
+import { getQuorumStatus } from '../quorum/status.ts'
+
+export interface PlannedReplicaCopy {
+  readonly name: string
+  readonly from: ReplicaCopy
+  readonly to: ReplicaCopy
+  /** False: no sign shows that the records were acknowledged, and none that they were not. */
+  readonly isRequired: boolean
+}
+
+/** It does not run, and its platform will not start it. */
+export const staysStopped = (now: Survey, broker: number): boolean => {
+  const node = findBrokerNode(now, broker)
+  return node !== undefined && isKnownAs(node.state, 'stopped') && node.revives !== 'always'
+}
+
+/**
+ * Kafka elects a live eligible broker by itself, unless all replicas crashed. A live broker with every record can be
+ * elected by kdr.
+ */
+export const hasSafeLeader = (live: ReadonlySet<number>, { whole, eligible, crashed }: ReplicaComparison): boolean =>
+  whole.some(({ broker }) => live.has(broker)) || (!crashed && eligible?.some((id) => live.has(id)) === true)
+
+/** A copy would hide from the guards that this folder, or a disk that kdr could not read, may have more. */
+const wouldHideDoubt = (compared: ReplicaComparison, to: ReplicaCopy, from: ReplicaCopy): boolean =>
+  (to.damage !== null && compared.unread.length > 0) ||
+  (to.damage === 'foreign' && (compared.eligible === null || to.foreignRecords > from.end)) ||
+  listContestedCopies(compared).length > 0
+
+/** The copy that completes a replica, from the furthest log with every record; null: kdr can make none. */
+export const planReplicaCopy = (
+  now: Survey,
+  compared: ReplicaComparison,
+  { copy: to, mayLead, harmful, mayBeCut }: IncompleteReplica,
+  isStopped = staysStopped,
+): PlannedReplicaCopy | null => {
+  const { name, whole, copyFailures } = compared
+  if (!mayLead || !isStopped(now, to.broker) || !getDiskFitness(findBrokerNode(now, to.broker)).fit) return null
+  const [from] = whole
+    .filter((copy) => isStopped(now, copy.broker) && !lacksTieredEpochs(now, copy) && compareLogEnds(copy, to) > 0)
+    .filter(({ broker }) => !copyFailures.some((failure) => failure.from === broker && failure.to === to.broker))
+    .sort((a, b) => compareLogEnds(b, a) || a.broker - b.broker)
+  return from === undefined || wouldHideDoubt(compared, to, from)
+    ? null
+    : { name, from, to, isRequired: harmful || mayBeCut }
+}
+
+const listPossibleCopies = (now: Survey, compared: ReplicaComparison, isStopped: typeof staysStopped) =>
+  compared.behind.flatMap((behind) => planReplicaCopy(now, compared, behind, isStopped) ?? [])
+
+/** A StatefulSet also creates the pods between two others, and the end of an operator's pause creates all. */
+const isStartedAlong = (now: Survey, broker: number, started: readonly number[]): boolean => {
+  const getSet = (node: ClusterNode | undefined) => {
+    const workload = node === undefined ? null : valueOr(node.workload, null)
+    return workload?.kind === 'StatefulSet' ? workload.name : null
+  }
+  const own = findBrokerNode(now, broker)
+  if (own === undefined || getSet(own) === null) return own?.operator?.heldDown === 'together'
+  const distances = started
+    .flatMap((id) => findBrokerNode(now, id) ?? [])
+    .filter((node) => getSet(node) === getSet(own))
+    .map(({ name }) => parsePodOrdinal(name) - parsePodOrdinal(own.name))
+  return distances.some((each) => each < 0) && distances.some((each) => each > 0)
+}
+
+/** The copies that this start order needs: for each partition, at most to the brokers that start first. */
+export const planCopiesForOrder = (
+  now: Survey,
+  compared: readonly ReplicaComparison[],
+  order: readonly number[],
+  isStopped = staysStopped,
+): readonly PlannedReplicaCopy[] => {
+  const ids = listSurveyedBrokerIds(now)
+  const live = new Set(ids.filter((id) => isBrokerUp(now, id)))
+  const copies: PlannedReplicaCopy[] = []
+  const completed = new Set<string>()
+  for (const broker of order) {
+    const starting = ids.filter((id) => !live.has(id) && (id === broker || isStartedAlong(now, id, [...live, broker])))
+    for (const each of compared.filter((one) => !completed.has(one.name) && !hasSafeLeader(live, one)))
+      for (const copy of listPossibleCopies(now, each, isStopped).filter(({ to }) => starting.includes(to.broker))) {
+        copies.push(copy)
+        completed.add(each.name)
+      }
+    for (const id of starting) live.add(id)
+  }
+  return copies
+}
+
+/** The brokers that join as soon as there is a quorum. Of `lateNodes`, those wait that a majority does not need. */
+const listEarlyBrokers = (now: Survey, lateNodes: readonly string[]): readonly number[] => {
+  const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
+  const voters = members.filter(({ disk }) => disk === 'intact').map(({ name }) => name)
+  const waiting = lateNodes
+    .filter((name) => voters.includes(name))
+    .reverse()
+    .slice(0, Math.max(0, voters.length - majority))
+  const ids = listSurveyedBrokerIds(now)
+  const early = ids.filter((id) => {
+    const node = findBrokerNode(now, id)
+    return !staysStopped(now, id) || (node?.roles.includes('controller') === true && !waiting.includes(node.name))
+  })
+  return ids.filter((id) => early.includes(id) || isStartedAlong(now, id, early))
+}
+
+/**
+ * Without a quorum kdr cannot know which broker Kafka will elect. If one lacks records and cannot wait for the quorum,
+ * every replica gets the whole log.
+ */
+export const planCopiesBeforeQuorum = (
+  now: Survey,
+  compared: readonly ReplicaComparison[],
+  lateNodes: readonly string[],
+  isStopped = staysStopped,
+): readonly PlannedReplicaCopy[] => {
+  const early = listEarlyBrokers(now, lateNodes)
+  const copies = compared.flatMap((each) => listPossibleCopies(now, each, isStopped))
+  return copies.some(({ to }) => early.includes(to.broker)) ? copies : []
+}
+
+/** No broker takes connections, so a stop takes nothing from clients. */
+export const isEveryBrokerSilent = (now: Survey): boolean =>
+  now.brokers.known &&
+  now.brokers.value.every(({ id, reachable }) => {
+    const node = findBrokerNode(now, id)
+    return (
+      isKnownFalse(reachable) ||
+      node === undefined ||
+      isKnownAs(node.state, 'stopped') ||
+      isKnownAs(node.state, 'pending')
+    )
+  })

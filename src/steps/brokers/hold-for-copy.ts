@@ -1,0 +1,145 @@
+// After a power cut the platform may start the brokers again and again, or they run and wait for their quorum. If
+// replicas must be copied first, kdr stops them so that they stay stopped. It does that only while no broker serves.
+import { unique } from '../../collections.ts'
+import { act, forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
+import { hasQuorum } from '../../judgement/brokers/status.ts'
+import { buildRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
+import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
+import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
+import {
+  isEveryBrokerSilent,
+  planCopiesBeforeQuorum,
+  planCopiesForOrder,
+  staysStopped,
+} from '../../judgement/plans/replica-copies.ts'
+import { planStartOrder } from '../../judgement/plans/start-order.ts'
+import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { MIN_ISR_GUARD } from '../../model/guards.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { isKnownFalse } from '../../model/known.ts'
+import { filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { projectBrokerDown, projectDisksInspected, projectNode } from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+import { canHoldDown, listNodesToStop, withNodeStopped } from '../nodes.ts'
+import { pauseOperatorToHold } from '../operator.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from '../quorum/rebuild-quorum.ts'
+import { projectScaledDown } from '../quorum/scale-down.ts'
+import { inspectClaimsWithFallback, previewInspection } from './inspect-disks.ts'
+
+interface HoldTarget {
+  readonly members: readonly string[]
+  /** StatefulSets that would start them again. */
+  readonly sets: readonly string[]
+}
+
+/** No broker serves, and none of them is a voter of a quorum that may work. */
+const isHoldHarmless = (now: Survey): boolean =>
+  isEveryBrokerSilent(now) &&
+  ((now.coordination.known && isKnownFalse(now.coordination.value.quorum)) ||
+    (hasQuorum(now) &&
+      now.partitions.known &&
+      filterNodesByRole(now.members, 'broker').every(({ roles }) => roles.length === 1)))
+
+const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] => {
+  const nodes = filterNodesByRole(now.members, 'broker')
+  const names = listNodesToStop(now, listNames(nodes))
+  if (
+    names.length === 0 ||
+    !isHoldHarmless(now) ||
+    nodes.some((node) => node.revives === 'always' && !canHoldDown(node))
+  )
+    return []
+  const ids = listSurveyedBrokerIds(now)
+  const compared = compareOfflinePartitions(now, disks.facts(), ids)
+  const order = () => planStartOrder(now, ids, 'too', compared).order.map(({ broker }) => broker)
+  const copies = now.partitions.known
+    ? planCopiesForOrder(now, compared, order(), () => true)
+    : planCopiesBeforeQuorum(now, compared, disks.lateNodes(), () => true)
+  const involved = unique(copies.flatMap(({ isRequired, from, to }) => (isRequired ? [from.broker, to.broker] : [])))
+  return involved.every((broker) => staysStopped(now, broker)) ? [] : names
+}
+
+const noBrokerServesGuard: Guard<HoldTarget> = {
+  name: MIN_ISR_GUARD,
+  check: (now, { members }) =>
+    isHoldHarmless(now)
+      ? null
+      : buildRefusal(MIN_ISR_GUARD, 'a broker may serve clients by now', members, kdr('diagnose')),
+}
+
+const projectHeld = (now: Survey, name: string): Survey => {
+  const node = findNodeByName(now, name)
+  return node?.revives === 'always'
+    ? projectNode(now, name, { ...projectScaledDown(node), volumes: node.volumes })
+    : withNodeStopped(now, name)
+}
+
+const holdBrokers = (disks: ReplicaDisks): Step =>
+  act<HoldTarget>({
+    id: 'hold-brokers',
+    title: 'Stop the brokers, so that their platform does not start them',
+    why: 'A broker that joins now would lead without records of other disks. kdr copies only between stopped brokers.',
+    effect: 'stop',
+    aspects: ['members'],
+    budget: { expected: seconds(20), deadline: minutes(10) },
+    guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), noBrokerServesGuard],
+    resolve: async (world) => {
+      const now = await world.survey()
+      await disks.refresh(world, now, [])
+      const members = listNodesToHold(now, disks)
+      return members.length === 0
+        ? { nothing: 'no broker has to stop for a copy' }
+        : { target: { members, sets: listNames(findScaledSets(now, members)) } }
+    },
+    preview: (target, commands) => ({
+      sentence: `stop ${joinTruncated(target.members)}, before a broker leads without records of another disk`,
+      changes: ['no broker serves clients now. They stay stopped until kdr starts them'],
+      commands: formatHoldCommands(target, commands),
+    }),
+    act: stopNodes,
+    expect: (now, { members }) =>
+      members.reduce(projectHeld, listBrokersOnNodes(now, members).reduce(projectBrokerDown, now)),
+    done: checkNodesHeld,
+  })
+
+const inspectHeldDisks = (): Step =>
+  perform<Pick<HoldTarget, 'members'>, void>({
+    id: 'look-at-held',
+    title: 'Look at the disks of the stopped brokers',
+    why: 'No running pod shows these disks any more.',
+    effect: 'probe',
+    aspects: ['members'],
+    budget: { expected: seconds(15), deadline: minutes(30) },
+    guards: [],
+    resolve: async (world) => {
+      const nodes = filterNodesByRole((await world.survey()).members, 'broker')
+      const members = listNames(nodes.filter((node) => node.revives === 'never' && hasUninspectedDisks(node)))
+      return members.length === 0 ? { nothing: 'kdr has already seen every disk' } : { target: { members } }
+    },
+    preview: previewInspection,
+    act: (world, { members }, signal) =>
+      inspectClaimsWithFallback(
+        world,
+        members.map((name) => ({ name, replicas: true })),
+        signal,
+      ),
+    expect: (now, { members }) => projectDisksInspected(now, members),
+    summary: (_, { members }) => `kdr has looked at the disks of ${joinTruncated(members)}`,
+  })
+
+export const holdBrokersForCopy = (disks: ReplicaDisks, applies = () => true): RunbookPart => {
+  const parts = [
+    pauseOperatorToHold((now) => listNodesToHold(now, disks), disks),
+    holdBrokers(disks),
+    inspectHeldDisks(),
+  ]
+  return forEach({
+    id: 'hold-for-copy',
+    title: 'if replicas must be copied: keep the brokers from starting',
+    isRare: true,
+    sample: () => parts,
+    items: () => (applies() && disks.isUneven() ? [{ key: 'hold', title: 'the brokers', parts }] : []),
+  })
+}

@@ -1,0 +1,181 @@
+// Copies replicas between stopped brokers, where no start order and no election keeps every record. The step plans from
+// the disks each time, so a resume or a new run copies only what is left. A copy that fails does not end the run: the
+// guard of the start then refuses, names the cause, and can be forced.
+import { compact, groupBy, sumBy, unique } from '../../collections.ts'
+import { forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { buildRefusal, joinTruncated, joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
+import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
+import {
+  compareOfflinePartitions,
+  type FailedReplicaCopy,
+  findCommonEndOffset,
+} from '../../judgement/loss/compare-replicas.ts'
+import {
+  type PlannedReplicaCopy,
+  planCopiesBeforeQuorum,
+  planCopiesForOrder,
+  staysStopped,
+} from '../../judgement/plans/replica-copies.ts'
+import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
+import type { ReplicaFolder } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import type { ReplicaCopyRequest } from '../../ports/platform.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { formatBytes, minutes, plural } from '../../units.ts'
+import type { ReplicaDisks } from './replica-disks.ts'
+
+/** All folders that go from one broker to another. */
+interface CopyRoute extends Readonly<Record<'from' | 'to', { readonly broker: number; readonly member: string }>> {
+  readonly folders: readonly ReplicaFolder[]
+  /** Those that the target lacks. */
+  readonly records: number
+}
+
+interface CopyTarget {
+  readonly routes: readonly CopyRoute[]
+}
+
+type CopyPlanner = (world: ReadWorld, now: Survey) => Promise<readonly PlannedReplicaCopy[]>
+
+const toFolder = ({ name, from, to }: PlannedReplicaCopy): ReplicaFolder => ({
+  name,
+  end: from.end,
+  modifiedAt: from.modifiedAt ?? null,
+  replaces: to.lastValidBatch ?? null,
+})
+
+const groupIntoRoutes = (now: Survey, copies: readonly PlannedReplicaCopy[]): readonly CopyRoute[] => {
+  const locate = (broker: number) => ({ broker, member: findBrokerNode(now, broker)?.name ?? '' })
+  const sorted = copies.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  return [...groupBy(sorted, ({ to }) => to.broker)].flatMap(([target, incoming]) =>
+    [...groupBy(incoming, ({ from }) => from.broker)].map(([source, own]) => ({
+      from: locate(source),
+      to: locate(target),
+      folders: own.map(toFolder),
+      records: sumBy(own, ({ from, to }) => from.end - findCommonEndOffset(from, to)),
+    })),
+  )
+}
+
+const countFolders = (routes: readonly CopyRoute[]): number => sumBy(routes, ({ folders }) => folders.length)
+
+const brokersStoppedGuard: Guard<CopyTarget> = {
+  name: 'RUNNING',
+  check: (now, { routes }) => {
+    const started = routes.flatMap(({ from, to }) => [from, to]).filter(({ broker }) => !staysStopped(now, broker))
+    const names = unique(started.map(({ member }) => member))
+    const because = `${joinTruncated(names)} may run, and kdr copies no file that Kafka may use`
+    return names.length === 0
+      ? null
+      : buildRefusal('RUNNING', because, names, kdr('diagnose'), { lacksData: !now.members.known })
+  },
+}
+
+const targetsUnmanagedGuard: Guard<CopyTarget> = {
+  name: 'OWNER',
+  check: (now, { routes }) => compact(routes.map(({ to }) => noToolManagesNodeGuard().check(now, to)))[0] ?? null,
+}
+
+/** Returns the result as a sentence. */
+const copyFolders = async (world: WriteWorld, disks: ReplicaDisks, { routes }: CopyTarget, signal: AbortSignal) => {
+  const total = countFolders(routes)
+  const kept: string[] = []
+  const failures: FailedReplicaCopy[] = []
+  for (const [at, { from, to, folders }] of routes.entries()) {
+    const onProgress: ReplicaCopyRequest['onProgress'] = ({ folders: done, bytesLeft }) =>
+      world.reportProgress({
+        detail: `copying from broker ${from.broker} to broker ${to.broker}: ${formatBytes(bytesLeft)} left`,
+        measure: { done: countFolders(routes.slice(0, at)) + done, total, unit: 'folders' },
+        activity: `${at} ${bytesLeft}`,
+      })
+    disks.expire([to.broker])
+    const request = { from: { name: from.member, uid: null }, to: { name: to.member, uid: null }, folders, onProgress }
+    const result = await world.change.platform.copyReplicas(request, signal).catch((error: unknown) => {
+      if (signal.aborted || !(error instanceof KdrError)) throw error
+      return { kept: [], failures: folders.map(({ name }) => ({ name, why: errorMessage(error), diverged: false })) }
+    })
+    kept.push(...result.kept.map((path) => `${path} on ${to.member}`))
+    failures.push(...result.failures.map((failure) => ({ ...failure, from: from.broker, to: to.broker })))
+  }
+  disks.recordCopyFailures(failures)
+  const causes = [...groupBy(failures, ({ why }) => why)]
+  return compact([
+    failures.length < total &&
+      `copied ${plural(total - failures.length, 'folder')}; the replaced ones are in ${joinTruncated(kept, 3)}`,
+    failures.length > 0 &&
+      `NOT COPIED: ${joinTruncatedBy(causes, ([why, own]) => `${joinTruncatedNames(own)} (${why})`, 3)}`,
+  ]).join('; ')
+}
+
+const describeRoute = ({ from, to, folders, records }: CopyRoute): string =>
+  `from broker ${from.broker} to broker ${to.broker}, which lacks ${plural(records, 'record')}: ${joinTruncatedNames(folders)}`
+
+/** The step that is not `required` has a target only if no copy is. */
+const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean): Step =>
+  perform<CopyTarget>({
+    id: required ? 'copy-replicas' : 'copy-longer-replicas',
+    title: required
+      ? 'Copy the longest replicas to the brokers that will lead'
+      : 'Copy the replicas whose last records may have been acknowledged',
+    why: 'In any start order, a broker would lead without records of another disk. The other replicas then delete them.',
+    effect: 'change',
+    ...(!required && { optional: true }),
+    recheckOnResume: true,
+    aspects: ['members'],
+    budget: { expected: minutes(1), deadline: minutes(20) },
+    guards: [targetsUnmanagedGuard, brokersStoppedGuard],
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      const copies = await plan(world, now)
+      return copies.length > 0 && copies.some(({ isRequired }) => isRequired) === required
+        ? { target: { routes: groupIntoRoutes(now, copies) } }
+        : { nothing: 'no partition needs this copy now' }
+    },
+    preview: ({ routes }) => ({
+      sentence: `copy ${plural(countFolders(routes), 'partition folder')} between stopped brokers`,
+      changes: [
+        ...routes.map(describeRoute),
+        `nothing is deleted: the replaced folders stay in ${KEPT_FILES_DIR} of the log directory, which Kafka ignores`,
+      ],
+    }),
+    act: (world, target, signal) => copyFolders(world, disks, target, signal),
+    // No survey shows the replicas on a disk. A dry run has listings of its own.
+    expect: (now, { routes }) => {
+      for (const { from, to, folders } of routes) disks.projectCopy(from.broker, to.broker, folders)
+      return now
+    },
+    summary: (result) => result,
+  })
+
+const buildCopySteps = (disks: ReplicaDisks, plan: CopyPlanner): readonly Step[] =>
+  [true, false].map((required) => copyReplicas(disks, plan, required))
+
+/** If the start of `broker` needs a copy, these steps also make those for the brokers that start `later`. */
+export const copyBeforeBrokerStart = (disks: ReplicaDisks, broker: number, later: readonly number[]): readonly Step[] =>
+  buildCopySteps(disks, async (world, now) => {
+    if (!now.partitions.known) return []
+    const starting = listCoStartedBrokers(now, broker)
+    await disks.refresh(world, now, starting)
+    const copies = planCopiesForOrder(now, compareOfflinePartitions(now, disks.facts(), []), [broker, ...later])
+    return copies.some(({ to }) => starting.includes(to.broker)) ? copies : []
+  })
+
+/** For brokers that are controllers too, and so start before kdr can read the ISRs. */
+export const copyBeforeQuorumStart = (disks: ReplicaDisks, applies: () => boolean): RunbookPart => {
+  const parts = buildCopySteps(disks, async (world, now) => {
+    if (now.partitions.known) return []
+    await disks.refresh(world, now, [])
+    return planCopiesBeforeQuorum(now, compareOfflinePartitions(now, disks.facts(), []), disks.lateNodes())
+  })
+  return forEach({
+    id: 'uneven-replicas',
+    title: 'if a broker that starts with the quorum lacks records: copy them to its disk',
+    isRare: true,
+    sample: () => parts,
+    items: () => (applies() && disks.isUneven() ? [{ key: 'replicas', title: 'the replicas', parts }] : []),
+  })
+}

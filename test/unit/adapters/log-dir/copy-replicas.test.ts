@@ -1,0 +1,156 @@
+// Copies folders of partitions between two log directories of this machine, by a real shell.
+import {
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { copyReplicasByShell } from '../../../../src/adapters/log-dir/copy-replicas.ts'
+import { openLocalShell } from '../../../../src/adapters/log-dir/data-files.ts'
+import { readLogDirReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
+import { SegmentScanner } from '../../../../src/adapters/log-dir/segments.ts'
+import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
+import { applyLogRecovery } from '../../../../src/judgement/loss/compare-replicas.ts'
+import { BATCH_FIELD_OFFSET } from '../../../../src/model/batches/batch.ts'
+import { KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
+import { MIB } from '../../../../src/units.ts'
+import { updateBatchCrc } from '../../../helpers/batches.ts'
+
+const shell = openLocalShell(new AbortController().signal)
+const FIRST = 'orders-0/00000000000000000000.log'
+const MODIFIED_AT = 1_700_000_000_000
+
+let root: string
+const at = (name: string) => path.join(root, name)
+const write = (name: string, ...parts: readonly (string | Buffer)[]): void => {
+  mkdirSync(path.dirname(at(name)), { recursive: true })
+  writeFileSync(at(name), Buffer.concat(parts.map((part) => Buffer.from(part))))
+}
+const holds = (name: string, ...parts: readonly Buffer[]) => readFileSync(at(name)).equals(Buffer.concat(parts))
+
+/** One record. */
+const batch = (offset: number, body = 'value', epoch = 0): Buffer => {
+  const bytes = Buffer.concat([Buffer.alloc(BATCH_FIELD_OFFSET.records), Buffer.from(body)])
+  bytes.writeBigInt64BE(BigInt(offset))
+  bytes.writeInt32BE(bytes.length - 12, BATCH_FIELD_OFFSET.length)
+  bytes.writeInt32BE(epoch, BATCH_FIELD_OFFSET.leaderEpoch)
+  bytes[BATCH_FIELD_OFFSET.magic] = 2
+  bytes.writeInt32BE(1, BATCH_FIELD_OFFSET.count)
+  return updateBatchCrc(bytes)
+}
+const corrupt = (bytes: Buffer): Buffer => bytes.fill(0, BATCH_FIELD_OFFSET.records)
+
+beforeEach(() => {
+  root = mkdtempSync(path.join(tmpdir(), 'kdr copy-'))
+  for (const dir of ['from', 'to']) write(`${dir}/meta.properties`, 'version=1\n')
+  write(`from/${FIRST}`, batch(0), batch(1))
+  write(`to/${FIRST}`, batch(0))
+})
+afterEach(() => rmSync(root, { recursive: true, force: true }))
+
+const copy = async ({ run = shell, requireStopped = async () => {}, paths = [at('to')], end = 2 } = {}) => {
+  const replaces = (await readLogDirReplicas(at('to')))[0]?.lastValidBatch ?? null
+  const folders = [{ name: 'orders-0', end, modifiedAt: MODIFIED_AT, replaces }]
+  return copyReplicasByShell(
+    { run, paths: [at('from')] },
+    { run, paths, requireStopped },
+    { folders, onProgress: () => {} },
+  )
+}
+
+it('copies a folder with its owner, resets its recovery point, and keeps the old one', async () => {
+  const [last, large] = ['orders-0/00000000000000000002.log', batch(2, 'x'.repeat(9 * MIB))]
+  const torn = batch(3).subarray(0, 63)
+  write(`from/${last}`, large, torn)
+  write('from/orders-0/leader-epoch-checkpoint')
+  write('from/orders-0/partition.metadata', 'topic_id: a')
+  write('from/orders-0/00000000000000000002.index', 'stale')
+  write('to/recovery-point-offset-checkpoint', '0\n2\norders 0 1\norders 10 7\n')
+  if (process.getuid?.() === 0) chownSync(at('to/meta.properties'), 1234, 1235)
+  expect(await copy({ end: 3 })).toEqual({ kept: [at(`to/${KEPT_FILES_DIR}/kept-1`)], failures: [] })
+  expect(readdirSync(at('to/orders-0'))).toEqual(
+    readdirSync(at('from/orders-0')).filter((name) => !name.endsWith('.index')),
+  )
+  expect(holds(`to/${last}`, large, torn)).toBe(true)
+  expect(holds(`to/${KEPT_FILES_DIR}/kept-1/${FIRST}`, batch(0))).toBe(true)
+  expect(readdirSync(at(`to/${KEPT_FILES_DIR}`))).toEqual(['kept-1'])
+  expect(readFileSync(at('to/recovery-point-offset-checkpoint'), 'utf8')).toBe('0\n2\norders 0 0\norders 10 7\n')
+  const { uid, gid, mode } = statSync(at('to/meta.properties'))
+  expect(statSync(at(`to/${last}`))).toMatchObject({ uid, gid, mode, mtimeMs: MODIFIED_AT })
+  expect(statSync(at('to/orders-0'))).toMatchObject({ uid, gid })
+})
+
+it('puts a missing folder into the log directory whose checkpoint names it', async () => {
+  rmSync(at('to/orders-0'), { recursive: true })
+  write('mount/data/meta.properties')
+  write('mount/data/replication-offset-checkpoint', '0\n1\norders 0 2\n')
+  await copy({ paths: [at('to'), at('mount')] })
+  expect(['to', 'mount/data'].map((dir) => existsSync(at(`${dir}/${FIRST}`)))).toEqual([false, true])
+})
+
+it('refuses logs that differ within one leader epoch, but not across two', async () => {
+  write(`to/${FIRST}`, batch(0, 'other'))
+  expect((await copy()).failures).toMatchObject([{ name: 'orders-0', diverged: true }])
+  expect(holds(`to/${FIRST}`, batch(0, 'other'))).toBe(true)
+  write(`from/${FIRST}`, batch(0, 'value', 1), batch(1, 'value', 1))
+  expect((await copy()).failures).toEqual([])
+})
+
+it('refuses a source with a wrong checksum in an older segment', async () => {
+  write(`from/${FIRST}`, batch(0), corrupt(batch(1)))
+  write('from/orders-0/00000000000000000002.log', batch(2))
+  expect((await copy({ end: 3 })).failures).toMatchObject([
+    { diverged: false, why: expect.stringContaining('offset 1, not at 3') },
+  ])
+  expect(holds(`to/${FIRST}`, batch(0))).toBe(true)
+})
+
+it('ends a log at its first wrong checksum only if its broker has crashed', async () => {
+  write(`from/${FIRST}`, batch(0), corrupt(batch(1)), batch(2))
+  const readEnds = async (isStopped: boolean) =>
+    (await readLogDirReplicas(at('from'))).map((each) => applyLogRecovery(each, isStopped).end)
+  expect([await readEnds(true), await readEnds(false)]).toEqual([[1], [3]])
+  write('from/.kafka_cleanshutdown')
+  expect(await readEnds(true)).toEqual([3])
+})
+
+it('swaps nothing if a broker has started during the copy', async () => {
+  const requireStopped = async () => {
+    if (existsSync(at(`to/${KEPT_FILES_DIR}`))) throw new Error('it runs')
+  }
+  await expect(copy({ requireStopped })).rejects.toThrow('it runs')
+  expect(holds(`to/${FIRST}`, batch(0))).toBe(true)
+})
+
+it('leaves the old folder if kdr is killed before any command, and the next copy clears what is left', async () => {
+  for (let allowed = 0; ; allowed += 1) {
+    let calls = 0
+    const run: DiskShell = (...args) => {
+      calls += 1
+      return calls > allowed ? Promise.reject(new Error('killed')) : shell(...args)
+    }
+    const result = await copy({ run }).catch((error: Error) => void expect(error.message).toBe('killed'))
+    if (result) break
+    expect(holds(`to/${FIRST}`, batch(0))).toBe(true)
+  }
+  expect(holds(`to/${FIRST}`, batch(0), batch(1))).toBe(true)
+  expect(readdirSync(at(`to/${KEPT_FILES_DIR}`)).filter((name) => name.startsWith('incoming'))).toHaveLength(1)
+})
+
+it('finds the same batches wherever a segment is split', () => {
+  const bytes = Buffer.concat([batch(0), batch(1), batch(2, '')])
+  for (let split = 0; split < bytes.length; split += 1) {
+    const { isWhole, end } = new SegmentScanner('', bytes.length)
+      .add(bytes.subarray(0, split))
+      .add(bytes.subarray(split))
+    expect([isWhole, end.lastValidBatch?.end]).toEqual([true, 3])
+  }
+})

@@ -7,7 +7,7 @@ import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { kdr } from '../model/kdr-command.ts'
 import type { Known } from '../model/known.ts'
-import type { PodSelectors } from '../model/node.ts'
+import type { PodSelectors, ServiceRoles } from '../model/node.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { parseConfig } from './parse.ts'
@@ -165,6 +165,7 @@ export type PlatformSettings =
       readonly context: string | null
       /** Empty for the files that the labels of the containers name. */
       readonly files: readonly string[]
+      readonly roles?: ServiceRoles
     }
   /** Services of systemd. `units` is empty for those with the usual names; `settings` has files by service. */
   | {

@@ -71,8 +71,15 @@ const resolvePlatform = (
   if (hosts !== undefined)
     return { kind: 'hosts', ssh: hosts.ssh, units: hosts.unit ?? [], settings: hosts.settings ?? {} }
   if (docker !== undefined) {
-    const { project, host = null, context = null, files = [] } = docker
-    return { kind: 'docker', project, host, context, files: files.map(toAbsolute) }
+    const { project, host = null, context = null, files = [], roles } = docker
+    return {
+      kind: 'docker',
+      project,
+      host,
+      context,
+      files: files.map(toAbsolute),
+      ...(roles && { roles: omitUndefined(roles) }),
+    }
   }
   if (kubernetes !== undefined) {
     const { context = null, namespace, selectors = {} } = kubernetes

@@ -19,11 +19,23 @@ import {
   textSchema,
 } from './value-schemas.ts'
 
+const servicesSchema = v.optional(listOrSingleSchema(textSchema('a compose service'), 'expected a list of services'))
+
 const dockerSchema = strictObjectSchema({
   project: textSchema('a compose project'),
   host: v.optional(textSchema('a value as in DOCKER_HOST')),
   context: v.optional(textSchema('a Docker context')),
   files: v.optional(listOrSingleSchema(pathSchema('the path of a compose file'), 'expected a list of compose files')),
+  roles: v.optional(
+    strictObjectSchema({
+      broker: servicesSchema,
+      controller: servicesSchema,
+      zookeeper: servicesSchema,
+      'schema-registry': servicesSchema,
+      connect: servicesSchema,
+      service: servicesSchema,
+    }),
+  ),
 })
 
 const selectorSchema = v.optional(textSchema('a label selector'))

@@ -39,7 +39,12 @@ export const isSameCluster = (target: TargetIdentity, identity: string): boolean
 /** The configuration of a node by its own keys. A missing key is not set there. */
 export type NodeSettings = Readonly<Record<string, string>>
 
-export type NodeRole = 'broker' | 'controller' | 'zookeeper' | 'schema-registry' | 'connect' | 'service'
+export const NODE_ROLES = ['broker', 'controller', 'zookeeper', 'schema-registry', 'connect', 'service'] as const
+
+export type NodeRole = (typeof NODE_ROLES)[number]
+
+/** The compose services that have each role. */
+export type ServiceRoles = Readonly<Partial<Record<NodeRole, readonly string[]>>>
 
 /** Label selectors by role. `release`: the Helm releases or the Kafka of Strimzi that are the cluster, with commas. */
 export type PodSelectors = Readonly<Partial<Record<NodeRole | 'release', string>>>
@@ -258,10 +263,28 @@ export interface NodeRollout {
 /** Kubernetes replaces no pod that is not ready (kubernetes#67250). A start by kdr does. */
 export const hasOldRevision = ({ rollout }: ClusterNode): boolean => rollout?.revision === 'old'
 
+/** How kdr knows what a container or pod is. It has no secrets. */
+export interface NodeIdentification {
+  /** Where each fact comes from; omitted: no source has it. */
+  readonly sources: Readonly<Partial<Record<'roles' | 'listeners' | 'folders', string>>>
+  /** It may be a broker, controller or ZooKeeper server. `subject` names it in the configuration. */
+  readonly doubt?: { readonly why: string; readonly subject: string }
+}
+
+/** What a node was when it last ran, for the time when its container is gone. */
+export interface SavedNode {
+  readonly name: string
+  readonly roles: readonly NodeRole[]
+  /** Those that its variables do not have. */
+  readonly settings: NodeSettings
+}
+
 export interface ClusterNode {
   /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
   readonly name: string
   readonly roles: readonly NodeRole[]
+  /** Omitted if the platform itself says what each node is. */
+  readonly identification?: NodeIdentification
   /** node.id, broker.id or myid as observed (meta.properties, advertised address), never derived from the name. */
   readonly id: Known<number>
   /**
@@ -390,7 +413,7 @@ export interface NodePrecautions {
 // The configuration of a node, from its file or its environment. It has only the settings that judgement needs, and
 // none that could be a secret.
 
-const KAFKA_SETTING_KEYS = [
+export const KAFKA_SETTING_KEYS = [
   'unclean.leader.election.enable',
   'min.insync.replicas',
   'node.id',
@@ -435,6 +458,9 @@ export const collectNodeSettings = (
 ): NodeSettings =>
   omitUndefined(Object.fromEntries(listSettingKeys(roles).map((key) => [key, get(key)]))) as NodeSettings
 
+export const collectVariableSettings = (roles: readonly NodeRole[], variable: (name: string) => string | undefined) =>
+  collectNodeSettings(roles, (key) => listEnvNames(key, roles).map(variable).find(Boolean))
+
 /** Sources, in addition to its variables, from which the program in a container may read its configuration. */
 interface ContainerConfigSources {
   readonly variable: (name: string) => string | undefined
@@ -462,8 +488,7 @@ export const readContainerSettings = (
   const envNames = listSettingKeys(roles).flatMap((key) => listEnvNames(key, roles))
   const hidden = unread.find((name) => name === '*' || envNames.includes(name))
   if (hidden !== undefined) return unknown('some variables of the container have other sources', by)
-  const get = (key: string) => listEnvNames(key, roles).map(variable).find(Boolean)
-  return known(collectNodeSettings(roles, get), by)
+  return known(collectVariableSettings(roles, variable), by)
 }
 
 /**

@@ -11,7 +11,7 @@ import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
 import type { MetadataLogCopy, MetadataLogInstall } from '../model/metadata-log.ts'
-import type { ClusterNode, NodePrecautions, PlatformKind, TargetIdentity } from '../model/node.ts'
+import type { ClusterNode, NodePrecautions, PlatformKind, SavedNode, TargetIdentity } from '../model/node.ts'
 import type {
   DeploymentPlan,
   KafkaApplication,
@@ -466,6 +466,8 @@ export interface RebuildReader {
   plan(files: readonly string[], signal: AbortSignal): Promise<DeploymentPlan>
   /** What `plan` cannot show while the cluster exists. Changes nothing, and throws like `plan`. */
   readonly findObstacles?: (files: readonly string[], signal: AbortSignal) => Promise<readonly RebuildObstacle[]>
+  /** What a rebuild has to know of each node that kdr has read, by name. null: its variables are enough. */
+  readonly listNodesToSave?: (signal: AbortSignal) => Promise<ReadonlyMap<string, SavedNode | null>>
   /** From now on, the cluster has an identity even if its namespace is gone: `deploy` creates that. */
   readonly allowLostNamespace?: () => void
   /** Omitted if the platform has no operators that build clusters. */

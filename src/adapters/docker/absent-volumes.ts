@@ -4,7 +4,7 @@ import { errorMessage, unlessAborted } from '../../errors.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { type DataFolder, measureFolderSpace, readDataFolder } from '../nodes/data-folders.ts'
-import { detectNodeRoles, listNodeDataPaths } from '../nodes/environment.ts'
+import { listNodeDataPaths } from '../nodes/environment.ts'
 import { isInsideFolder } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
 import { type DockerEngine, getEngineStatus } from './engine.ts'
@@ -40,7 +40,7 @@ const buildUnreadVolume = (
 
 const readNamedVolume = async (
   { engine, engineInfo }: ComposeSnapshot,
-  { name, env }: ComposeService,
+  { name, roles }: ComposeService,
   { volume, external, path: destination }: ComposeService['volumes'][number],
   path: string,
   signal: AbortSignal,
@@ -50,7 +50,7 @@ const readNamedVolume = async (
     const reader = await openVolumeReader(engine, volume, destination, signal)
     if (reader === null) return buildUnreadVolume(volume, path, NEEDS_CONTAINER, backing)
     const [folder, { usable, total }] = await Promise.all([
-      readDataFolder(Promise.resolve(reader), { name, roles: detectNodeRoles(env) }, { path, own: true }, signal),
+      readDataFolder(Promise.resolve(reader), { name, roles }, { path, own: true }, signal),
       measureFolderSpace(reader, path, name, signal),
     ])
     return { ...folder, name: volume, usableBytes: usable, totalBytes: total, backing }
@@ -76,7 +76,7 @@ export const readAbsentVolumes = async (
   service: ComposeService,
   signal: AbortSignal,
 ): Promise<readonly AbsentVolume[]> => {
-  const { configured, defaults } = listNodeDataPaths(service.env, detectNodeRoles(service.env))
+  const { configured, defaults } = listNodeDataPaths(service.env, service.roles)
   if (defaults.length === 0) return []
   const ofImage = await readImageVolumes(snapshot.engine, service.image, signal)
   // The deepest mount hides the others, and a mount of the files replaces that of the image.

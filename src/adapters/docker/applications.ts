@@ -5,7 +5,7 @@ import { KdrError } from '../../errors.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { detectNodeRoles, listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
+import { listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
 import {
   CLEAN_EXIT_CODES,
   requireSameAppVersion,
@@ -34,6 +34,7 @@ export interface ProjectService {
   readonly service: string
   readonly containers: readonly DockerContainer[]
   readonly env: NodeEnvironment
+  readonly roles: DockerContainer['roles']
   readonly args: readonly string[]
   /** How many containers the files ask for; used when the service has none. */
   readonly desiredReplicas: number
@@ -65,6 +66,7 @@ const groupByService = (project: string, all: readonly DockerContainer[]): reado
         service,
         containers,
         env: first.env,
+        roles: first.roles,
         args: [path, ...args],
         desiredReplicas: 0,
         restart: null,
@@ -80,9 +82,20 @@ export const listServices = (
 ): readonly ProjectService[] => [
   ...groupByService(project, containers),
   ...findAbsentServices(services, containers).map(
-    ({ service, name, env, args, scale, restart, hostname, isOnHostNetwork }) => {
+    ({ service, name, env, roles, args, scale, restart, hostname, isOnHostNetwork }) => {
       const names = compact([service, name, hostname])
-      return { project, service, containers: [], env, args, desiredReplicas: scale, restart, names, isOnHostNetwork }
+      return {
+        project,
+        service,
+        containers: [],
+        env,
+        roles,
+        args,
+        desiredReplicas: scale,
+        restart,
+        names,
+        isOnHostNetwork,
+      }
     },
   ),
 ]
@@ -91,9 +104,9 @@ const LOOPBACK_PATTERN = /^(?:localhost|127\.|\[::1\])/i
 
 /** Every `host:port` by which programs on the brokers' networks may name a broker. */
 export const listBrokerAddresses = (services: readonly ProjectService[]): readonly string[] => {
-  const brokers = services.filter(({ env }) => detectNodeRoles(env).includes('broker'))
-  const all = brokers.flatMap(({ env, service, names }) => {
-    const advertised = listNodeAddresses(env, detectNodeRoles(env), service)
+  const brokers = services.filter(({ roles }) => roles.includes('broker'))
+  const all = brokers.flatMap(({ env, roles, service, names }) => {
+    const advertised = listNodeAddresses(env, roles, service)
     const ports = advertised.map((address) => address.slice(address.lastIndexOf(':')))
     return [...advertised, ...names.flatMap((name) => ports.map((port) => `${name}${port}`))]
   })
@@ -130,7 +143,7 @@ const findBrokerDependency = (
   const names =
     declared?.dependsOn.map((each) => each.service) ??
     (containers[0]?.labels[DEPENDS_ON_LABEL] ?? '').split(',').map((entry) => entry.split(':')[0])
-  const broker = own.find((each) => names.includes(each.service) && detectNodeRoles(each.env).includes('broker'))
+  const broker = own.find((each) => names.includes(each.service) && each.roles.includes('broker'))
   return broker === undefined ? null : `it depends on ${broker.service}`
 }
 
@@ -167,7 +180,7 @@ export const findClientServices = async (
     ...others.flat().map((service) => ({ service, name: `${service.project}/${service.service}` })),
   ]
   return candidates.flatMap(({ service, name }) => {
-    const role = toApplicationRole(detectNodeRoles(service.env))
+    const role = toApplicationRole(service.roles)
     const isNamed = named.includes(name)
     const isForeign = name !== service.service
     if (role === null || (!isNamed && (isForeign || (role === 'application' && named.length > 0)))) return []
@@ -181,6 +194,9 @@ export interface DockerRebuild {
   /** Compose's name of the cluster's project. */
   readonly project: string
   readonly readSnapshot: (signal: AbortSignal) => Promise<ComposeSnapshot>
+  /** The services of other files than the project's own, with their roles. */
+  readonly readServices: (compose: ComposeClient, signal: AbortSignal) => Promise<ComposeSnapshot['services']>
+  readonly findContainer: (name: string, signal: AbortSignal) => Promise<DockerContainer | null>
   /** For another project, or with other files than the project's own. */
   readonly getCompose: (project: string, files: readonly string[]) => ComposeClient
   /** Formats a docker command line for this engine. */

@@ -1,24 +1,18 @@
 // Tells the clusters of one compose project apart, by the quorum that each broker names. CLUSTER_ID cannot do that:
 // it is often copied from one cluster to the next, and a cluster with ZooKeeper has none in its files.
 import { usageError } from '../../errors.ts'
-import {
-  detectNodeRoles,
-  isLoopbackAddress,
-  isLoopbackHost,
-  listNodeAddresses,
-  listQuorumHosts,
-} from '../nodes/environment.ts'
+import { isLoopbackAddress, isLoopbackHost, listNodeAddresses, listQuorumHosts } from '../nodes/environment.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { findBrokerReference, listBrokerAddresses, type ProjectService } from './applications.ts'
 
 type ServiceGroup = readonly ProjectService[]
 
-export const isBrokerService = ({ env }: ProjectService): boolean => detectNodeRoles(env).includes('broker')
+export const isBrokerService = ({ roles }: ProjectService): boolean => roles.includes('broker')
 
 const findVoters = (node: ProjectService, nodes: ServiceGroup): ServiceGroup => {
   const hosts = listQuorumHosts(node.env, node.args)
   return nodes
-    .filter(({ env }) => detectNodeRoles(env).some((role) => role !== 'broker'))
+    .filter(({ roles }) => roles.some((role) => role !== 'broker'))
     .filter((each) => hosts.some((host) => (isLoopbackHost(host) ? each === node : each.names.includes(host))))
 }
 
@@ -54,7 +48,7 @@ const formatChoice = (cluster: ServiceGroup): string => {
  * `cluster-ambiguous` (exit usage).
  */
 export const findForeignServices = (services: ServiceGroup, bootstrap: readonly string[]): ReadonlySet<string> => {
-  const nodes = services.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
+  const nodes = services.filter(keepsClusterData)
   const clusters = groupByQuorum(nodes)
   if (clusters.length < 2) return new Set()
   const matchBy = (toKey: (address: string) => string) =>

@@ -4,12 +4,12 @@
 import { existsSync, statSync } from 'node:fs'
 import { delimiter, isAbsolute, join, resolve } from 'node:path'
 import * as v from 'valibot'
-import { unique } from '../../collections.ts'
+import { omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { MIB } from '../../units.ts'
-import { type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import { detectNodeRoles, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
 import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../system/programs.ts'
 import type { DockerContainer } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
@@ -33,11 +33,15 @@ export interface ComposeExternal {
   readonly needsSubnet: boolean
 }
 
-export interface ComposeService {
+export interface ComposeService extends Pick<DockerContainer, 'env' | 'roles' | 'identity'> {
   readonly service: string
   /** The name that its container has or will get. */
   readonly name: string
-  readonly env: NodeEnvironment
+  /** As the files have them. */
+  readonly variables: NodeEnvironment
+  readonly workingDir: string | null
+  /** Its `configs` and `secrets`: each is a file of the host, or text in the compose file. */
+  readonly configs: readonly { readonly path: string; readonly source?: string; readonly content?: string }[]
   readonly image: string
   /** The path that its image is built from; null: it can be pulled, or its source is not on this machine. */
   readonly dockerfile: string | null
@@ -75,7 +79,15 @@ const DependencySchema = v.object({
   condition: v.optional(v.string(), 'service_started'),
   required: v.optional(v.boolean(), true),
 })
+const ConfigMountsSchema = v.fallback(v.array(v.object({ source: v.string(), target: v.optional(v.string()) })), [])
+const ConfigSourcesSchema = v.fallback(
+  v.record(v.string(), v.object({ file: v.optional(v.string()), content: v.optional(v.string()) })),
+  {},
+)
 const ServiceSchema = v.object({
+  working_dir: v.nullish(v.string(), null),
+  configs: ConfigMountsSchema,
+  secrets: ConfigMountsSchema,
   image: v.optional(v.string()),
   build: v.nullish(BuildSchema),
   depends_on: v.nullish(v.record(v.string(), DependencySchema), {}),
@@ -99,6 +111,8 @@ const NamedResourceSchema = v.optional(
   v.nullable(v.object({ name: v.optional(v.string()), external: v.optional(v.unknown()) })),
 )
 const ComposeConfigSchema = v.object({
+  configs: ConfigSourcesSchema,
+  secrets: ConfigSourcesSchema,
   services: v.optional(v.record(v.string(), ServiceSchema), {}),
   networks: v.optional(v.record(v.string(), NamedResourceSchema), {}),
   volumes: v.optional(v.record(v.string(), NamedResourceSchema), {}),
@@ -125,6 +139,14 @@ const listServiceExternals = (
   }),
 ]
 
+const listConfigs = (model: v.InferOutput<typeof ComposeConfigSchema>, service: ParsedComposeService) =>
+  (['configs', 'secrets'] as const).flatMap((kind) =>
+    service[kind].map(({ source, target = source }) => ({
+      path: resolve(kind === 'secrets' ? '/run/secrets' : '/', target),
+      ...omitUndefined({ source: model[kind][source]?.file, content: model[kind][source]?.content }),
+    })),
+  )
+
 /** Reads the output of `docker compose config --format json`. */
 export const parseComposeConfig = (project: string, text: string): readonly ComposeService[] => {
   const raw: { readonly services?: Readonly<Record<string, unknown>> } = JSON.parse(text)
@@ -148,10 +170,15 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
       const endpoint = { aliases: network?.aliases ?? [], address: network?.ipv4_address ?? null }
       return [model.networks[key]?.name ?? `${project}_${key}`, endpoint] as const
     })
+    const variables = parseNodeEnvironment(pairs)
     return {
       service,
       name: each.container_name ?? `${project}-${service}-1`,
-      env: parseNodeEnvironment(pairs),
+      variables,
+      env: variables,
+      roles: detectNodeRoles(variables),
+      workingDir: each.working_dir,
+      configs: listConfigs(model, each),
       // Compose gives this name to an image that it builds.
       image: each.image || `${project}-${service}`,
       dockerfile: findDockerfile(each),

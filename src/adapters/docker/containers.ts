@@ -1,15 +1,17 @@
 // The containers of a compose project: lists and inspects them, and runs commands in them. They are selected by
 // compose's own labels, never by name: another project may also have a container called kafka-4.
+
 import { readFile } from 'node:fs/promises'
 import type Docker from 'dockerode'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { type ExecResult, type RequestTimeoutReason, setRequestTimeoutReason } from '../../ports/platform.ts'
 import { type Instant, MIB, toInstantOrNull } from '../../units.ts'
 import type { DiskShellOutput } from '../log-dir/shell.ts'
-import { detectNodeRoles, hasKafkaRole, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import { detectNodeRoles, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import type { NodeIdentity } from '../nodes/identify.ts'
 import { readProcStatFields } from '../system/actor.ts'
 import { compareNodeNames } from '../system/platforms.ts'
 import { type DockerEngine, demuxFrames, onEngineStatus, readStreamUpTo } from './engine.ts'
@@ -25,8 +27,10 @@ export interface DockerContainer {
   readonly name: string
   readonly service: string
   readonly labels: Readonly<Record<string, string>>
+  /** Both are those of `identity`. Until `ProjectIdentifier` has set that, they come from its variables alone. */
   readonly env: NodeEnvironment
   readonly roles: readonly NodeRole[]
+  readonly identity?: NodeIdentity
   /** created, running, paused, restarting, removing, exited, dead. */
   readonly status: string
   /** Of the latest start; null before the first. */
@@ -240,19 +244,11 @@ export const execInContainer = async (
   return { ...output, stdout: output.stdout.toString('utf8') }
 }
 
-// Finds the compose projects that run Kafka, from container metadata alone: it connects to no broker.
-
-interface KafkaComposeProject {
-  readonly project: string
-  /** Containers of brokers and controllers, running or not. */
-  readonly containers: number
-}
-
-/** Throws what `Engine.call` throws. */
-export const findKafkaProjects = async (
+/** Of all projects. Throws what `Engine.call` throws. */
+export const listComposeContainers = async (
   engine: DockerEngine,
   signal: AbortSignal,
-): Promise<readonly KafkaComposeProject[]> => {
+): Promise<readonly DockerContainer[]> => {
   const filters = { label: [COMPOSE_PROJECT_LABEL] }
   const listed = await engine.call('list the compose projects', signal, (abortSignal) =>
     engine.docker.listContainers({ all: true, filters, abortSignal }),
@@ -260,10 +256,16 @@ export const findKafkaProjects = async (
   const inspected = await Promise.all(
     listed.filter((each) => !isOneOff(each)).map(({ Id }) => inspectContainer(engine, Id, signal)),
   )
-  const projects = compact(inspected).flatMap(({ roles, labels }) =>
-    hasKafkaRole(roles) ? (labels[COMPOSE_PROJECT_LABEL] ?? []) : [],
+  return compact(inspected)
+}
+
+/** Every name that other containers may use for this one. */
+export const listDnsNames = ({ id, name, service, inspected }: DockerContainer): readonly string[] => {
+  const aliases = Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ Aliases }): readonly string[] =>
+    Array.isArray(Aliases) ? Aliases : [],
   )
-  return [...groupBy(projects, String)]
-    .map(([project, { length }]) => ({ project, containers: length }))
-    .sort((a, b) => a.project.localeCompare(b.project))
+  const { Hostname: hostname, Domainname: domain } = inspected.Config
+  return compact([name, service, id.slice(0, 12), hostname, `${hostname}.${domain}`, ...aliases]).map((each) =>
+    each.toLowerCase(),
+  )
 }

@@ -39,7 +39,7 @@ export const recheckContainer = async (
   const container = surveyed === null ? null : await inspectContainer(engine, surveyed.id, signal)
   const now = container === null ? null : getContainerUid(container)
   if (now !== ref.uid) throw nodeUidChangedError(ref, now)
-  return container ?? surveyed
+  return container && surveyed ? { ...surveyed, ...container, env: surveyed.env, roles: surveyed.roles } : surveyed
 }
 
 const waitForExit = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<void> => {

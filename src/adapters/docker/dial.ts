@@ -11,7 +11,7 @@ import {
   WILDCARD_HOSTS,
 } from '../nodes/environment.ts'
 import { createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
-import { type DockerContainer, hasProcess } from './containers.ts'
+import { type DockerContainer, hasProcess, listDnsNames } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
 import type { DockerEngine } from './engine.ts'
 import type { ContainerInventory } from './inventory.ts'
@@ -26,17 +26,6 @@ interface RouteContext {
   readonly absent: readonly string[]
   /** For an address that the cluster has named: the addresses of brokers that the user gave. */
   readonly bootstrap?: readonly string[] | undefined
-}
-
-/** Every name that other containers may use for this one. */
-const listDnsNames = ({ id, name, service, inspected }: DockerContainer): readonly string[] => {
-  const aliases = Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ Aliases }): readonly string[] =>
-    Array.isArray(Aliases) ? Aliases : [],
-  )
-  const { Hostname: hostname, Domainname: domain } = inspected.Config
-  return [name, service, id.slice(0, 12), hostname, `${hostname}.${domain}`, ...aliases].map((each) =>
-    each.toLowerCase(),
-  )
 }
 
 const listIpAddresses = ({ inspected }: DockerContainer): readonly string[] =>

@@ -141,12 +141,12 @@ interface ContainerLogLine {
 const openLogStream = (
   engine: DockerEngine,
   container: DockerContainer,
-  tail: number,
+  range: { readonly tail: number } | { readonly since: number },
   abortSignal: AbortSignal,
 ): Promise<Readable> =>
   new Promise((resolve, reject) => {
     const statusCodes = { 200: true, 404: 'no such container', 500: 'server error', 501: 'not implemented' }
-    const options = { stdout: true, stderr: true, timestamps: true, tail }
+    const options = { stdout: true, stderr: true, timestamps: 'tail' in range, ...range }
     const request = {
       path: `/containers/${container.id}/logs?`,
       method: 'GET',
@@ -166,7 +166,7 @@ const readLogLines = async (
   signal: AbortSignal,
 ): Promise<readonly ContainerLogLine[]> => {
   const raw = await engine.call(`read the log of ${container.name}`, signal, async (abortSignal) =>
-    readStreamUpTo(await openLogStream(engine, container, tail, abortSignal), MAX_LOG_BYTES),
+    readStreamUpTo(await openLogStream(engine, container, { tail }, abortSignal), MAX_LOG_BYTES),
   )
   // Output of a terminal has no frames.
   const text = container.inspected.Config.Tty ? raw : demuxFrames(raw).both
@@ -178,6 +178,24 @@ const readLogLines = async (
     }
   })
 }
+
+/** A broker lists its settings after it has joined its quorum. */
+const START_OF_LOG_BYTES = MIB / 2
+
+/** The first lines of its latest start, or the oldest ones that the engine still has. */
+export const readStartOfLog = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal) =>
+  engine.call(`read the log of ${container.name}`, signal, async (abortSignal) => {
+    const since = computeLogBoundary(container.startedAt ?? 0, []) / 1000
+    const chunks: Buffer[] = []
+    let bytes = 0
+    for await (const chunk of await openLogStream(engine, container, { since }, abortSignal)) {
+      chunks.push(chunk)
+      bytes += chunk.length
+      if (bytes > START_OF_LOG_BYTES) break
+    }
+    const raw = Buffer.concat(chunks)
+    return splitOutputLines(String(container.inspected.Config.Tty ? raw : demuxFrames(raw).both))
+  })
 
 /** Each attempt reads this many times more lines, up to `MAX_TAIL_LINES`: a log may hold months. */
 const TAIL_GROWTH_FACTOR = 4

@@ -3,7 +3,7 @@
 import { shellQuote } from '../../model/escaping.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
-import { detectNodeRoles, findConfiguredNodeId, listNodeDataPaths } from '../nodes/environment.ts'
+import { findConfiguredNodeId, listNodeDataPaths } from '../nodes/environment.ts'
 import { isInsideFolder } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
 import type { ComposeService } from './compose.ts'
@@ -18,7 +18,7 @@ const findServiceByNodeId = (
   id: number | null,
 ): { readonly service: ComposeService; readonly volume: string } | null => {
   for (const service of id === null ? [] : valueOr(services, [])) {
-    const roles = detectNodeRoles(service.env)
+    const roles = service.roles
     const { configured, defaults } = listNodeDataPaths(service.env, roles)
     const mounted = service.volumes.find(({ path }) =>
       [...configured, ...defaults].some((data) => isInsideFolder(data, path)),

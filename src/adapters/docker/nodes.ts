@@ -5,6 +5,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
+  collectVariableSettings,
   type ManagingTool,
   type NodeExitStatus,
   type NodePrecautions,
@@ -20,8 +21,10 @@ import {
   isLoopbackAddress,
   listBrokerListeners,
   listNodeAddresses,
+  parseNodeEnvironment,
   resolveMaxHeapBytes,
 } from '../nodes/environment.ts'
+import { toIdentification } from '../nodes/identify.ts'
 import { compareNodeNames, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
 import { readAbsentVolumes } from './absent-volumes.ts'
 import { matchAnonymousVolumes } from './anonymous-volumes.ts'
@@ -96,15 +99,15 @@ const readAbsentNode = async (
   definition: ComposeService,
   signal: AbortSignal,
 ): Promise<ClusterNode> => {
-  const { name, service, env } = definition
-  const roles = detectNodeRoles(env)
+  const { name, service, env, roles, identity } = definition
   const volumes = await readAbsentVolumes(snapshot, definition, signal)
   const gone = 'its container is gone'
   return {
     ...buildSharedFields(snapshot),
     name,
     roles,
-    id: resolveNodeId({ name, env, roles }, volumes, gone),
+    ...(identity && { identification: toIdentification(identity, service) }),
+    id: resolveNodeId(definition, volumes, gone),
     uid: known(null, COMPOSE_CONFIG_SOURCE),
     state: known('stopped', `${COMPOSE_CONFIG_SOURCE}: ${service} has no container`),
     startedAt: known(null, COMPOSE_CONFIG_SOURCE),
@@ -200,21 +203,25 @@ const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
 /** Where kdr can reach only published ports, the addresses advertised for them come first. */
 export const listServiceAddresses = (
   { engineInfo, listeners }: ComposeSnapshot,
-  { name, env, service }: Pick<ComposeService, 'name' | 'env' | 'service'>,
+  { name, env, roles, service }: Pick<ComposeService, 'name' | 'env' | 'roles' | 'service'>,
 ): readonly string[] => {
-  const roles = detectNodeRoles(env)
   if (!roles.includes('broker')) return listNodeAddresses(env, roles, service)
   const all = listBrokerListeners(env, service)
   return listeners.sort(name, all, ({ address }) => !engineInfo.reachesContainers && !isLoopbackAddress(address))
 }
 
-const getConfiguredSettings = ({ env, roles, inspected }: DockerContainer): Known<NodeSettings> =>
-  readContainerSettings(roles, {
-    variable: (name) => env.get(name),
+const getConfiguredSettings = ({ env, roles, inspected, identity }: DockerContainer): Known<NodeSettings> => {
+  const variable = (name: string) => env.get(name)
+  if (identity?.settingsSource) return known(collectVariableSettings(roles, variable), identity.settingsSource)
+  if (keepsClusterData({ roles }) && detectNodeRoles(parseNodeEnvironment(inspected.Config.Env)).includes('service'))
+    return unknown('kdr could not read its settings file, and its variables do not have the settings', INSPECT_SOURCE)
+  return readContainerSettings(roles, {
+    variable,
     mounts: (inspected.Mounts ?? []).map(({ Destination }) => Destination),
     args: [inspected.Path, ...inspected.Args],
     unread: [],
   })
+}
 
 /** The same for every node of a project. */
 const buildSharedFields = ({
@@ -264,6 +271,7 @@ const readContainerNode = async (
     ...buildSharedFields(snapshot),
     name: container.name,
     roles: container.roles,
+    ...(container.identity && { identification: toIdentification(container.identity, container.service) }),
     id,
     uid: known(getContainerUid(container), INSPECT_SOURCE),
     state: toNodeState(container, frozen),

@@ -47,6 +47,7 @@ import {
 import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
+import { type IdentitySettings, ProjectIdentifier } from './identity/identifier.ts'
 import { createContainerInventory } from './inventory.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findLooseDockerVolumes } from './loose-volumes.ts'
@@ -65,7 +66,7 @@ interface LastContainerList {
   readonly snapshot?: ComposeSnapshot
 }
 
-interface DockerSettings {
+interface DockerSettings extends IdentitySettings {
   /** The cluster's name in the configuration. */
   readonly cluster: string
   /** Compose's project name, as in its labels; containers may have other names. */
@@ -174,6 +175,10 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const { cluster, project, host, context, files, env, deployment = [], listeners = createListenerChoice() } = settings
   const engine = openDockerEngine(resolveDockerEndpoint({ host, context }, env))
   const inventory = createContainerInventory(engine, project)
+  const identifier = new ProjectIdentifier(engine, settings)
+  const routes = identifier.decorate(inventory)
+  const identify = async (all: readonly DockerContainer[], signal: AbortSignal) =>
+    (await identifier.identify(all, signal)).containers
   const composes = new Map<string, ComposeClient>()
   /** For the files of another deployment, where given, else for a project's own files. */
   const getCompose = (projectName: string, others: readonly string[]): ComposeClient => {
@@ -191,8 +196,13 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => compact([name, service, hostname]))
 
   const readSnapshot = async (signal: AbortSignal, list = inventory.inspectAll): Promise<ComposeSnapshot> => {
-    const [engineInfo, containers] = await Promise.all([engine.info(signal), list(signal)])
-    const services = await compose.readServices(containers, signal)
+    const [engineInfo, listed] = await Promise.all([engine.info(signal), list(signal)])
+    identifier.prefetch(listed)
+    const { containers, services } = await identifier.identify(
+      listed,
+      signal,
+      await compose.readServices(listed, signal),
+    )
     if (containers.length === 0 && !services.known) {
       const message =
         `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, ` +
@@ -225,7 +235,6 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   }
 
   const formatDocker = createDockerFormatter({ host, context })
-  const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose, formatDocker }
 
   /**
    * Asks only the engine if it has the container: the compose command takes seconds, and the container may change
@@ -235,7 +244,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     name: string,
     signal: AbortSignal,
   ): Promise<LastContainerList & { readonly container: DockerContainer | null }> => {
-    const present = await inventory.inspectAll(signal)
+    const present = await identify(await inventory.inspectAll(signal), signal)
     const existing = present.find((each) => each.name === name)
     if (existing !== undefined) return { container: existing, all: present, absent: [] }
     const { containers: all } = await readSnapshot(signal)
@@ -247,8 +256,22 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
 
   /** For logs and disks, which a survey reads of many nodes right after it has inspected them. */
   const findSurveyed = async (name: string, signal: AbortSignal): Promise<DockerContainer | null> =>
-    (await inventory.update(signal)).find((each) => each.name === name) ??
+    (await identify(await inventory.update(signal), signal)).find((each) => each.name === name) ??
     (last.absent.some((each) => each.name === name) ? null : (await find(name, signal)).container)
+
+  const readServices: DockerRebuild['readServices'] = async (other, signal) => {
+    const listed = await inventory.update(signal)
+    return (await identifier.identify(listed, signal, await other.readServices(listed, signal))).services
+  }
+  const rebuildContext: DockerRebuild = {
+    engine,
+    project,
+    readSnapshot,
+    readServices,
+    findContainer: findSurveyed,
+    getCompose,
+    formatDocker,
+  }
 
   const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
     const container = await findSurveyed(name, signal)
@@ -319,13 +342,14 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     metadataLog: async (nodeName, previous, signal) =>
       readContainerMetadataLog(engine, await requireContainer(nodeName, signal), previous, signal),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
-    dial: createDockerDialer(engine, inventory, absentNames),
-    dialAdvertised: createDockerDialer(engine, inventory, absentNames, settings.bootstrap ?? []),
+    dial: createDockerDialer(engine, routes, absentNames),
+    dialAdvertised: createDockerDialer(engine, routes, absentNames, settings.bootstrap ?? []),
     precautions: async (signal) => listDockerPrecautions((await readSnapshot(signal)).containers, formatDocker),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
     close: async () => {
       inventory.close()
+      identifier.close()
       engine.close()
     },
     stop: async (ref, { grace }, signal) => {
@@ -391,6 +415,10 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
       unusedVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
       plan: async (others, signal) => (await readComposeDeployment(rebuildContext, others, signal)).plan,
+      listNodesToSave: async (signal) => {
+        await identify(await inventory.update(signal), signal)
+        return identifier.listSeenNodes()
+      },
       findObstacles: (others, signal) => findComposeObstacles(rebuildContext, others, signal),
     },
     builder: {

@@ -2,7 +2,6 @@
 // kdr starts these itself. Compose would also start brokers, and applications that must stay stopped.
 import { groupBy } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
-import { detectNodeRoles } from '../nodes/environment.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import type { ComposeClient, ComposeDependency, ComposeExternal, ComposeService } from './compose.ts'
 import { type DockerContainer, isContainerUp, listProjectContainers } from './containers.ts'
@@ -29,7 +28,7 @@ export const listDependencies = (
       const required = isRequired && isOwnRequired
       const key = `${service} ${condition} ${required}`
       if (definition === undefined || visited.has(key)) return []
-      if (keepsClusterData({ roles: detectNodeRoles(definition.env) })) return []
+      if (keepsClusterData(definition)) return []
       visited.add(key)
       return [...visit(definition, required), { service, condition, required, definition }]
     })

@@ -10,7 +10,7 @@ import { kdr } from '../../model/kdr-command.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
-import { detectNodeRoles, getMetadataLogDir } from '../nodes/environment.ts'
+import { getMetadataLogDir, parseNodeEnvironment } from '../nodes/environment.ts'
 import {
   deploymentChangedError,
   hasLeaderInQuorumState,
@@ -140,13 +140,14 @@ const SECRET_KEY_PATTERN = /pass|secret|key|token|credential|jaas|auth/i
 const diffContainer = ({ definition, container }: DockerRebuildNode): readonly string[] => {
   if (container === null) return []
   const image = container.inspected.Config.Image
-  const changed = [...definition.env].filter(([key, value]) => container.env.get(key) !== value)
+  const variables = parseNodeEnvironment(container.inspected.Config.Env)
+  const changed = [...definition.variables].filter(([key, value]) => variables.get(key) !== value)
   const formatVariable = (key: string, value: string) =>
     `${key}=${SECRET_KEY_PATTERN.test(key) ? '(not shown)' : value}`
   return [
     ...(image === definition.image ? [] : [`-image: ${image}`, `+image: ${definition.image}`]),
     ...changed.flatMap(([key, value]) => {
-      const before = container.env.get(key)
+      const before = variables.get(key)
       return compact([before !== undefined && `-${formatVariable(key, before)}`, `+${formatVariable(key, value)}`])
     }),
   ]
@@ -232,7 +233,7 @@ export const readComposeDeployment = async (
   const paths = files.flatMap(resolveComposeFiles)
   const compose = getCompose(project, paths)
   const current = await readSnapshot(signal)
-  const defined = paths.length === 0 ? current.services : await compose.readServices(current.containers, signal)
+  const defined = paths.length === 0 ? current.services : await context.readServices(compose, signal)
   if (!defined.known) {
     const hint = defined.hint ?? 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
     throw usageError(
@@ -242,12 +243,13 @@ export const readComposeDeployment = async (
     )
   }
   const own = defined.value.filter(({ service }) => !current.foreign?.has(service))
-  const services = own.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
+  const services = own.filter(keepsClusterData)
   const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
   if (services.length === 0)
     throw usageError(
       `${source}: no service is a broker, controller or ZooKeeper server`,
-      'Name the compose file of the cluster',
+      'Name the compose file of the cluster. If it is this one, name its nodes below platform.docker in the configuration: ' +
+        'roles: { broker: [SERVICE], controller: [SERVICE] }',
       'bad-deployment',
     )
   const views = await listDockerNodes({ ...current, services: defined }, signal)
@@ -286,11 +288,13 @@ export const readComposeDeployment = async (
  * Voters store the leader they follow (QuorumStateStore), ZooKeeper servers the epoch of each election (QuorumPeer).
  */
 const hasElected = async (
-  engine: DockerEngine,
-  { container }: DockerRebuildNode,
+  { engine, findContainer }: DockerRebuild,
+  { view }: DockerRebuildNode,
   isStandalone: boolean,
   signal: AbortSignal,
 ): Promise<boolean> => {
+  // Some containers show their folders only when their server runs.
+  const container = await findContainer(view.name, signal)
   if (container === null) return false
   const read = async (path: string, file: string) =>
     (await openContainerReader(engine, container, path, signal)).text(`${path}/${file}`)
@@ -338,7 +342,7 @@ const startCluster = async (
     await waitForComposeServices(
       context,
       names([node]),
-      () => hasElected(context.engine, node, quorum.length === 1, signal),
+      () => hasElected(context, node, quorum.length === 1, signal),
       signal,
     )
   const plainBrokers = brokers.filter((node) => !quorum.includes(node))

@@ -1,5 +1,6 @@
 // Describes the nodes on all hosts from systemd, /proc and their disks. A host that does not answer keeps its nodes in
 // the list, with an unknown state: a failure of ssh says nothing about Kafka.
+
 import { sumBy } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
@@ -22,6 +23,7 @@ import {
   listNodeDataPaths,
   parseMaxHeapBytes,
 } from '../nodes/environment.ts'
+import { toImageVariables } from '../nodes/properties.ts'
 import { compareNodeNames, keepsClusterData, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 import {
@@ -35,7 +37,6 @@ import {
   parseUnitProperties,
   readHostUnits,
   type SystemdUnit,
-  toImageVariables,
   toShortName,
   type UnitSelection,
 } from './units.ts'

@@ -4,15 +4,10 @@ import { shellQuote } from '../../model/escaping.ts'
 import { parseServerProperties } from '../../model/formats/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeRole, type NodeSettings } from '../../model/node.ts'
-import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from '../nodes/environment.ts'
+import { formatServerList, parseOverrides } from '../nodes/properties.ts'
+import { parseStartCommand, type StartCommand, UNKNOWN_TEXT } from '../nodes/start-command.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
-import {
-  findStartCommand,
-  getWorkingDirectory,
-  parseStartCommand,
-  type StartCommand,
-  UNKNOWN_TEXT,
-} from './start-command.ts'
+import { findStartCommand, getWorkingDirectory } from './start-command.ts'
 
 /** A service of systemd, with its file of settings. */
 export interface SystemdUnit {
@@ -307,22 +302,6 @@ export const readHostUnits = async (
   }
 }
 
-// All platforms judge settings in one form: as the environment variables that the images of Kafka, ZooKeeper and Schema
-// Registry have for the same keys.
-
-const getOverrideText = (arg: string, nextArg: string | undefined): string => {
-  if (arg === '--override') return nextArg ?? ''
-  return arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
-}
-
-/** `--override key=value` on the command line wins over the file (kafka.Kafka). */
-const parseOverrides = (args: readonly string[]): readonly (readonly [string, string])[] =>
-  args.flatMap((arg, at) => {
-    const text = getOverrideText(arg, args[at + 1])
-    const equals = text.indexOf('=')
-    return equals < 0 ? [] : [[text.slice(0, equals), text.slice(equals + 1)] as const]
-  })
-
 /** A value that kdr cannot know replaces a folder, so that the folder is unknown, too. Other such values are left out. */
 export const parseUnitProperties = ({ settings, process, command }: SystemdUnit): ReadonlyMap<string, string> => {
   const overrides = parseOverrides(process?.args ?? command.args).filter(
@@ -330,38 +309,6 @@ export const parseUnitProperties = ({ settings, process, command }: SystemdUnit)
   )
   return new Map([...parseServerProperties(settings ?? ''), ...overrides])
 }
-
-const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = {
-  dataDir: 'ZOO_DATA_DIR',
-  dataLogDir: 'ZOO_DATA_LOG_DIR',
-  clientPort: 'ZOOKEEPER_CLIENT_PORT',
-}
-
-const getVariablePrefix = (properties: ReadonlyMap<string, string>): string => {
-  if ([...properties.keys()].some((key) => key.startsWith('kafkastore.'))) return 'SCHEMA_REGISTRY'
-  return properties.has('config.storage.topic') ? 'CONNECT' : 'KAFKA'
-}
-
-export const toImageVariables = (properties: ReadonlyMap<string, string>): NodeEnvironment => {
-  if (properties.has('dataDir'))
-    return new Map(
-      [...properties].flatMap(([key, value]) =>
-        ZOOKEEPER_VARIABLES[key] === undefined ? [] : [[ZOOKEEPER_VARIABLES[key], value]],
-      ),
-    )
-  const prefix = getVariablePrefix(properties)
-  const variables = new Map(
-    [...properties].map(([key, value]) => [`${prefix}_${key.toUpperCase().replaceAll('.', '_')}`, value]),
-  )
-  if (prefix !== 'KAFKA' || !hasKafkaRole(detectNodeRoles(variables))) return variables
-  // Where Kafka keeps its data, and listens, if the file does not say it.
-  const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: '/tmp/kafka-logs' }
-  return new Map([...Object.entries({ ...dirs, KAFKA_LISTENERS: 'PLAINTEXT://:9092' }), ...variables])
-}
-
-/** As the images have it in one variable: server.1=host:2888:3888 server.2=… */
-const formatServerList = (properties: ReadonlyMap<string, string>): string | undefined =>
-  [...properties].flatMap(([key, value]) => (/^server\.\d+$/.test(key) ? `${key}=${value}` : [])).join(' ') || undefined
 
 export const getUnitSettings = (
   unit: SystemdUnit,

@@ -1,8 +1,10 @@
 // Tells the nodes of a cluster from services that a package has only installed. One package of Confluent has the units
 // of all roles, and a migration to KRaft leaves those of ZooKeeper. Pure.
+
 import type { NodeRole } from '../../model/node.ts'
 import { detectNodeRoles, hasKafkaRole, isLoopbackHost, listNodeDataPaths } from '../nodes/environment.ts'
-import { getProperty, isInactive, parseUnitProperties, type SystemdUnit, toImageVariables } from './units.ts'
+import { toImageVariables } from '../nodes/properties.ts'
+import { getProperty, isInactive, parseUnitProperties, type SystemdUnit } from './units.ts'
 
 export const isMasked = (unit: SystemdUnit): boolean =>
   [getProperty(unit, 'LoadState'), getProperty(unit, 'UnitFileState')].some((state) => state.startsWith('masked'))

@@ -1,5 +1,6 @@
 // Reads a node's data folders: which node wrote them, and whether they are blank or gone. Each folder is read alone.
 // `classifyDataFolders` decides over all folders of a node together, because a controller's log is in only one of them.
+
 import { compact, unique } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import {
@@ -42,6 +43,7 @@ export interface ConfiguredNode {
   readonly name: string
   readonly roles: readonly NodeRole[]
   readonly env: NodeEnvironment
+  readonly identity?: { readonly idSource: string | null }
 }
 
 export interface DataFolder {
@@ -78,7 +80,7 @@ const META_PROPERTIES = 'meta.properties'
 const isPartitionData = (name: string): boolean =>
   name !== META_PROPERTIES && name !== METADATA_LOG_DIR && isDataFileName(name)
 
-const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
+export const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
 
 /** An archive would send all the old data before the next name. A broker writes its checkpoint at every start. */
 const listUpToData = async (reader: DirectoryReader, path: string): Promise<readonly string[] | null> => {
@@ -227,7 +229,7 @@ export const toNodeVolumes = (
 
 /** The id on the disks, else the one in the environment. `because`: why the disks have none. */
 export const resolveNodeId = (
-  { name, env, roles }: ConfiguredNode,
+  { name, env, roles, identity }: ConfiguredNode,
   folders: readonly Pick<DataFolder, 'id' | 'path'>[],
   because = `no ${hasKafkaRole(roles) ? 'meta.properties' : 'myid'} was found`,
 ): Known<number> => {
@@ -235,5 +237,5 @@ export const resolveNodeId = (
     if (id !== null) return known(id, `${path}/${hasKafkaRole(roles) ? 'meta.properties' : 'myid'} of ${name}`)
   const configured = findConfiguredNodeId(env, roles)
   if (configured === null) return unknown(`${because}, and its environment sets no id`, `environment of ${name}`)
-  return known(configured.id, `${configured.by} of ${name}, as ${because}`)
+  return known(configured.id, `${identity?.idSource ?? `${configured.by} of ${name}`}, as ${because}`)
 }

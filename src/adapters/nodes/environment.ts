@@ -1,5 +1,5 @@
-// A node's roles, id, data paths, addresses and heap, from its environment alone: never from its name or its image's.
-// The variables are those of the Confluent, Apache, Bitnami and ZooKeeper images.
+// A node's roles, id, data paths, addresses and heap, from its settings. These have the form of the variables of the
+// Confluent, Apache, Bitnami and ZooKeeper images, wherever `identifyNode` has found them.
 
 import { compact, unique } from '../../collections.ts'
 import { formatHostPort } from '../../model/connection.ts'
@@ -16,7 +16,7 @@ export const parseNodeEnvironment = (env: readonly string[] | null | undefined):
   )
 
 /** Bitnami's images use the prefix KAFKA_CFG_ where the others use KAFKA_. */
-const getKafkaVariable = (env: NodeEnvironment, key: string): string | undefined =>
+export const getKafkaVariable = (env: NodeEnvironment, key: string): string | undefined =>
   env.get(`KAFKA_${key}`) || env.get(`KAFKA_CFG_${key}`) || undefined
 
 /** Confluent's examples set this in one-shot containers of a broker's image, only to satisfy the image's own checks. */
@@ -119,7 +119,7 @@ export const listNodeDataPaths = (
     }
   }
   if (!roles.includes('zookeeper')) return { configured: [], defaults: [] }
-  const configured = compact([getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')])
+  const configured = unique(compact([getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')]))
   return {
     configured,
     defaults: ['/var/lib/zookeeper/data', '/var/lib/zookeeper/log', '/bitnami/zookeeper/data', '/data', '/datalog'],
@@ -133,7 +133,7 @@ interface ConfiguredListener {
 }
 
 /** `NAME://host:port`, the host perhaps empty or in brackets (IPv6). */
-const parseListeners = (text: string | undefined): readonly ConfiguredListener[] =>
+export const parseListeners = (text: string | undefined): readonly ConfiguredListener[] =>
   splitCommaList(text).flatMap((part) => {
     const [, name, host, port] = /^([^:]+):\/\/(.*):(\d+)$/.exec(part) ?? []
     return name === undefined || host === undefined || port === undefined

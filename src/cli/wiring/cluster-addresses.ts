@@ -1,6 +1,8 @@
 // Finds the addresses of a cluster's servers before the first survey.
+
 import { systemClock } from '../../adapters/system/clock.ts'
 import { KdrError, usageError } from '../../errors.ts'
+import { findUnknownNodeRoles, formatRolesHint } from '../../judgement/unknown-roles.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
@@ -52,10 +54,12 @@ export const resolveClusterAddresses = async (
       nodes,
       zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')),
     }
-  const hint =
+  const roles = findUnknownNodeRoles(platform.kind, nodes)
+  const address =
     kind === 'found'
       ? 'add --bootstrap kafka-1:9092, with the address of a broker'
       : `set clusters.${name}.kafka.bootstrap`
+  const hint = roles === null ? address : `${address}. Or ${formatRolesHint(roles)}`
   const rebuild = `. If the cluster is lost, add --deployment with its manifests to: ${kdr('recover', 'complete-loss')}`
   throw usageError(`no broker address is known for ${name}`, planned === null ? hint : hint + rebuild, 'no-bootstrap')
 }

@@ -127,7 +127,7 @@ const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearch
   const [{ resolveDockerEndpoint }, { openDockerEngine }, { findKafkaProjects }] = await Promise.all([
     import('../../adapters/docker/endpoint.ts'),
     import('../../adapters/docker/engine.ts'),
-    import('../../adapters/docker/containers.ts'),
+    import('../../adapters/docker/identity/identifier.ts'),
   ])
   try {
     const endpoint = resolveDockerEndpoint({ host: null, context: null }, env)

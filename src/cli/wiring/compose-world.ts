@@ -55,6 +55,7 @@ import {
   pickRestoreWriter,
   pickZooKeeperReader,
 } from './port-halves.ts'
+import { loadSavedNodes } from './saved-nodes.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
 
@@ -173,13 +174,15 @@ const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']
 const openPlatform = async (
   settings: ClusterSettings,
   listeners: ListenerChoice,
-  { env, terminal }: Pick<Invocation, 'env' | 'terminal'>,
+  invocation: Invocation,
   { deployment, requestTimeout }: { readonly deployment: readonly string[]; readonly requestTimeout: Millis },
 ): Promise<PlatformReader & PlatformWriter> => {
+  const { env, terminal } = invocation
   const { name: cluster, platform, bootstrap } = settings
   if (platform.kind === 'docker') {
     const { openDocker } = await import('../../adapters/docker/open-docker.ts')
-    return openDocker({ ...platform, cluster, env, deployment, bootstrap, listeners })
+    const readSavedNodes = (signal: AbortSignal) => loadSavedNodes(invocation, platform.project, signal)
+    return openDocker({ ...platform, cluster, env, deployment, bootstrap, listeners, requestTimeout, readSavedNodes })
   }
   if (platform.kind === 'kubernetes') {
     const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([
@@ -218,20 +221,16 @@ const NODE_LIST_MAX_AGE_MS = seconds(5)
 export const composeWorld = async (
   chosen: ChosenCluster,
   access: 'read' | 'write',
-  {
-    env,
-    interruption,
-    terminal,
-    options,
-    globals: { timeout: timeoutFlag },
-  }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal' | 'options'>,
+  invocation: Invocation,
   { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false, retriesLookup = true } = {},
 ): Promise<World> => {
+  const { env, interruption, terminal, options } = invocation
+  const timeoutFlag = invocation.globals.timeout
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
   const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
   const listeners = createListenerChoice(chosen.settings)
   const [opened, lock] = await Promise.all([
-    openPlatform(chosen.settings, listeners, { env, terminal }, { deployment, requestTimeout: timeout }),
+    openPlatform(chosen.settings, listeners, invocation, { deployment, requestTimeout: timeout }),
     openClusterLock(chosen.settings, env),
   ])
   const { settings } = chosen

@@ -1,8 +1,10 @@
 // The diagnosis `unknown`: why kdr cannot judge a cluster, and how to make the missing information readable.
+
 import { adviseDoctor } from '../../engine/approval.ts'
 import { adviseLongerTimeout, kdr } from '../../model/kdr-command.ts'
 import { isUnknownBecause } from '../../model/known.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
+import { findUnknownRoles, formatRolesHint } from '../unknown-roles.ts'
 import type { DiagnosisFacts } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 
@@ -72,6 +74,8 @@ const findAccessHint = (survey: Survey): string => {
     transactions,
   } = survey
   if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return adviseWithoutNodes()
+  const roles = findUnknownRoles(survey)
+  if (roles !== null) return `${formatRolesHint(roles)}. ${roles.why}`
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
     : []

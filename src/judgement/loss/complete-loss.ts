@@ -1,6 +1,7 @@
 // Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a
 // released volume or a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not
 // have it.
+
 import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../model/contents.ts'
@@ -14,6 +15,7 @@ import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { findClusterMismatch, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
 import { getQuorumStatus } from '../quorum/status.ts'
+import { findDoubtfulRoles, formatRolesHint } from '../unknown-roles.ts'
 
 /**
  * What only the operator knows: brokers that are lost for good by id; controllers, ZooKeeper nodes, brokers and volumes
@@ -188,6 +190,8 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
   if (!now.members.known) return dataUnseen(`the nodes could not be read: ${now.members.why}`, adviseDoctor())
   const loose = builds ? checkUnusedVolumes(now, declared) : null
   if (loose !== null) return loose
+  const roles = findDoubtfulRoles(now, (node) => isDeclaredGone(node, declared))
+  if (roles !== null) return dataUnseen(roles.why, formatRolesHint(roles))
   const serving = listServingNodes(now)
   const begun = now.deployment.known && now.deployment.value.begun === true
   const nodes = listDataNodes(now)

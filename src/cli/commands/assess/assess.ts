@@ -1,6 +1,7 @@
 // kdr assess: finds the losses of a cluster since an earlier survey or backup. It compares with the baseline that the
 // operator names, or with the last one before each run of the latest recovery. With --save [FILE], it saves a survey
 // for a later kdr assess, to a file or beside the backups.
+
 import { resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { pruneSavedSurveys, writeSavedSurvey } from '../../../backup/saved-surveys.ts'
@@ -36,6 +37,7 @@ import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
+import { saveNodes } from '../../wiring/saved-nodes.ts'
 import { openLocalState, openWorld, withWorld } from '../../wiring/world.ts'
 import { findAssessBaseline, parseAgainstFlag } from './baseline.ts'
 import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
@@ -236,6 +238,7 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
       store === null
         ? saveSurveyToFile(resolve(named ?? ''), survey, overwrite)
         : await saveSurveyToStore(store, survey, invocation)
+    if (store !== null) await saveNodes(invocation, world, store, invocation.interruption.signal)
     busy.close()
     printSavedSurvey(invocation, survey, saved)
     return survey.missing.length === 0 ? 'ok' : 'backupIncomplete'

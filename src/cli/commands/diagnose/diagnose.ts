@@ -23,6 +23,7 @@ import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { listDetachedVolumes } from './detached-volumes.ts'
+import { listIdentifiedNodes } from './nodes.ts'
 import { formatDiagnosis, formatVerdict } from './screen.ts'
 import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
@@ -90,6 +91,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     incidents: incidents.map((incident) => ({ ...incident, next: addSelection(incident.next, view.selection) })),
     notSeen,
     notChecked: listNotChecked(survey),
+    nodes: listIdentifiedNodes(survey),
     left: listLeftChanges(survey),
     detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {

@@ -5,6 +5,7 @@ import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
+import { findDoubtfulRoles } from '../../../judgement/unknown-roles.ts'
 import { isCommandPart } from '../../../model/advice.ts'
 import { kdr, spellCommand, spellCommands, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
@@ -13,6 +14,7 @@ import { describeNextCommand, formatRepair } from '../../output/next.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
 import { countScreenRows } from '../../output/watch.ts'
 import { formatDetachedVolumes } from './detached-volumes.ts'
+import { describeIdentifiedNodes } from './nodes.ts'
 import type { DiagnosisView } from './view.ts'
 
 /** A terminal of 24 rows also shows the prompt, and the head line of --watch. */
@@ -121,6 +123,7 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
     ['Consequences:', incidents.flatMap(({ consequenceOf, because }) => (consequenceOf === null ? [] : because))],
     ['Unknown:', compact([...notSeen.filter((text) => text !== diagnosis.because), noId])],
     ['Not checked:', listNotChecked(survey)],
+    ['Nodes:', describeIdentifiedNodes(survey)],
     ['Without kdr:', compact([next.length > 0 && instead])],
   ]
   return lists.flatMap(([head, items]) =>
@@ -165,6 +168,14 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
   ]
 }
 
+/** With the verdict `unknown`, they are the advice itself. */
+const formatUnknownRoles = ({ survey, diagnosis }: DiagnosisView, width: number): readonly string[] => {
+  const roles = diagnosis.verdict === 'unknown' ? null : findDoubtfulRoles(survey)
+  return roles === null
+    ? []
+    : labelLines('Roles:', [...wrapText(`${roles.why}; ${roles.advice}:`, width), ...roles.lines])
+}
+
 const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) => {
   if (verdict === 'healthy') return style.green
   return verdict === 'unknown' ? style.yellow : style.red
@@ -183,7 +194,7 @@ export const formatDiagnosis = (
   )
   // Of any length, so the story is not cut for them.
   const volumes = formatDetachedVolumes(view.survey, width).flatMap((lines) => labelLines('Volume:', lines))
-  const choices = [...left, ...formatChoices(view, style, width)]
+  const choices = [...left, ...formatUnknownRoles(view, width), ...formatChoices(view, style, width)]
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
   if (verbose) {

@@ -8,6 +8,7 @@ import { errorMessage } from '../../../errors.ts'
 import { getBrokerStatus, listExpiredCertificates } from '../../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { findClusterMismatch, findUnfollowedQuorum } from '../../../judgement/quorum/identity.ts'
+import { findUnknownRoles } from '../../../judgement/unknown-roles.ts'
 import {
   BACKUP_CAPABILITIES,
   CAPABILITY_NAMES,
@@ -71,6 +72,12 @@ const checkOperators = (nodes: readonly ClusterNode[]): readonly DoctorFinding[]
       `kdr diagnoses these nodes and prints the commands that make ${name} restart them`
     return defineDoctorCheck('operator', 'Operator', 'optional').fail(detail)
   })
+
+const checkRolesKnown = (survey: Survey): readonly DoctorFinding[] => {
+  const roles = findUnknownRoles(survey)
+  const check = defineDoctorCheck('roles', 'Roles of the nodes', 'required')
+  return roles === null ? [] : [check.unknown(roles.why, [`${roles.advice}:`, ...roles.lines].join('\n'))]
+}
 
 export const checkPlatformVisible = ({ members, target }: Survey): readonly DoctorFinding[] =>
   members.known
@@ -262,6 +269,7 @@ export const checkClusterAccess = async (
           ),
         ]
       : checkPlatformVisible(survey)),
+    ...checkRolesKnown(survey),
     ...checkCapabilities(survey),
     ...allowed,
     ...(await checkDeclaredLogin(world.ports.platform, signal)),

@@ -50,7 +50,8 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
     const cluster = invocation.globals.cluster ?? null
-    const { fail, unknown } = defineDoctorCheck('cluster', 'Cluster', cluster === null ? 'optional' : 'required')
+    const isChosen = cluster !== null || error.code === 'no-bootstrap'
+    const { fail, unknown } = defineDoctorCheck('cluster', 'Cluster', isChosen ? 'required' : 'optional')
     return { cluster, findings: [...findings, (cluster === null ? unknown : fail)(errorMessage(error), error.hint)] }
   }
 }

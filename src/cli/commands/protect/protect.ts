@@ -250,7 +250,7 @@ const protectWorld = async (
         backup,
         kafka,
         schemas: createSchemaExporter(invocation, world),
-        deployment: createDeploymentExporter(world, options),
+        deployment: createDeploymentExporter(invocation, world, store, options),
         store,
         clock,
       },

@@ -159,7 +159,9 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     return runPairMove(runInvocation, await selectPair(runInvocation, cluster), request, { resumed })
   }
   const entry = resolveScenario(id)
-  const world = await openWorld(runInvocation, 'write')
+  // The store may be all that knows the roles of containers that are gone.
+  const worldOptions = { ...(store !== undefined && { store }), ...runInvocation.options }
+  const world = await openWorld({ ...runInvocation, options: worldOptions }, 'write')
   const began = past.started === null ? undefined : parseInstant(past.started.at)
   const session = await openScenarioSession(runInvocation, world, entry, { began, store })
   try {

@@ -1,12 +1,14 @@
 import { describe, expect, it } from 'vitest'
 import type { ProjectService } from '../../../../src/adapters/docker/applications.ts'
 import { findForeignServices } from '../../../../src/adapters/docker/clusters.ts'
+import { detectNodeRoles } from '../../../../src/adapters/nodes/environment.ts'
 
 const makeService = (service: string, variables: Record<string, string>): ProjectService => ({
   project: 'shop',
   service,
   containers: [],
   env: new Map(Object.entries(variables)),
+  roles: detectNodeRoles(new Map(Object.entries(variables))),
   args: [],
   desiredReplicas: 1,
   restart: null,

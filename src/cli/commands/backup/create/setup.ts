@@ -27,6 +27,7 @@ import {
   loadEncryptionKeys,
   openBackupStore,
 } from '../../../wiring/backup-store.ts'
+import { saveNodes } from '../../../wiring/saved-nodes.ts'
 import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
@@ -91,12 +92,16 @@ const DEPLOYMENT_TIMEOUT_MS = minutes(2)
  * able to continue it. The backup says what it lacks.
  */
 export const createDeploymentExporter = (
-  { ports: { platform, kafka, clock } }: World,
+  invocation: Pick<Invocation, 'terminal'>,
+  world: World,
+  store: CreateBackupPorts['store'],
   { encryption }: CreateBackupOptions,
 ): NonNullable<CreateBackupPorts['deployment']> => {
+  const { platform, kafka, clock } = world.ports
   let last: { readonly at: Millis; readonly saved: SavedDeployment | null } | null = null
   return async (signal) => {
     if (last !== null && clock.monotonic() - last.at < DEPLOYMENT_MAX_AGE_MS) return last.saved
+    await saveNodes(invocation, world, store, signal)
     const deadline = clock.deadline(DEPLOYMENT_TIMEOUT_MS, signal)
     const getId = async () => (await kafka.partialMetadata([], deadline)).clusterId
     const saved = await platform.rebuild?.saved?.read({ getId, encrypted: encryption !== null }, deadline).catch(
@@ -257,7 +262,7 @@ export const withBackupSetup = async (
   const store = await openBackupStore(chosen, { create: true })
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => clock.monotonic())
   try {
-    const deployment = createDeploymentExporter(world, options)
+    const deployment = createDeploymentExporter(invocation, world, store, options)
     const ports = { backup, kafka, schemas: createSchemaExporter(invocation, world), deployment, store, clock }
     return await work({
       where: chosen.where,

@@ -1,0 +1,148 @@
+// Gathers the evidence on one container, running or not. It stops at the first source that has all settings, and skips
+// a source that it may not read.
+import { posix } from 'node:path'
+import { compact } from '../../../collections.ts'
+import {
+  type CommandEvidence,
+  type ContainerCommand,
+  type ContainerFileReader,
+  findMountedSettings,
+  findServerProcess,
+  readCommandEvidence,
+  readServerSettings,
+} from '../../nodes/command-evidence.ts'
+import { findDataFolders, readDiskEvidence } from '../../nodes/disk-evidence.ts'
+import { hasAllSettings, isDataNode, type NodeEvidence, type ProcessEvidence } from '../../nodes/identify.ts'
+import { findLoggedSettings, findLoggedZooKeeperFile } from '../../nodes/properties.ts'
+import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
+import { isInsideFolder } from '../../system/platforms.ts'
+import { type DockerContainer, hasProcess } from '../containers.ts'
+import type { DockerEngine } from '../engine.ts'
+import { readStartOfLog } from '../logs.ts'
+import { listContainerDataPaths, openContainerReader } from '../volumes.ts'
+import {
+  findArchivedDataFolder,
+  getWorkingFolder,
+  listContainerProcesses,
+  readContainerFile,
+} from './container-reads.ts'
+
+export interface GatheredEvidence extends CommandEvidence, Pick<NodeEvidence, 'disk' | 'mounted'> {
+  readonly runsNoServer?: boolean
+}
+
+/** Decides only whether a container is worth the slow reads, never what it is. */
+export const mayRunServer = ({
+  roles,
+  service,
+  env,
+  inspected: { Config, Path, Args, Mounts },
+}: DockerContainer): boolean =>
+  isDataNode(roles) ||
+  /kafka|zookeeper|zoo\.cfg|\bzk|broker|server\.properties|\b(?:9092|2181)\/tcp/i.test(
+    [
+      service,
+      Config.Image,
+      Path,
+      ...Args,
+      ...Object.keys(Config.ExposedPorts ?? {}),
+      ...Mounts.map(({ Destination }) => Destination),
+      ...[...env.keys()].filter((name) => /_(?:HOME|OPTS)$/.test(name)),
+    ].join(' '),
+  )
+
+const toCommand = (container: DockerContainer): ContainerCommand => {
+  const { Entrypoint, Cmd, Hostname } = container.inspected.Config
+  const variables = new Map([['HOSTNAME', Hostname], ...container.env])
+  return { entrypoint: [Entrypoint ?? []].flat(), command: Cmd ?? [], variables, folder: getWorkingFolder(container) }
+}
+
+/** Each file is read once. */
+const openFileReaders = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal) => {
+  const binds = container.inspected.Mounts.filter(({ Type }) => Type === 'bind').map(({ Destination }) => Destination)
+  const isMounted = (path: string) => binds.some((bind) => isInsideFolder(path, bind))
+  const files = new Map<string, ReturnType<ContainerFileReader>>()
+  const readAny: ContainerFileReader = async (path) => {
+    if (path.includes(UNKNOWN_TEXT)) return null
+    if (!files.has(path))
+      files.set(
+        path,
+        readContainerFile(engine, container, path, signal).catch(() => null),
+      )
+    const file = (await files.get(path)) ?? null
+    return file && { ...file, isStock: file.isStock && !isMounted(path) }
+  }
+  const readMounted: ContainerFileReader = async (path) => (isMounted(path) ? readAny(path) : null)
+  return { binds, readAny, readMounted }
+}
+
+const readLoggedServer = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  read: ContainerFileReader,
+  signal: AbortSignal,
+): Promise<ProcessEvidence | null> => {
+  const lines = await readStartOfLog(engine, container, signal).catch(() => [])
+  const settings = findLoggedSettings(lines)
+  if (settings !== null) return { program: 'kafka', settings, isComplete: true, by: 'the log of its start' }
+  const [file, folder] = [findLoggedZooKeeperFile(lines), getWorkingFolder(container)]
+  // A broker's container may start its own ZooKeeper first.
+  if (file === null || container.roles.includes('broker')) return null
+  const server = await readServerSettings(
+    { program: 'zookeeper', files: [posix.resolve(folder, file)], args: [], folder },
+    read,
+    'the log of its start',
+  )
+  return server.settings.has('ZOO_DATA_DIR') ? server : null
+}
+
+const searchDisks = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal) => {
+  const mounts = container.inspected.Mounts.filter(({ RW, Destination }) => RW && !/\.[a-z]+$/.test(Destination))
+  const found = mounts.map(async ({ Destination: mount }) => {
+    const reader = await openContainerReader(engine, container, mount, signal)
+    const paths = reader.listsAllNames
+      ? await findDataFolders(reader, mount)
+      : compact([mayRunServer(container) && (await findArchivedDataFolder(engine, container, mount, signal))])
+    return paths.map((path) => ({ path, reader }))
+  })
+  return readDiskEvidence((await Promise.all(found)).flat().sort((a, b) => a.path.localeCompare(b.path)))
+}
+
+const pickBest = (...all: readonly (ProcessEvidence | null | undefined)[]): ProcessEvidence | null =>
+  all.find((each) => each?.isComplete) ?? all.find(Boolean) ?? null
+
+/** `container` has the roles and settings of its variables. */
+export const gatherContainerEvidence = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<GatheredEvidence> => {
+  const { binds, readAny, readMounted } = openFileReaders(engine, container, signal)
+  const processes = hasProcess(container)
+    ? await listContainerProcesses(engine, container, signal).catch(() => null)
+    : null
+  const server = findServerProcess(processes ?? [])
+  const running = server && (await readServerSettings(server, readAny, 'its process'))
+  if (hasAllSettings(running)) return { isTool: false, process: running }
+  const runsNoServer = processes !== null && server === null
+  if (runsNoServer && !mayRunServer(container)) return { isTool: false, runsNoServer }
+  // A mounted file comes before the log: the operator may have corrected it since.
+  const declared = await readCommandEvidence(toCommand(container), readMounted)
+  if (server === null && (declared.isTool || hasAllSettings(declared.process))) return { ...declared, runsNoServer }
+  const hasEnded = !runsNoServer && container.startedAt !== null
+  const logged = hasEnded ? await readLoggedServer(engine, container, readAny, signal) : null
+  if (logged !== null) return { isTool: false, process: logged }
+  const followed =
+    hasEnded && mayRunServer(container)
+      ? await readCommandEvidence(toCommand(container), readAny, !isDataNode(container.roles))
+      : null
+  const process = pickBest(running, followed?.process, declared.process)
+  if (hasAllSettings(process)) return { isTool: false, process }
+  const isStarting = container.finishedAt !== null || process !== null
+  const needsDisk = listContainerDataPaths(container).length === 0 && (!runsNoServer || isStarting)
+  const [disk, mounted] = await Promise.all([
+    needsDisk ? searchDisks(engine, container, signal).catch(() => null) : null,
+    mayRunServer(container) ? findMountedSettings(binds, readMounted) : null,
+  ])
+  return { ...declared, isTool: false, runsNoServer, process, disk, mounted }
+}

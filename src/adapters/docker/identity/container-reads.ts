@@ -1,0 +1,142 @@
+// Reads the processes and small files of a container, and runs no program in it. On the engine's own host, kdr reads
+// them from /proc if it may: the engine starts a process for each such request.
+import { lstatSync, readFileSync, readlinkSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import { posix } from 'node:path'
+import { isOldDiskFolder } from '../../../model/disks.ts'
+import { KIB, MIB, seconds } from '../../../units.ts'
+import type { ContainerFile } from '../../nodes/command-evidence.ts'
+import { createChunkCollector, readTarEntries } from '../../system/tar.ts'
+import { type DockerContainer, hasProcess } from '../containers.ts'
+import { type DockerEngine, onEngineStatus } from '../engine.ts'
+
+export const MAX_SETTINGS_BYTES = 256 * KIB
+
+export const getWorkingFolder = ({ inspected }: DockerContainer): string => inspected.Config.WorkingDir || '/'
+
+const tryRead = <T>(read: () => T): T | null => {
+  try {
+    return read()
+  } catch {
+    return null
+  }
+}
+
+/** In another PID namespace, the id belongs to another process: only the control group proves whose it is. */
+const findLocalPid = (container: DockerContainer): string | null => {
+  const pid = String(container.inspected.State.Pid)
+  return hasProcess(container) && tryRead(() => readFileSync(`/proc/${pid}/cgroup`, 'utf8'))?.includes(container.id)
+    ? pid
+    : null
+}
+
+interface ContainerProcess {
+  readonly args: readonly string[]
+  readonly folder: string
+}
+
+const listProcessTree = (pid: string, folder: string): readonly ContainerProcess[] => {
+  const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')
+  const children = args[0]?.endsWith('java') ? '' : readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8')
+  return [
+    { args, folder: tryRead(() => readlinkSync(`/proc/${pid}/cwd`)) ?? folder },
+    ...(children.match(/\d+/g) ?? []).flatMap((child) => tryRead(() => listProcessTree(child, folder)) ?? []),
+  ]
+}
+
+export const listContainerProcesses = async (
+  { docker, call }: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<readonly ContainerProcess[]> => {
+  const [pid, folder] = [findLocalPid(container), getWorkingFolder(container)]
+  const local = pid === null ? null : tryRead(() => listProcessTree(pid, folder))
+  if (local !== null) return local
+  const top: { readonly Processes?: readonly (readonly string[])[] } = await call(
+    `list the processes of ${container.name}`,
+    signal,
+    (abortSignal) => docker.getContainer(container.id).top({ abortSignal }),
+  )
+  return (top.Processes ?? []).map((row) => ({ args: (row.at(-1) ?? '').split(/\s+/), folder }))
+}
+
+/** null also for a path with a link in it, which would lead to a file of this machine. */
+const readLocalFile = (pid: string, path: string) => {
+  const [root, parts] = [`/proc/${pid}/root`, posix.resolve('/', path).split('/').slice(1)]
+  const stats = parts.map((_, at) => lstatSync([root, ...parts.slice(0, at + 1)].join('/')))
+  const file = stats.at(-1)
+  if (stats.some((each) => each.isSymbolicLink()) || !file?.isFile() || file.size > MAX_SETTINGS_BYTES) return null
+  return { content: readFileSync([root, ...parts].join('/')), modifiedAt: file.mtimeMs }
+}
+
+/** Ends the stream when `use` has enough; null: there is no such path. */
+const withArchive = <T>(
+  { docker, call }: DockerEngine,
+  { id, name }: DockerContainer,
+  path: string,
+  use: (stream: IncomingMessage) => Promise<T>,
+  signal: AbortSignal,
+): Promise<T | null> =>
+  call(`read ${path} of ${name}`, signal, async (abortSignal) => {
+    const stream = (await docker.getContainer(id).getArchive({ path, abortSignal })) as IncomingMessage
+    stream.on('error', () => {})
+    return use(stream).finally(() => stream.destroy())
+  }).catch(onEngineStatus(404))
+
+/** The file, or the path that a link leads to in the end. */
+const readArchivedFile = async (stream: IncomingMessage) => {
+  const header = Buffer.from(String(stream.headers['x-docker-container-path-stat'] ?? ''), 'base64').toString()
+  const { size = 0, linkTarget }: { size?: number; linkTarget?: string } = JSON.parse(header || '{}')
+  if (size > MAX_SETTINGS_BYTES) return null
+  for await (const entry of readTarEntries(stream, { chooseCollector: createChunkCollector }))
+    return entry.folder ? null : (entry.size === 0 && linkTarget) || entry
+  return null
+}
+
+export const readContainerFile = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<ContainerFile | null> => {
+  const pid = findLocalPid(container)
+  const ask = (each: string) => withArchive(engine, container, each, readArchivedFile, signal)
+  const found = (pid === null ? null : tryRead(() => readLocalFile(pid, path))) ?? (await ask(path))
+  const file = typeof found === 'string' ? await ask(found) : found
+  if (file === null || typeof file === 'string' || file.content.includes(0)) return null
+  // An archive has whole seconds.
+  return {
+    text: file.content.toString('utf8'),
+    isStock: file.modifiedAt + seconds(1) < Date.parse(container.inspected.Created),
+  }
+}
+
+const DATA_ENTRY_PATTERN =
+  /^(.*?)\/(?:meta\.properties|myid|version-2\/|__cluster_metadata-0\/|[\w-]+-offset-checkpoint|[^/]+-\d+\/\d{20}\.)/
+const MAX_SCANNED = { entries: 200, fileBytes: MIB }
+
+/** The first data folder on a mount. An archive has all files in order, so kdr reads only its beginning. */
+export const findArchivedDataFolder = (
+  engine: DockerEngine,
+  container: DockerContainer,
+  mount: string,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const scan = async (stream: IncomingMessage): Promise<string | null> => {
+    let folder: string | undefined
+    let count = 0
+    const chooseCollector = (name: string, size: number) => {
+      if (!name.split('/').some(isOldDiskFolder)) folder ??= DATA_ENTRY_PATTERN.exec(name)?.[1]
+      count += 1
+      if (folder !== undefined || size > MAX_SCANNED.fileBytes || count > MAX_SCANNED.entries) stream.destroy()
+      return null
+    }
+    try {
+      for await (const _ of readTarEntries(stream, { chooseCollector })) if (stream.destroyed) break
+    } catch {
+      // The stream was ended in the middle of a file.
+    }
+    return folder === undefined ? null : posix.join(mount, '..', folder)
+  }
+  return withArchive(engine, container, mount, scan, signal)
+}

@@ -1,0 +1,283 @@
+// Gives the containers and services of one compose project their roles and settings. Evidence is kept for each start
+// of a container, because a run takes a survey every second.
+
+import { compact, groupBy } from '../../../collections.ts'
+import { mapKnown, unknown } from '../../../model/known.ts'
+import { NODE_ROLES, type SavedNode, type ServiceRoles } from '../../../model/node.ts'
+import { raceAbort } from '../../../ports/async.ts'
+import { type Millis, minutes, seconds } from '../../../units.ts'
+import { hasKafkaRole } from '../../nodes/environment.ts'
+import {
+  CONTAINER_ID_PATTERN,
+  hasAllSettings,
+  isDataNode,
+  type NodeIdentity,
+  type RoleEvidence,
+} from '../../nodes/identify.ts'
+import { identifyNeighbours, type NodeCandidate } from '../../nodes/neighbours.ts'
+import { toSavedNode } from '../../nodes/saved-node.ts'
+import type { ComposeService } from '../compose.ts'
+import {
+  COMPOSE_PROJECT_LABEL,
+  type DockerContainer,
+  hasProcess,
+  listComposeContainers,
+  listDnsNames,
+} from '../containers.ts'
+import type { DockerEngine } from '../engine.ts'
+import type { ContainerInventory } from '../inventory.ts'
+import { findAbsentServices } from '../nodes.ts'
+import type { ComposeSnapshot } from '../volumes.ts'
+import { type GatheredEvidence, gatherContainerEvidence, mayRunServer } from './container-evidence.ts'
+import { gatherServiceEvidence } from './service-evidence.ts'
+
+export interface IdentitySettings {
+  readonly roles?: ServiceRoles
+  readonly bootstrap?: readonly string[]
+  readonly requestTimeout?: Millis
+  /** From the backup store. */
+  readonly readSavedNodes?: (signal: AbortSignal) => Promise<readonly SavedNode[]>
+}
+
+type ProjectParts = Pick<ComposeSnapshot, 'containers' | 'services'>
+type Subject = DockerContainer | ComposeService
+
+/** How long evidence counts that may change: an entry script goes on, and people edit files. */
+const EVIDENCE_TTL_MS = { starting: seconds(1), other: seconds(20) }
+const STARTING_MS = minutes(2)
+const GATHER_TIMEOUT_MS = minutes(1)
+/** In request timeouts: how long a survey waits for evidence. The reading goes on for the next survey. */
+const WAIT_FACTORS = { optional: 0.75, needed: 2 }
+const NO_SERVICES = unknown<readonly ComposeService[]>('they were not read', 'docker compose config')
+
+const isContainer = (subject: Subject): subject is DockerContainer => 'inspected' in subject
+
+const describeContainer = (container: DockerContainer) => {
+  const { Config, Path, Args, Mounts, HostConfig } = container.inspected
+  const mounts = Mounts.map(({ Destination, Name, Source }) => ({ path: Destination, source: Name ?? Source }))
+  return {
+    hosts: HostConfig.NetworkMode?.startsWith('container:') ? [] : listDnsNames(container),
+    launch: [Config.Image, Path, ...Args].join(' '),
+    // Every container of an image gets its volumes without a name, a tool too.
+    mounts: mounts.filter(({ source }) => !/^[0-9a-f]{64}$/.test(source)),
+  }
+}
+
+const describeService = ({ service, name, hostname, networks, image, args, volumes, otherMounts }: ComposeService) => ({
+  hosts: compact([service, name, hostname, ...[...networks.values()].flatMap(({ aliases }) => aliases)]).map((each) =>
+    each.toLowerCase(),
+  ),
+  launch: [image, ...args].join(' '),
+  mounts: [
+    ...volumes.map(({ path, volume }) => ({ path, source: volume })),
+    ...otherMounts.flatMap(({ path, source }) => (source === null ? [] : { path, source })),
+  ],
+})
+
+/** A folder that was named after the old container is named after the new one. */
+const toSavedEvidence = ({ roles, settings }: SavedNode, subject: Subject): RoleEvidence => {
+  const rename = (name: string, value: string) =>
+    isContainer(subject) && name === 'KAFKA_LOG_DIRS'
+      ? value.replace(new RegExp(`(?<=logs-)${CONTAINER_ID_PATTERN.source}`), subject.inspected.Config.Hostname)
+      : value
+  return {
+    roles,
+    settings: new Map(Object.entries(settings).map(([name, value]) => [name, rename(name, value)])),
+    by: 'a saved survey',
+  }
+}
+
+const isStarting = ({ startedAt }: DockerContainer): boolean => Date.now() - (startedAt ?? 0) < STARTING_MS
+
+const computeTtl = (subject: Subject, { process, runsNoServer }: GatheredEvidence): Millis => {
+  if (!isContainer(subject)) return EVIDENCE_TTL_MS.starting
+  if (!hasProcess(subject)) return EVIDENCE_TTL_MS.other
+  if (process?.isComplete && !runsNoServer) return Number.POSITIVE_INFINITY
+  return isStarting(subject) ? EVIDENCE_TTL_MS.starting : EVIDENCE_TTL_MS.other
+}
+
+const needsSavedNode = (subject: Subject, gathered: GatheredEvidence | null | undefined): boolean => {
+  if (hasAllSettings(gathered?.process) || gathered?.isTool) return false
+  if (!isContainer(subject) || subject.startedAt === null) return true
+  return mayRunServer(subject) && (!gathered?.runsNoServer || isStarting(subject))
+}
+
+const withIdentity = <T extends Subject>(subject: T, identity: NodeIdentity | undefined): T =>
+  identity === undefined ? subject : { ...subject, roles: identity.roles, env: identity.env, identity }
+
+export class ProjectIdentifier {
+  readonly #engine: DockerEngine
+  readonly #settings: IdentitySettings
+  readonly #closed = new AbortController()
+  /** By name, as are the next two. */
+  readonly #gathered = new Map<string, { key: string; until: number; evidence: Promise<GatheredEvidence> }>()
+  readonly #identities = new Map<string, NodeIdentity>()
+  /** What this command has seen itself. A container shows less while it is created or started again. */
+  readonly #remembered = new Map<string, SavedNode | null>()
+  #stored: Promise<readonly SavedNode[]> | undefined
+  #services: ProjectParts['services'] = NO_SERVICES
+
+  constructor(engine: DockerEngine, settings: IdentitySettings = {}) {
+    this.#engine = engine
+    this.#settings = settings
+  }
+
+  /** Takes containers and services as the engine and compose describe them. */
+  async identify(
+    containers: readonly DockerContainer[],
+    signal: AbortSignal,
+    services = this.#services,
+  ): Promise<ProjectParts> {
+    this.#services = services
+    const subjects = [...containers, ...findAbsentServices(services, containers)]
+    const gathered = await Promise.all(
+      subjects.map((each) => this.#waitFor(this.#gather(each), isDataNode(each.roles) ? 'optional' : 'needed', signal)),
+    )
+    const stored = subjects.some((each, at) => needsSavedNode(each, gathered[at]))
+      ? await this.#readStored(subjects, signal)
+      : []
+    const candidates = subjects.map((each, at) => this.#toCandidate(each, gathered[at] ?? { isTool: false }, stored))
+    for (const [at, identity] of identifyNeighbours(candidates, this.#settings.bootstrap).entries()) {
+      const subject = subjects[at] as Subject
+      const isUnread = gathered[at] === null && !identity.sources.roles && isContainer(subject) && mayRunServer(subject)
+      this.#identities.set(
+        subject.name,
+        isUnread ? { ...identity, doubt: 'the engine did not show its process in time' } : identity,
+      )
+      if (hasAllSettings(gathered[at]?.process))
+        this.#remembered.set(subject.name, toSavedNode(subject.name, identity, subject.env))
+    }
+    const ofService = ({ service }: ComposeService) =>
+      this.#identities.get(subjects.find((each) => each.service === service)?.name ?? '')
+    return {
+      containers: this.#applyLast(containers),
+      services: mapKnown(services, (all) => all.map((each) => withIdentity(each, ofService(each)))),
+    }
+  }
+
+  /** Begins to read, while the caller waits for compose. */
+  prefetch(containers: readonly DockerContainer[]): void {
+    for (const container of containers) void this.#gather(container)
+  }
+
+  /** For connections, which must not wait for evidence: each container is what it was in the last survey. */
+  decorate(inventory: ContainerInventory): ContainerInventory {
+    const recent = () => {
+      const all = inventory.recent()
+      return all && this.#applyLast(all)
+    }
+    return { ...inventory, recent, update: async (signal) => this.#applyLast(await inventory.update(signal)) }
+  }
+
+  #applyLast(containers: readonly DockerContainer[]): readonly DockerContainer[] {
+    return containers.map((each) => withIdentity(each, this.#identities.get(each.name)))
+  }
+
+  /** By name. null: its variables are enough. */
+  listSeenNodes(): ReadonlyMap<string, SavedNode | null> {
+    return this.#remembered
+  }
+
+  close(): void {
+    this.#closed.abort()
+  }
+
+  #gather(subject: Subject): Promise<GatheredEvidence> {
+    const key = isContainer(subject) ? `${subject.id} ${subject.startedAt} ${hasProcess(subject)}` : subject.definition
+    const cached = this.#gathered.get(subject.name)
+    if (cached?.key === key && performance.now() < cached.until) return cached.evidence
+    const signal = AbortSignal.any([this.#closed.signal, AbortSignal.timeout(GATHER_TIMEOUT_MS)])
+    const reading = isContainer(subject)
+      ? gatherContainerEvidence(this.#engine, subject, signal)
+      : gatherServiceEvidence(this.#engine, subject, signal)
+    const entry = { key, until: Number.POSITIVE_INFINITY, evidence: reading.catch(() => ({ isTool: false })) }
+    void entry.evidence.then((evidence) => {
+      entry.until = performance.now() + computeTtl(subject, evidence)
+    })
+    this.#gathered.set(subject.name, entry)
+    return entry.evidence
+  }
+
+  /** null: no answer in time. */
+  #waitFor<T>(work: Promise<T>, need: keyof typeof WAIT_FACTORS, signal: AbortSignal): Promise<T | null> {
+    let timer: NodeJS.Timeout | undefined
+    const late = new Promise<null>((resolve) => {
+      timer = setTimeout(resolve, (this.#settings.requestTimeout ?? seconds(4)) * WAIT_FACTORS[need], null)
+    })
+    return raceAbort(Promise.race([work, late]), AbortSignal.any([signal])).finally(() => clearTimeout(timer))
+  }
+
+  /** A store that does not answer delays only the first survey. */
+  async #readStored(subjects: readonly Subject[], signal: AbortSignal): Promise<readonly SavedNode[]> {
+    const { readSavedNodes } = this.#settings
+    if (this.#stored === undefined && readSavedNodes !== undefined) {
+      const reading = readSavedNodes(this.#closed.signal).catch(() => [])
+      const need = subjects.some(({ roles }) => hasKafkaRole(roles)) ? 'optional' : 'needed'
+      this.#stored = this.#waitFor(reading, need, this.#closed.signal).then(
+        (nodes) => nodes ?? [],
+        () => [],
+      )
+      void reading.then(() => {
+        this.#stored = reading
+      })
+    }
+    return this.#stored === undefined ? [] : raceAbort(this.#stored, signal)
+  }
+
+  #toCandidate(subject: Subject, gathered: GatheredEvidence, stored: readonly SavedNode[]): NodeCandidate {
+    const { name, service, env: variables } = subject
+    const { isTool, runsNoServer = false, ...found } = gathered
+    const saved = this.#remembered.has(name) ? this.#remembered.get(name) : stored.find((each) => each.name === name)
+    const configuredRoles = NODE_ROLES.filter((role) =>
+      this.#settings.roles?.[role]?.some((each) => each === service || each === name),
+    )
+    const isOnHostNetwork = isContainer(subject)
+      ? subject.inspected.HostConfig.NetworkMode === 'host'
+      : subject.isOnHostNetwork
+    return {
+      ...(isContainer(subject) ? describeContainer(subject) : describeService(subject)),
+      name,
+      isTool,
+      runsNoServer,
+      evidence: {
+        ...found,
+        configuredRoles,
+        saved: saved ? toSavedEvidence(saved, subject) : null,
+        variables,
+        ...(!isOnHostNetwork && { host: name }),
+      },
+    }
+  }
+}
+
+/** The whole search for clusters has 1 s. */
+const SEARCH_REQUEST_TIMEOUT_MS = 250
+
+interface KafkaComposeProject {
+  readonly project: string
+  /** Containers of brokers and controllers, running or not. */
+  readonly containers: number
+}
+
+/** The compose projects that run Kafka. Connects to no broker, and throws what `Engine.call` throws. */
+export const findKafkaProjects = async (
+  engine: DockerEngine,
+  signal: AbortSignal,
+): Promise<readonly KafkaComposeProject[]> => {
+  const all = await listComposeContainers(engine, signal)
+  const countNodes = (some: readonly DockerContainer[]) => some.filter(({ roles }) => hasKafkaRole(roles)).length
+  const projects = Array.from(
+    groupBy(all, ({ labels }) => labels[COMPOSE_PROJECT_LABEL] ?? ''),
+    async ([project, own]) => {
+      if (countNodes(own) > 0) return { project, containers: countNodes(own) }
+      const identifier = new ProjectIdentifier(engine, { requestTimeout: SEARCH_REQUEST_TIMEOUT_MS })
+      const { containers } = await identifier
+        .identify(own.filter(mayRunServer), signal)
+        .finally(() => identifier.close())
+      return { project, containers: countNodes(containers) }
+    },
+  )
+  return (await Promise.all(projects))
+    .filter(({ containers }) => containers > 0)
+    .sort((a, b) => a.project.localeCompare(b.project))
+}

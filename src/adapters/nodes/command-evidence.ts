@@ -1,0 +1,157 @@
+// What the command of a container says about it: the server that it starts, and the settings that this server gets.
+import { posix } from 'node:path'
+import { compact } from '../../collections.ts'
+import type { NodeEnvironment } from './environment.ts'
+import type { NodeEvidence, ProcessEvidence, SettingsEvidence } from './identify.ts'
+import { parseOverrides, parseSettingsFile, pickNodeSettings } from './properties.ts'
+import { parseStartCommand, ScriptWalker, type StartCommand, UNKNOWN_TEXT } from './start-command.ts'
+
+export interface ContainerFile {
+  readonly text: string
+  /** It is as the image has it. An entry script may rewrite it before the server reads it. */
+  readonly isStock: boolean
+}
+
+/** null: there is no such text file, or kdr cannot read it. */
+export type ContainerFileReader = (path: string) => Promise<ContainerFile | null>
+
+export interface ContainerCommand {
+  readonly entrypoint: readonly string[]
+  readonly command: readonly string[]
+  readonly variables: NodeEnvironment
+  /** The working directory; `UNKNOWN_TEXT` if only the image has it. */
+  readonly folder: string
+}
+
+export interface CommandEvidence extends Pick<NodeEvidence, 'process' | 'script'> {
+  readonly isTool: boolean
+}
+
+/** Kafka comes first in a container that also runs ZooKeeper. */
+const pickServer = <T extends Pick<StartCommand, 'program'>>(all: readonly T[]): T | null =>
+  all.find(({ program }) => program === 'kafka') ?? all.find(({ program }) => program === 'zookeeper') ?? null
+
+/** Only the server itself counts: a shell or grep may have its name as an argument. */
+export const findServerProcess = (
+  processes: readonly { readonly args: readonly string[]; readonly folder: string }[],
+) =>
+  pickServer(
+    processes
+      .filter(({ args }) =>
+        args.slice(0, 2).some((word, at) => /(?:^|\/)java$/.test(word) || (at === 0 && word.endsWith('kafka.Kafka'))),
+      )
+      .flatMap(({ args, folder }) => compact([parseStartCommand(args, folder)]).map((each) => ({ ...each, folder }))),
+  )
+
+/** `subject`: how kdr knows the command, as `its process`. */
+export const readServerSettings = async (
+  { program, files, args, folder }: StartCommand & { readonly folder: string },
+  read: ContainerFileReader,
+  subject: string,
+): Promise<ProcessEvidence> => {
+  const overrides = parseOverrides(args)
+  const server = program === 'zookeeper' ? program : 'kafka'
+  // An unknown word may be any override.
+  const isComplete = !args.some((word) => word.startsWith(UNKNOWN_TEXT))
+  for (const path of files) {
+    const own = parseSettingsFile((await read(path))?.text ?? '')
+    if (own.size === 0 && (overrides.length === 0 || (path !== '/dev/null' && (await read(path)) === null))) continue
+    const by = `${subject} (${path}${overrides.length > 0 ? ', --override' : ''})`
+    return { program: server, settings: pickNodeSettings([...own, ...overrides], folder), isComplete, by }
+  }
+  return { program: server, settings: pickNodeSettings(overrides, folder), isComplete: false, by: subject }
+}
+
+const TOOL_PATTERN =
+  /^(?:kafka-(?!server|run|start|entry)[a-z-]+(?:\.sh)?|zookeeper-shell(?:\.sh)?|zkCli\.sh|kcat|kafkacat|sleep|tail|cat|true|du|tar|rsync)$/
+const STARTER_PATTERN = new RegExp(`run|start|entry|launch|serve|supervis|init|java|^kafka$|\\.sh$|${UNKNOWN_TEXT}`)
+
+const mayStartServer = (program: string): boolean => STARTER_PATTERN.test(program) && !TOOL_PATTERN.test(program)
+
+const walkCommand = async (
+  words: readonly string[],
+  { variables, folder }: ContainerCommand,
+  read: ContainerFileReader,
+) => {
+  const locate = async (name: string): Promise<string | null> => {
+    if (!mayStartServer(name) || name === 'java') return null
+    const folders = name.includes('/') ? [] : (variables.get('PATH') ?? '/usr/local/bin:/usr/bin').split(':')
+    const paths = [...folders, folder].map((each) => posix.resolve('/', each, name))
+    const files = await Promise.all(paths.map(read))
+    return paths.find((_, at) => files[at] !== null) ?? null
+  }
+  const walker = new ScriptWalker(async (path) => (await read(path))?.text ?? null, posix.resolve('/', folder), locate)
+  await walker.run(words, new Map(variables))
+  return walker
+}
+
+/** Clients have zookeeper.connect and listeners, too. */
+const isServerSettings = (settings: NodeEnvironment): boolean =>
+  [
+    'KAFKA_PROCESS_ROLES',
+    'KAFKA_LOG_DIRS',
+    'KAFKA_BROKER_ID',
+    'KAFKA_NODE_ID',
+    'KAFKA_ADVERTISED_LISTENERS',
+    'ZOOKEEPER_CLIENT_PORT',
+  ].some((name) => settings.has(name))
+
+/**
+ * Follows the command through the scripts that `read` reaches. A script may start one of several servers, or none. Then
+ * only a file that was written for this container shows which. `trustsStock`: the script has had its chance to write.
+ */
+export const readCommandEvidence = async (
+  container: ContainerCommand,
+  read: ContainerFileReader,
+  trustsStock = false,
+): Promise<CommandEvidence> => {
+  const { entrypoint, command, folder } = container
+  const whole = await walkCommand([...entrypoint, ...command], container, read)
+  // The entry points of images run the command that they get.
+  const isWrapped = entrypoint.length === 1 && /^[^-]/.test(command[0] ?? '')
+  const inner = isWrapped ? await walkCommand(command, container, read) : whole
+  const { found, conditional } = inner.found.length > 0 ? inner : whole
+  if (
+    inner.found.length === 0 &&
+    !inner.programs.some(mayStartServer) &&
+    inner.programs.some((each) => TOOL_PATTERN.test(each))
+  )
+    return { isTool: true }
+  const starts = found
+    .filter(({ program }) => program !== 'service')
+    .map(async (start) => {
+      const isCertain = found.length === 1 && !conditional.has(start)
+      const readTrusted: ContainerFileReader = async (path) => {
+        const file = await read(path)
+        return file?.isStock && !(isCertain && trustsStock) ? null : file
+      }
+      const server = await readServerSettings({ ...start, folder }, readTrusted, 'its command')
+      return isCertain || server.isComplete ? server : null
+    })
+  const servers = compact(await Promise.all(starts))
+  const server = pickServer(servers)
+  const isAmbiguous = servers.some(({ program, by }) => program === server?.program && by !== server.by)
+  const settings = pickNodeSettings([...whole.spelled, ...inner.spelled], folder)
+  return {
+    isTool: false,
+    process: isAmbiguous ? null : server,
+    script: isServerSettings(settings) ? { settings, by: 'its entry script' } : null,
+  }
+}
+
+/** The only file of a server at these mount points, or under its usual name in them. */
+export const findMountedSettings = async (
+  mounts: readonly string[],
+  read: ContainerFileReader,
+): Promise<SettingsEvidence | null> => {
+  const paths = mounts.flatMap((path) => {
+    if (/\.(?:properties|cfg)$/.test(path)) return path
+    return /conf/.test(path) ? [`${path}/server.properties`, `${path}/zoo.cfg`] : []
+  })
+  const files = paths.map(async (path) => ({
+    settings: pickNodeSettings(parseSettingsFile((await read(path))?.text ?? '')),
+    by: `the mounted ${path}`,
+  }))
+  const [only = null, ...others] = (await Promise.all(files)).filter(({ settings }) => isServerSettings(settings))
+  return others.length === 0 ? only : null
+}

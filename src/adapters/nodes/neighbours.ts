@@ -1,0 +1,143 @@
+// Identifies the containers of one deployment together. They name each other's addresses, and a sidecar or tool may
+// have the image, the variables or the volume of a node without being one.
+import { unique } from '../../collections.ts'
+import type { NodeRole } from '../../model/node.ts'
+import { isInsideFolder } from '../system/platforms.ts'
+import {
+  findConfiguredNodeId,
+  findZooKeeperConnect,
+  getKafkaVariable,
+  hasKafkaRole,
+  listNodeDataPaths,
+  parseListeners,
+} from './environment.ts'
+import { identifyNode, isDataNode, type NodeEvidence, type NodeIdentity, type RoleEvidence } from './identify.ts'
+import { pickNodeSettings } from './properties.ts'
+
+export interface NodeCandidate {
+  readonly name: string
+  /** The host names that lead to it, in lower case. */
+  readonly hosts: readonly string[]
+  /** Its image and command. Only for comparing: it may have secrets. */
+  readonly launch: string
+  /** Named volumes, and files and folders of the host. */
+  readonly mounts: readonly { readonly path: string; readonly source: string }[]
+  /** Its command runs only tools, such as kafka-topics or sleep. */
+  readonly isTool: boolean
+  /** It runs, and none of its processes is a server. An entry script may still start one. */
+  readonly runsNoServer: boolean
+  readonly evidence: NodeEvidence
+}
+
+type IdentifiedCandidate = NodeCandidate & NodeIdentity
+
+interface AddressReference extends RoleEvidence {
+  readonly host: string
+}
+
+const parseReferences = (list: string | null | undefined, role: NodeRole, by: string): readonly AddressReference[] =>
+  Array.from(
+    (list ?? '').matchAll(/(?:^|,)\s*(?:(\d+)@)?([\w.-]+)(?::(\d+))?/g),
+    ([, id = '', host = '', port = '']) => ({
+      host: host.toLowerCase(),
+      roles: [role],
+      settings: pickNodeSettings([role === 'zookeeper' ? ['clientPort', port] : ['node.id', id]]),
+      by,
+    }),
+  )
+
+const listReferences = ({ name, env }: IdentifiedCandidate): readonly AddressReference[] => [
+  ...parseReferences(findZooKeeperConnect(env, []), 'zookeeper', `zookeeper.connect of ${name}`),
+  ...['VOTERS', 'BOOTSTRAP_SERVERS'].flatMap((key) =>
+    parseReferences(getKafkaVariable(env, `CONTROLLER_QUORUM_${key}`), 'controller', `the quorum that ${name} names`),
+  ),
+]
+
+/** A wrong address must not change a node that states its roles, and an address may lead to a proxy. */
+const findAddressEvidence = (
+  node: IdentifiedCandidate,
+  all: readonly IdentifiedCandidate[],
+  references: readonly AddressReference[],
+): RoleEvidence | null => {
+  const isStated = getKafkaVariable(node.env, 'PROCESS_ROLES') ?? findZooKeeperConnect(node.env, [])
+  if (node.isTool || (isDataNode(node.roles) && (isStated || node.roles.includes('zookeeper')))) return null
+  const isPlain = !isDataNode(node.roles) && node.doubt === null
+  const mayBeProxy = ({ roles: [role = 'service'] }: AddressReference): boolean =>
+    node.runsNoServer ||
+    all.some(
+      ({ roles, hosts }) =>
+        roles.includes(role) && !references.some((each) => each.roles.includes(role) && hosts.includes(each.host)),
+    )
+  const own = references.filter((each) => node.hosts.includes(each.host) && !(isPlain && mayBeProxy(each)))
+  const [first] = own
+  if (first === undefined) return null
+  const roles = unique(own.flatMap((each) => each.roles))
+  return { ...first, roles: hasKafkaRole(roles) ? roles.filter((role) => role !== 'zookeeper') : roles }
+}
+
+const listListenerHosts = ({ evidence, env, sources }: IdentifiedCandidate): readonly string[] =>
+  ['ADVERTISED_LISTENERS', 'LISTENERS']
+    .flatMap((key) => parseListeners(getKafkaVariable(sources.listeners ? env : evidence.variables, key)))
+    .map(({ host }) => host.toLowerCase())
+
+const listDataSources = ({ env, roles, mounts }: IdentifiedCandidate): readonly string[] => {
+  const { configured, defaults } = listNodeDataPaths(env, roles)
+  const folders = configured.length > 0 ? configured : defaults
+  return mounts.filter(({ path }) => folders.some((folder) => isInsideFolder(folder, path))).map(({ source }) => source)
+}
+
+const getId = ({ env, roles }: IdentifiedCandidate) => findConfiguredNodeId(env, roles)?.id
+
+/** Such as a user interface that has only the address of ZooKeeper. */
+const isBare = (node: IdentifiedCandidate): boolean =>
+  hasKafkaRole(node.roles) && getId(node) === undefined && !node.sources.listeners && !node.sources.folders
+
+/** The node whose variables, file or volume this container shares; undefined: it may be a node itself. */
+const findOriginal = (
+  node: IdentifiedCandidate,
+  all: readonly IdentifiedCandidate[],
+  references: readonly AddressReference[],
+) => {
+  const { process, configuredRoles = [], saved } = node.evidence
+  const isNamed = (each: IdentifiedCandidate) =>
+    [...listListenerHosts(each), ...references.map(({ host }) => host)].some((host) => each.hosts.includes(host))
+  if (process || saved || configuredRoles.length > 0 || isNamed(node)) return undefined
+  const others = all.filter((other) => isDataNode(other.roles) && !other.isTool && other.launch !== node.launch)
+  const isShared = (source: string) => others.some(({ mounts }) => mounts.some((each) => each.source === source))
+  if (!listDataSources(node).every(isShared)) return undefined
+  return others.find((other) => {
+    const hasItsDisk = node.mounts.some(({ source }) => listDataSources(other).includes(source))
+    const isProven = Boolean(other.evidence.process ?? other.evidence.saved) || isNamed(other)
+    if (node.roles.includes('zookeeper') !== other.roles.includes('zookeeper')) return false
+    if (getId(node) !== undefined && getId(other) !== undefined && getId(node) !== getId(other)) return false
+    return (
+      node.isTool ||
+      listListenerHosts(node).some((host) => other.hosts.includes(host)) ||
+      (hasItsDisk && (isProven || !other.evidence.disk)) ||
+      (isDataNode(node.roles) && isBare(node) && !isBare(other))
+    )
+  })
+}
+
+/** In the order of `candidates`. `bootstrap`: the addresses of brokers that the user gave. */
+export const identifyNeighbours = (
+  candidates: readonly NodeCandidate[],
+  bootstrap: readonly string[] = [],
+): readonly NodeIdentity[] => {
+  const alone = candidates.map((each) => ({ ...each, ...identifyNode(each.evidence) }))
+  const references = [
+    ...alone.flatMap(listReferences),
+    ...parseReferences(bootstrap.join(), 'broker', 'the bootstrap address'),
+  ]
+  const together = alone.map((each) => {
+    const identity = identifyNode({ ...each.evidence, addresses: findAddressEvidence(each, alone, references) })
+    return { ...each, ...identity, identity }
+  })
+  return together.map((node) => {
+    const original = (isDataNode(node.roles) || node.doubt !== null) && findOriginal(node, together, references)
+    if (!original) return node.identity
+    const { variables } = node.evidence
+    const sources = { roles: `it starts no server, and only shares settings or data with ${original.name}` }
+    return { ...identifyNode({ variables, configuredRoles: ['service'] }), sources }
+  })
+}

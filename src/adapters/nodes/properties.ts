@@ -1,0 +1,137 @@
+// Reads the settings of a server from its properties file, its command line or its log. All platforms judge settings in
+// one form: as the variables that the images of Kafka, ZooKeeper and Schema Registry have for the same keys.
+import { posix } from 'node:path'
+import { compact } from '../../collections.ts'
+import { parseJavaProperties, parsePropertyLine, parseServerProperties } from '../../model/formats/java-properties.ts'
+import { unfoldLogLine } from '../../model/log-lines.ts'
+import { KAFKA_SETTING_KEYS } from '../../model/node.ts'
+import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from './environment.ts'
+import { UNKNOWN_TEXT } from './start-command.ts'
+
+type Properties = ReadonlyMap<string, string>
+
+const getOverrideText = (arg: string, nextArg: string | undefined): string => {
+  if (arg === '--override') return nextArg ?? ''
+  return arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
+}
+
+/** `--override key=value` on the command line wins over the file (kafka.Kafka). */
+export const parseOverrides = (args: readonly string[]): readonly (readonly [string, string])[] =>
+  args.flatMap((arg, at) => {
+    const text = getOverrideText(arg, args[at + 1])
+    const equals = text.indexOf('=')
+    return equals < 0 ? [] : [[text.slice(0, equals), text.slice(equals + 1)] as const]
+  })
+
+const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = {
+  dataDir: 'ZOO_DATA_DIR',
+  dataLogDir: 'ZOO_DATA_LOG_DIR',
+  clientPort: 'ZOOKEEPER_CLIENT_PORT',
+}
+
+const getVariablePrefix = (properties: Properties): string => {
+  if ([...properties.keys()].some((key) => key.startsWith('kafkastore.'))) return 'SCHEMA_REGISTRY'
+  return properties.has('config.storage.topic') ? 'CONNECT' : 'KAFKA'
+}
+
+export const toImageVariables = (properties: Properties): NodeEnvironment => {
+  if (properties.has('dataDir'))
+    return new Map(
+      [...properties].flatMap(([key, value]) =>
+        ZOOKEEPER_VARIABLES[key] === undefined ? [] : [[ZOOKEEPER_VARIABLES[key], value]],
+      ),
+    )
+  const prefix = getVariablePrefix(properties)
+  const variables = new Map(
+    [...properties].map(([key, value]) => [`${prefix}_${key.toUpperCase().replaceAll('.', '_')}`, value]),
+  )
+  if (prefix !== 'KAFKA' || !hasKafkaRole(detectNodeRoles(variables))) return variables
+  // Where Kafka keeps its data, and listens, if the file does not say it.
+  const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: '/tmp/kafka-logs' }
+  return new Map([...Object.entries({ ...dirs, KAFKA_LISTENERS: 'PLAINTEXT://:9092' }), ...variables])
+}
+
+/** As the images have it in one variable: server.1=host:2888:3888 server.2=… */
+export const formatServerList = (properties: Properties): string | undefined =>
+  [...properties].flatMap(([key, value]) => (/^server\.\d+$/.test(key) ? `${key}=${value}` : [])).join(' ') || undefined
+
+/** Only these are kept: files, command lines and scripts have passwords, too. */
+export const KAFKA_NODE_KEYS = [
+  ...KAFKA_SETTING_KEYS,
+  'process.roles',
+  'zookeeper.connect',
+  'log.dirs',
+  'log.dir',
+  'metadata.log.dir',
+  'port',
+  'listeners',
+  'advertised.listeners',
+  'listener.security.protocol.map',
+  'inter.broker.listener.name',
+  'controller.listener.names',
+]
+
+export const toKafkaVariable = (key: string): string => `KAFKA_${key.toUpperCase().replaceAll('.', '_')}`
+
+const VARIABLE_BY_KEY = new Map([
+  ...KAFKA_NODE_KEYS.map((key) => [key, toKafkaVariable(key)] as const),
+  ...Object.entries({ ...ZOOKEEPER_VARIABLES, myid: 'ZOOKEEPER_SERVER_ID', servers: 'ZOO_SERVERS' }),
+])
+const NODE_VARIABLES = new Set(VARIABLE_BY_KEY.values())
+
+/** The one name of the setting that this variable has; null: it does not say what a node is. */
+export const toSettingName = (variable: string): string | null => {
+  const name = variable.replace(/^KAFKA_CFG_/, 'KAFKA_')
+  return NODE_VARIABLES.has(name) ? name : null
+}
+
+/**
+ * The settings that say what a node is, from keys or variables. The value of a config provider is `UNKNOWN_TEXT`, and
+ * so is a relative path without the working directory `folder`.
+ */
+export const pickNodeSettings = (all: Iterable<readonly [string, string]>, folder = UNKNOWN_TEXT): NodeEnvironment => {
+  const properties = new Map(all)
+  const toAbsolute = (path: string) => posix.resolve('/', folder, path.trim())
+  const picked = [...properties.set('servers', formatServerList(properties) ?? '')].map(([key, text]) => {
+    const name = VARIABLE_BY_KEY.get(key) ?? toSettingName(key)
+    if (name === null || text.trim() === '') return null
+    const value = /_DIRS?$/.test(name) ? text.split(',').filter(Boolean).map(toAbsolute).join() : text.trim()
+    return [name, /\$[{(]|\\$/.test(value) || value.includes(UNKNOWN_TEXT) ? UNKNOWN_TEXT : value] as const
+  })
+  return new Map(compact(picked))
+}
+
+/** Also reads a file that Java would reject. */
+export const parseSettingsFile = (text: string): Properties => {
+  try {
+    return parseJavaProperties(text)
+  } catch {
+    return parseServerProperties(text)
+  }
+}
+
+/** From lines of a file, or from the list that Kafka logs at its start. */
+export const parseSettingLines = (lines: readonly string[]): NodeEnvironment =>
+  pickNodeSettings(
+    lines
+      .flatMap(unfoldLogLine)
+      .flatMap(parsePropertyLine)
+      .map(([key, value]) => [key, value.replace(/^\[(.*)\]$|^null$|^-1$/, '$1').replaceAll(/\s/g, '')] as const),
+  )
+
+/** The tool that formats a disk may log the same settings, but none of these. */
+const KAFKA_SERVER_PATTERN = /\b(?:Kafka|KafkaRaft|Shared|Broker|Controller)Server\b|Registered signal handlers/
+
+/** The settings that a Kafka server has logged; null: these lines do not have the whole list. */
+export const findLoggedSettings = (logged: readonly string[]): NodeEnvironment | null => {
+  const lines = logged.flatMap(unfoldLogLine)
+  const start = lines.findIndex((line) => /\bKafkaConfig values:/.test(line))
+  const end = lines.findIndex((line, at) => at > start && /^\s*\(|^\[|^\d|^$/.test(line))
+  if (start < 0 || end < 0 || !lines.some((line) => KAFKA_SERVER_PATTERN.test(line))) return null
+  const settings = parseSettingLines(lines.slice(start + 1, end))
+  return hasKafkaRole(detectNodeRoles(settings)) ? settings : null
+}
+
+/** ZooKeeper logs only the path of its file (QuorumPeerConfig). */
+export const findLoggedZooKeeperFile = (lines: readonly string[]): string | null =>
+  /Reading configuration from: ([\w./-]+)/.exec(lines.join('\n'))?.[1] ?? null

@@ -1,0 +1,62 @@
+// The part of a saved survey that says what each container of a compose project is. It changes rarely, so it has files
+// of its own beside the surveys: one for each change.
+
+import * as v from 'valibot'
+import { compact } from '../collections.ts'
+import { KdrError } from '../errors.ts'
+import { withChecksum } from '../model/formats/checksum.ts'
+import { NODE_ROLES, type SavedNode } from '../model/node.ts'
+import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
+import { parseChecksummedJson } from './format/json.ts'
+import { listStoredNames, putIfAbsent, readSmallObject } from './small-objects.ts'
+
+const SAVED_NODES_FORMAT = 'kdr/nodes/1'
+const SEQUENCE_PATTERN = /\.(\d{6})\.json$/
+
+const savedNodesSchema = v.object({
+  schema: v.literal(SAVED_NODES_FORMAT),
+  nodes: v.array(
+    v.object({ name: v.string(), roles: v.array(v.picklist(NODE_ROLES)), settings: v.record(v.string(), v.string()) }),
+  ),
+})
+
+/** The name of a project has no dot. */
+const toPrefix = (project: string): string => `surveys/nodes_${project}.`
+
+/** null: the file is damaged. */
+const parseSavedNodes = (text: string): readonly SavedNode[] | null => {
+  try {
+    return parseChecksummedJson(savedNodesSchema, text, (why) => new KdrError(why, { code: 'bad-survey' })).nodes
+  } catch {
+    return null
+  }
+}
+
+const readNewest = async (store: BackupStoreReader, project: string, signal: AbortSignal) => {
+  const name = (await listStoredNames(store, toPrefix(project), signal)).findLast((each) => SEQUENCE_PATTERN.test(each))
+  if (name === undefined) return { sequence: 0, nodes: [] }
+  const nodes = parseSavedNodes(String(await readSmallObject(store, name, signal)))
+  return { sequence: Number(SEQUENCE_PATTERN.exec(name)?.[1]), nodes }
+}
+
+/** Empty if the newest file is damaged: an older one may name the wrong disks. Throws the store's errors. */
+export const readSavedNodes = async (
+  store: BackupStoreReader,
+  project: string,
+  signal: AbortSignal,
+): Promise<readonly SavedNode[]> => (await readNewest(store, project, signal)).nodes ?? []
+
+/** Keeps the nodes that were not `seen`, and writes only after a change. Throws the store's errors. */
+export const writeSavedNodes = async (
+  store: BackupStore,
+  project: string,
+  seen: ReadonlyMap<string, SavedNode | null>,
+  signal: AbortSignal,
+): Promise<void> => {
+  const newest = await readNewest(store, project, signal)
+  const others = (newest.nodes ?? []).filter(({ name }) => !seen.has(name))
+  const nodes = compact([...others, ...seen.values()]).sort((a, b) => a.name.localeCompare(b.name, 'en'))
+  if (JSON.stringify(newest.nodes) === JSON.stringify(nodes)) return
+  const name = `${toPrefix(project)}${String(newest.sequence + 1).padStart(6, '0')}.json`
+  await putIfAbsent(store, name, `${JSON.stringify(withChecksum({ schema: SAVED_NODES_FORMAT, nodes }))}\n`, signal)
+}

@@ -1,0 +1,38 @@
+// What kdr diagnose says about each node: its roles, id, listeners and data folders, and where kdr has them from.
+import { compact, groupBy } from '../../../collections.ts'
+import { valueOr } from '../../../model/known.ts'
+import type { Survey } from '../../../model/survey.ts'
+
+/** Without the applications, of which no source says anything. */
+export const listIdentifiedNodes = ({ members }: Survey) =>
+  valueOr(members, []).flatMap(({ name, roles, id, addresses, volumes, identification }) => {
+    if (!identification?.sources.roles && !identification?.doubt) return []
+    return {
+      name,
+      roles,
+      id: valueOr(id, null),
+      // Kubernetes has several names for each port.
+      listeners: [...groupBy(addresses, (address) => address.replace(/\..*:/, ':')).values()].flatMap((same) =>
+        same.slice(0, 1),
+      ),
+      folders: volumes.map(({ path }) => path),
+      sources: { ...identification.sources, ...(id.known && { id: id.by }) },
+      doubt: identification.doubt?.why ?? null,
+    }
+  })
+
+/** One text for each node. Facts from the same source share its name. */
+export const describeIdentifiedNodes = (survey: Survey): readonly string[] =>
+  listIdentifiedNodes(survey).map(({ name, roles, id, listeners, folders, sources, doubt }) => {
+    const facts = compact([
+      sources.roles !== undefined && { text: roles.join(' and '), by: sources.roles },
+      id !== null && { text: `id ${id}`, by: sources.id },
+      listeners.length > 0 && { text: `listens on ${listeners.join(', ')}`, by: sources.listeners ?? 'default' },
+      folders.length > 0 && { text: `data in ${folders.join(', ')}`, by: sources.folders ?? 'its mounts' },
+    ])
+    const parts = Array.from(
+      groupBy(facts, ({ by }) => by),
+      ([by, same]) => `${same.map(({ text }) => text).join(', ')} [${by}]`,
+    )
+    return `${name}: ${compact([...parts, doubt]).join('; ')}`
+  })

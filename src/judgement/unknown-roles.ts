@@ -1,0 +1,54 @@
+// Finds the roles that kdr could not tell, and the lines of the configuration that settle them.
+import { joinTruncated, unique } from '../collections.ts'
+import { valueOr } from '../model/known.ts'
+import type { ClusterNode, PlatformKind } from '../model/node.ts'
+import type { Survey } from '../model/survey.ts'
+
+interface UnknownRoles {
+  readonly why: string
+  /** Leads up to `lines`. */
+  readonly advice: string
+  /** YAML. */
+  readonly lines: readonly string[]
+}
+
+const CONFIG_KEYS = { docker: 'roles', kubernetes: 'selectors' } as const
+
+/** null: every role is known, or this platform has no such setting. */
+export const findUnknownNodeRoles = (platform: PlatformKind, nodes: readonly ClusterNode[]): UnknownRoles | null => {
+  if (platform !== 'docker' && platform !== 'kubernetes') return null
+  const doubts = nodes.flatMap(({ name, identification }) =>
+    identification?.doubt ? { name, ...identification.doubt } : [],
+  )
+  const [first] = doubts
+  if (first === undefined && nodes.some(({ roles }) => roles.includes('broker'))) return null
+  const subjects = unique(doubts.map(({ subject }) => subject))
+  const value = platform === 'docker' ? `[${subjects.join(', ') || 'SERVICE'}]` : `"${subjects[0] ?? 'LABEL=VALUE'}"`
+  return {
+    why:
+      first === undefined
+        ? `kdr knows no ${platform === 'docker' ? 'container' : 'pod'} as a broker`
+        : `kdr cannot tell the role of ${joinTruncated(doubts.map(({ name }) => name))}: ${first.why}`,
+    advice: `name the roles that apply (broker, controller, zookeeper or service) below platform.${platform} in the configuration`,
+    lines: [`${CONFIG_KEYS[platform]}:`, `  broker: ${value}`, `  controller: ${value}`],
+  }
+}
+
+export const findUnknownRoles = ({ target, members, brokers }: Survey): UnknownRoles | null => {
+  // Without any node or broker, the cluster may simply be lost.
+  const hasCluster = members.known && members.value.length + valueOr(brokers, []).length > 0
+  return hasCluster ? findUnknownNodeRoles(target.platform, members.value) : null
+}
+
+/** Only about nodes that show signs of a role. `isSettled`: the operator has said enough about this one. */
+export const findDoubtfulRoles = (
+  { target, members }: Survey,
+  isSettled: (node: ClusterNode) => boolean = () => false,
+): UnknownRoles | null => {
+  const nodes = valueOr(members, []).filter((node) => node.identification?.doubt && !isSettled(node))
+  return nodes.length === 0 ? null : findUnknownNodeRoles(target.platform, nodes)
+}
+
+/** On one line, which is YAML too. */
+export const formatRolesHint = ({ advice, lines: [key, ...roles] }: UnknownRoles): string =>
+  `${advice}: ${key} { ${roles.map((line) => line.trim()).join(', ')} }`

@@ -1,0 +1,219 @@
+// What a container is, by the evidence that images and deployments in the wild give.
+import { describe, expect, it } from 'vitest'
+import {
+  findServerProcess,
+  readCommandEvidence,
+  readServerSettings,
+} from '../../../../src/adapters/nodes/command-evidence.ts'
+import {
+  findConfiguredNodeId,
+  listNodeAddresses,
+  listNodeDataPaths,
+} from '../../../../src/adapters/nodes/environment.ts'
+import { identifyNode, type NodeEvidence } from '../../../../src/adapters/nodes/identify.ts'
+import { identifyNeighbours, type NodeCandidate } from '../../../../src/adapters/nodes/neighbours.ts'
+import { findLoggedSettings, pickNodeSettings } from '../../../../src/adapters/nodes/properties.ts'
+import { toSavedNode } from '../../../../src/adapters/nodes/saved-node.ts'
+
+type Texts = Readonly<Record<string, string>>
+
+const toMap = (texts: Texts = {}) => new Map(Object.entries(texts))
+const makeSource = (by: string, texts: Texts) => ({
+  by,
+  roles: ['broker'] as const,
+  settings: pickNodeSettings(toMap(texts)),
+})
+const makeProcess = (texts: Texts) => ({ ...makeSource('process', texts), program: 'kafka' as const, isComplete: true })
+const makeReader =
+  (files: Texts, isStock = false) =>
+  async (path: string) =>
+    files[path] === undefined ? null : { text: files[path], isStock }
+
+const summarize = (evidence: Partial<NodeEvidence>): string => {
+  const { roles, env } = identifyNode({ variables: toMap(), host: 'own', ...evidence })
+  return [
+    roles,
+    findConfiguredNodeId(env, roles)?.id,
+    listNodeAddresses(env, roles, 'own'),
+    listNodeDataPaths(env, roles).configured,
+  ]
+    .join(' ')
+    .trim()
+}
+
+const FILE =
+  'process.roles=broker,\\\n  controller\nnode.id=1\nlisteners=A://:19092\nlog.dirs=data\nssl.key.password=hunter2'
+
+describe('the order of evidence', () => {
+  const sources = Object.entries({
+    process: makeProcess({ 'process.roles': 'broker', 'node.id': '1' }),
+    disk: makeSource('disk', { 'node.id': '2' }),
+    addresses: makeSource('addresses', { 'node.id': '3' }),
+    saved: makeSource('saved', { 'node.id': '4' }),
+    variables: toMap({ KAFKA_CFG_PROCESS_ROLES: 'broker', KAFKA_CFG_NODE_ID: '5' }),
+  })
+
+  it.each(sources.map(([name], at) => [name, at] as const))('has %s before the rest', (_, at) =>
+    expect(summarize(Object.fromEntries(sources.slice(at)))).toContain(`broker ${at + 1} `),
+  )
+
+  it('begins with the configuration', () =>
+    expect(summarize({ ...Object.fromEntries(sources), configuredRoles: ['service'] })).toBe('service'))
+
+  it('ignores a variable that the server ignores', () =>
+    expect(
+      summarize({
+        process: makeProcess({ 'zookeeper.connect': 'zk', port: '9000' }),
+        variables: toMap({ KAFKA_LOG_DIRS: '/unused' }),
+      }),
+    ).toBe('broker  own:9000 /tmp/kafka-logs'))
+
+  it('keeps an empty folder beside the one that the disk shows', () =>
+    expect(
+      summarize({
+        disk: makeSource('disk', { 'log.dirs': '/a' }),
+        saved: makeSource('saved', { 'log.dirs': '/a,/b' }),
+      }),
+    ).toContain('/a,/b'))
+
+  it('leaves a role open that no source has', () =>
+    expect(identifyNode({ variables: toMap(), process: { ...makeProcess({}), isComplete: false } })).toMatchObject({
+      roles: ['service'],
+      doubt: expect.any(String),
+    }))
+})
+
+describe('a process', () => {
+  it.each(['/usr/bin/java -cp libs kafka.Kafka conf/s', '/opt/kafka/kafka.Kafka start --config /opt/conf/s -Dx=y'])(
+    'gives its file, without secrets: %s',
+    async (line) => {
+      const server = findServerProcess([
+        { args: `${line} --override node.id=7 --override a.password=hunter2`.split(' '), folder: '/opt' },
+      ])
+      const process = server && (await readServerSettings(server, makeReader({ '/opt/conf/s': FILE }), 'its process'))
+      expect(summarize({ process })).toBe('broker,controller 7 own:19092 /opt/data')
+      expect([process?.by, ...(process?.settings ?? [])].join()).not.toContain('hunter2')
+    },
+  )
+
+  it.each(['grep kafka.Kafka /log', 'java kafka.tools.StorageTool format', '/opt/kafka/kafka.Kafka setup --dir /etc'])(
+    'is no server: %s',
+    (line) => expect(findServerProcess([{ args: line.split(' '), folder: '/' }])).toBeNull(),
+  )
+
+  it('is not dialled at an address that ends with its container', () =>
+    expect(
+      summarize({
+        process: makeProcess({
+          'zookeeper.connect': 'zk',
+          listeners: 'A://172.18.0.3:1,B://:2',
+          'advertised.listeners': 'A://172.18.0.3:1,B://10.0.0.9:2',
+        }),
+      }),
+    ).toContain('own:1,10.0.0.9:2'))
+
+  it('is saved only as far as its variables do not describe it', () => {
+    const variables = toMap({ KAFKA_PROCESS_ROLES: 'broker', KAFKA_LISTENERS: 'A://k:1' })
+    const save = (folder: string) =>
+      toSavedNode(
+        'k',
+        identifyNode({ variables, process: makeProcess({ ...Object.fromEntries(variables), 'log.dirs': folder }) }),
+        variables,
+      )
+    expect(save('/var/lib/kafka/data')).toBeNull()
+    expect(save('/own')?.settings).toEqual({ KAFKA_LOG_DIRS: '/own' })
+  })
+
+  it('has logged its settings, unless the list is cut off or comes from a tool', () => {
+    const list = [
+      '[1] INFO KafkaConfig values:',
+      '\tlog.dirs = null',
+      '\tprocess.roles = [broker, controller]',
+      ' (kafka.server.KafkaConfig)',
+    ]
+    const start = '[0] INFO [ControllerServer id=1] Starting controller'
+    expect(findLoggedSettings([start, ...list])).toEqual(toMap({ KAFKA_PROCESS_ROLES: 'broker,controller' }))
+    expect([list, [start, ...list.slice(0, -1)]].map(findLoggedSettings)).toEqual([null, null])
+  })
+})
+
+describe('the command of a container that does not run', () => {
+  const follow = (script: string, isStock = false, command: readonly string[] = []) =>
+    readCommandEvidence(
+      { entrypoint: ['start.sh'], command, variables: toMap({ N: '7' }), folder: '/' },
+      makeReader({ '/usr/bin/start.sh': script, '/s': FILE }, isStock),
+      true,
+    )
+
+  it.each([
+    [
+      'kafka-storage.sh format -c /s && exec kafka-server-start.sh /s --override node.id=$N',
+      'broker,controller 7 own:19092 /data',
+    ],
+    ['KAFKA_NODE_ID=$N KAFKA_PROCESS_ROLES=broker exec run', 'broker 7 own:9092'],
+    [
+      'cat > /t <<EOF\nprocess.roles=broker\nnode.id=$N\nlisteners=A://k:1\nlog.dirs=/d\nEOF\nkafka-server-start /t',
+      'broker 7 k:1 /d',
+    ],
+    ['kafka-server-start /s --override log.dirs=/$(hostname)', 'broker,controller 1 own:19092'],
+  ])('is followed: %s', async (script, expected) => expect(summarize(await follow(script))).toBe(expected))
+
+  it('starts no server if only a branch does, with a file that was never written', async () => {
+    const script = 'case $1 in\nstart)\nexec kafka-server-start.sh /s;;\nesac\nexec "$@"'
+    expect(summarize(await follow(script, true, ['watch-topic']))).toBe('service')
+    expect(summarize(await follow(script, false, ['start']))).toContain('broker')
+    expect(await follow(script, false, ['sh', '-c', 'kafka-topics.sh --list'])).toEqual({ isTool: true })
+  })
+
+  it('is no tool if it sleeps before a program that kdr cannot read', async () =>
+    expect((await follow('sleep 5; /etc/confluent/docker/run')).isTool).toBe(false))
+})
+
+describe('neighbours', () => {
+  const make = (name: string, variables: Texts = {}, more: Partial<NodeCandidate> = {}): NodeCandidate => ({
+    name,
+    hosts: [name],
+    launch: name,
+    mounts: [],
+    isTool: false,
+    runsNoServer: false,
+    evidence: { variables: toMap(variables) },
+    ...more,
+  })
+  const listRoles = (...all: NodeCandidate[]) => identifyNeighbours(all).map(({ roles }) => roles.join())
+  const BROKER = {
+    KAFKA_BROKER_ID: '1',
+    KAFKA_ZOOKEEPER_CONNECT: 'zk:2181/root',
+    KAFKA_ADVERTISED_LISTENERS: 'A://kafka:9092',
+  }
+  const broker = make('kafka', BROKER)
+
+  it('name ZooKeeper, unless that address may be a proxy', () => {
+    expect(listRoles(broker, make('zk'))[1]).toBe('zookeeper')
+    expect(listRoles(broker, make('zk'), make('real', { ZOO_MY_ID: '1' }))[1]).toBe('service')
+  })
+
+  it('name their voters', () =>
+    expect(
+      listRoles(
+        make('kafka', {
+          NODE_ROLE: 'combined',
+          KAFKA_CONTROLLER_QUORUM_VOTERS: '1@kafka:9093',
+          KAFKA_LISTENERS: 'PLAINTEXT://:9092,CONTROLLER://:9093',
+        }),
+      ),
+    ).toEqual(['broker,controller']))
+
+  it.each([
+    make('init', BROKER, { isTool: true }),
+    make('exporter', BROKER),
+    make('ui', { KAFKA_ZOOKEEPER_CONNECT: 'zk:2181' }),
+  ])('are no nodes if they only share its variables: $name', (other) =>
+    expect(listRoles(broker, other)).toEqual(['broker', 'service']),
+  )
+
+  it('stay nodes with a disk of their own, whatever their command and id', () =>
+    expect(
+      listRoles(broker, make('held', BROKER, { isTool: true, mounts: [{ path: '/var/lib/kafka', source: 'own' }] }))[1],
+    ).toBe('broker'))
+})

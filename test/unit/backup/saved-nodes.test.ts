@@ -1,0 +1,24 @@
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { openDirectoryStore } from '../../../src/adapters/directory/open-directory.ts'
+import { readSavedNodes, writeSavedNodes } from '../../../src/backup/saved-nodes.ts'
+import type { SavedNode } from '../../../src/model/node.ts'
+
+const { signal } = new AbortController()
+const makeNode = (name: string): SavedNode => ({ name, roles: ['broker'], settings: { KAFKA_LOG_DIRS: '/own' } })
+
+it('saves each change once, keeps nodes that were not seen, and trusts no damaged file', async () => {
+  const path = mkdtempSync(join(tmpdir(), 'kdr-saved-nodes-'))
+  onTestFinished(() => rmSync(path, { recursive: true }))
+  const store = await openDirectoryStore({ path, create: true })
+  const [a, b] = [makeNode('a'), makeNode('b')]
+  for (const seen of [{ a: null }, { a, b }, { b }, { b: null }])
+    await writeSavedNodes(store, 'shop', new Map(Object.entries<SavedNode | null>(seen)), signal)
+  expect(readdirSync(join(path, 'surveys'))).toEqual(['nodes_shop.000001.json', 'nodes_shop.000002.json'])
+  expect(await readSavedNodes(store, 'shop', signal)).toEqual([a])
+  expect(await readSavedNodes(store, 'sho', signal)).toEqual([])
+  writeFileSync(join(path, 'surveys/nodes_shop.000002.json'), '{')
+  expect(await readSavedNodes(store, 'shop', signal)).toEqual([])
+})

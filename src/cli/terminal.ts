@@ -10,14 +10,7 @@ import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets, type Redactor, UNAMBIGUOUS_SECRET_CHARS } from '../engine/redact.ts'
 import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import { escapeControlChars } from '../model/escaping.ts'
-import {
-  type CommandSelection,
-  joinTextParts,
-  kdr,
-  spellCommands,
-  splitAtCommands,
-  stripCommandMarks,
-} from '../model/kdr-command.ts'
+import { type CommandSelection, joinTextParts, kdr, spellCommands, splitAtCommands } from '../model/kdr-command.ts'
 import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
@@ -81,7 +74,7 @@ export const stripColours = (text: string): string => replaceColours(text, '')
 const applyColours = (text: string): string => replaceColours(text, '\u001b[$1m')
 
 /** A safe line for a terminal, with kdr's colours. */
-export const toTerminalText = (text: string): string => applyColours(sanitiseText(stripCommandMarks(text)))
+export const toTerminalText = (text: string): string => applyColours(sanitiseText(text))
 
 /** Characters that JSON does not escape and a terminal obeys. */
 const JSON_CONTROL_PATTERN = /[\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g

@@ -17,7 +17,7 @@ export interface Advice {
 
 export const isCommandPart = (part: TextPart): part is AdvisedCommand => typeof part !== 'string'
 
-/** A hint may quote foreign names, so it never makes `Next:` approve anything. */
+/** A hint may quote JSON, which can escape a mark. So it never makes `Next:` approve anything. */
 const grantsSomething = ({ words }: AdvisedCommand): boolean => words.some((word) => /^--(allow|force)\b/.test(word))
 
 /** From the `hint` or `instead` of a step, a guard, an error or a diagnosis. */

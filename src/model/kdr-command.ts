@@ -172,13 +172,16 @@ const toShellLine = (words: readonly string[]): string => ['kdr', ...words].map(
 export const spellCommand = (command: AdvisedCommand, selection?: CommandSelection): string =>
   toShellLine(resolveCommand(command, selection))
 
-// The marks are noncharacters, which Unicode keeps for the internal use of a program. The words between them are quoted
-// as for a shell, so that secrets in them are still found.
+// The marks are lone surrogates. UTF-8 cannot encode those, so no log line, name or output of a program can contain
+// one. The words between them are quoted as for a shell, so that secrets in them are still found.
 
-const MARKS = { begin: '\ufdd2', beginNext: '\ufdd3', end: '\ufdd4', endWithCluster: '\ufdd5' } as const
-const MARK_PATTERN = /[\ufdd2-\ufdd5]/g
-const MARKED_SOURCE = '[\ufdd2\ufdd3]kdr[^\ufdd2-\ufdd5]*[\ufdd4\ufdd5]'
-const MARKED_PATTERN = new RegExp(`(${MARKED_SOURCE})`, 'g')
+const MARKS = { begin: '\udbf0', beginNext: '\udbf1', end: '\udff0', endWithCluster: '\udff1' } as const
+/** With the flag `u`, half of a real character is no match. */
+const MARK_SOURCE = String.raw`\u{dbf0}\u{dbf1}\u{dff0}\u{dff1}`
+const MARK_PATTERN = new RegExp(`[${MARK_SOURCE}]`, 'gu')
+const JSON_MARK_PATTERN = /\\udbf[01]kdr/
+const MARKED_SOURCE = String.raw`[\u{dbf0}\u{dbf1}]kdr[^${MARK_SOURCE}]*[\u{dff0}\u{dff1}]`
+const MARKED_PATTERN = new RegExp(`(${MARKED_SOURCE})`, 'gu')
 const ARGUMENT_SOURCE = String.raw`(?:'[^']*'|\\'|[^\s'])+`
 const ARGUMENT_PATTERN = new RegExp(ARGUMENT_SOURCE, 'g')
 
@@ -212,7 +215,7 @@ export const joinTextParts = (parts: readonly TextPart[]): string =>
 /** A text, or every text of a plain value, with shell lines for its commands. Do this before it is escaped or cut. */
 export const spellCommands = <T>(value: T, selection?: CommandSelection): T => {
   if (typeof value === 'string')
-    return value.replace(MARKED_PATTERN, (marked) => spellCommand(decodeCommand(marked), selection)) as T
+    return stripCommandMarks(value.replace(MARKED_PATTERN, (marked) => spellCommand(decodeCommand(marked), selection))) as T
   if (Array.isArray(value)) return value.map((item) => spellCommands(item, selection)) as T
   if (!isPlainObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return value
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, spellCommands(item, selection)])) as T
@@ -220,11 +223,11 @@ export const spellCommands = <T>(value: T, selection?: CommandSelection): T => {
 
 /** The same for a text that is JSON. */
 export const spellCommandsInJson = (json: string, selection?: CommandSelection): string =>
-  json.search(MARK_PATTERN) < 0
-    ? json
-    : json.replace(/"(?:[^"\\\n]|\\.)*"/g, (text) =>
-        text.search(MARK_PATTERN) < 0 ? text : JSON.stringify(spellCommands(JSON.parse(text), selection)),
+  JSON_MARK_PATTERN.test(json)
+    ? json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"/g, (text) =>
+        JSON_MARK_PATTERN.test(text) ? JSON.stringify(spellCommands(JSON.parse(text), selection)) : text,
       )
+    : json
 
 /** A command for a text, from words that are data, as those of a diagnosis. */
 export const formatKdrCommand = (words: readonly string[], cluster?: SelectedCluster): string =>
@@ -255,7 +258,7 @@ export const nameCommand = (path: CommandPath): string => `kdr ${path}`
 const UNBREAKABLE_PATTERN = new RegExp(
   String.raw`(?<=^| )(?:(?:^\w+: +)?\S*${MARKED_SOURCE}|(?:^\w+: +)?\S*kdr (?:${Object.keys(COMMAND_SELECTORS).join('|')})(?: ${ARGUMENT_SOURCE}(?<![,;:.])){0,2}?` +
     `(?: --?[a-z][a-z-]*(?: (?!-)${ARGUMENT_SOURCE})?)+)?[^ ]*`,
-  'g',
+  'gu',
 )
 
 /** Splits a text at blanks, except within a command: pasted without its last flags, it would select another cluster. */

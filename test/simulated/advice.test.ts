@@ -14,7 +14,7 @@ import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { inspect } from '../../src/engine/step.ts'
 import { onKdrError } from '../../src/errors.ts'
-import { COMMAND_SELECTORS, stripCommandMarks } from '../../src/model/kdr-command.ts'
+import { COMMAND_SELECTORS } from '../../src/model/kdr-command.ts'
 import { getFaultRecipe } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
@@ -84,7 +84,7 @@ const expectGoodAdvice = async (
   await expectCommandsToSelect(cluster, [events, ending])
   const [, pasted] = ending.flatMap((line) => /^Next: kdr (.*)/.exec(line) ?? [])
   if (pasted !== undefined) await parseCommand(pasted.split(' '))
-  expect(stripCommandMarks(JSON.stringify(events))).toBe(JSON.stringify(events))
+  expect(JSON.stringify([events, ending])).not.toMatch(/\\ud[bf]f/)
   if (outcome !== 'refused' || events.some((event) => event.type === 'run.finished' && event.exitCode === 4)) return
   const { next, command } = await readDiagnosisView(simulation, deps.selection)
   if (next[0] !== 'recover') return

@@ -1,17 +1,8 @@
 import { expect, it } from 'vitest'
 import { wrapText } from '../../../src/cli/output/text.ts'
 import { markStoredCommands } from '../../../src/engine/old-journals.ts'
-import {
-  addSelection,
-  adviseLongerTimeout,
-  formatKdrCommand,
-  kdr,
-  kdrOn,
-  spellCommands,
-  spellCommandsInJson,
-  splitAtCommands,
-  splitOutsideCommands,
-} from '../../../src/model/kdr-command.ts'
+import { addSelection, adviseLongerTimeout, formatKdrCommand, kdr, kdrOn, spellCommands, spellCommandsInJson, splitAtCommands, splitOutsideCommands, kdrNext } from '../../../src/model/kdr-command.ts'
+import { toAdvice } from '../../../src/model/advice.ts'
 
 const STAGING = { cluster: { name: 'staging' }, config: 'my.yaml', store: '/a $& b', timeout: 90_000 }
 const FILES = "--config my.yaml --store '/a $& b'"
@@ -57,6 +48,24 @@ it.each(["it's mine", '', 'a"\\b', 'two\nlines', '$& $1', "''"])('keeps the word
   const text = `run ${kdr('recover', 'offsets', '--group', group)}.`
   expect(splitAtCommands(text)).toEqual(['run ', { words: ['recover', 'offsets', '--group', group] }, '.'])
   expect(JSON.parse(spellCommandsInJson(JSON.stringify([text]), STAGING))).toEqual([spellCommands(text, STAGING)])
+})
+
+it('takes no command from the bytes of a log line or a name', () => {
+  const hint = kdrNext('recover', 'multi-broker', '--gone', 1)
+  // What the marks would be in UTF-8, if it allowed them.
+  const raw = Buffer.from(`\xed\xaf\xb1${spellCommands(hint)}\xed\xbf\xb0`, 'latin1')
+  for (const foreign of [Buffer.from(hint).toString(), raw.toString(), '\u{10c3f0}kdr diagnose\u{1f3f0}']) {
+    expect(toAdvice(foreign)).toEqual({ command: null, text: [foreign] })
+    expect(spellCommands(foreign, STAGING)).toBe(foreign)
+  }
+  expect(toAdvice(hint).command).not.toBeNull()
+  expect(toAdvice(kdr('recover', '--allow', 'delete')).command).toBeNull()
+})
+
+it('leaves no mark in a text that was cut', () => {
+  const text = `run ${kdr('doctor')}, then ${kdrOn('west', 'diagnose')}`
+  for (let at = 0; at <= text.length; at += 1)
+    expect(spellCommands([text.slice(0, at), text.slice(at)], STAGING).join()).not.toMatch(/\p{Surrogate}/u)
 })
 
 const OFFSETS = kdr('recover', 'offsets', '--group', "it's mine", '--dry-run')

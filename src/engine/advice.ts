@@ -32,8 +32,10 @@ const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): strin
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
   const resume = kdr('runs', 'resume', past.run)
   if (failure === null) return resume
+  const repair = failure.repair && `${failure.repair}. To continue: ${resume}`
   if (past.lastFailure?.key === failure.key && past.lastFailure.kind === failure.kind)
-    return `this run has ended like this before: repair the cause above by hand, then ${resume}`
+    return `this run has ended like this before: ${repair ?? `repair the cause above by hand, then ${resume}`}`
+  if (repair !== null) return repair
   return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : afterRepair(resume)
 }
 

@@ -134,7 +134,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         hint: failure.hint,
         kind: failure.kind,
       })
-      context.failure = { key, kind: failure.kind, isSecondFailure: failure.isSecondFailure }
+      context.failure = { key, kind: failure.kind, isSecondFailure: failure.isSecondFailure, repair: failure.repair }
       if (!context.open.has(key) || step.effect === 'probe') context.invalidateProofs()
       if (failure.isSecondFailure) throw toRunHalt(failure, context.changed)
       // There is nothing to recover, so a new run does the same as checking again.

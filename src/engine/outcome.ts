@@ -35,6 +35,7 @@ export class StepFailure extends Error {
   /** The exit code of the error behind it, if that has its own: a corrupt archive is more than a failure. */
   readonly exit: ExitName | null
   readonly isSecondFailure: boolean = false
+  readonly repair: string | null = null
 
   constructor(kind: StepFailure['kind'], why: string, hint: string | null = null, exit: ExitName | null = null) {
     super(why)
@@ -50,6 +51,16 @@ export class SecondFailure extends StepFailure {
 
   constructor(why: string) {
     super('blocked', why)
+  }
+}
+
+/** Unlike a hint, `repair` gives way to a command of the diagnosis. */
+export class RepairNeeded extends StepFailure {
+  override readonly repair: string
+
+  constructor(why: string, repair: string) {
+    super('failed', why)
+    this.repair = repair
   }
 }
 

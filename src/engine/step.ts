@@ -92,6 +92,8 @@ export interface StepProgress {
   readonly activity?: string
   /** Set if waiting longer cannot help: the step fails at once with this reason. */
   readonly fatalReason?: string
+  /** With `fatalReason`: what a person has to do. The run advises it unless another recovery does that. */
+  readonly repair?: string | undefined
   /** With `fatalReason`: what the run is not about has failed. The run ends without a question, and names what is next. */
   readonly secondFailure?: true
 }

@@ -16,7 +16,7 @@ import {
   listFileDamages,
   type MoveCondition,
 } from '../model/damaged-files/table.ts'
-import { METADATA_LOG_DIR } from '../model/disks.ts'
+import { METADATA_LOG_DIR, lacksIdentity, OLD_DISK_PREFIX } from '../model/disks.ts'
 import { isKnownAs, listKnownValues, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
 import {
@@ -33,6 +33,7 @@ import { buildRunningIsrLookup } from './loss/compare-replicas.ts'
 import { isTopicTiered } from './loss/tiering.ts'
 import { usesKraft } from './quorum/identity.ts'
 import { getKraftView, hasDied, listBrokersOnNodes, listDamageLines } from './survey-views.ts'
+import { isLocalPlatform } from './brokers/failure-rules.ts'
 
 /** One damage on the disks of a node. Journals store it. */
 export interface DamageFinding {
@@ -48,6 +49,12 @@ export interface DamageFinding {
   readonly fatal: boolean
 }
 
+/** Images format such a directory with its data, and on hosts a person formats. On one machine, paths are unique. */
+const listUnformattedDirs = (survey: Survey): readonly string[] =>
+  (isLocalPlatform({ survey }) ? filterNodesByRole(survey.members, 'broker') : [])
+    .flatMap(({ volumes }) => volumes)
+    .flatMap(({ path, state }) => (lacksIdentity(state) ? path : []))
+
 export const findDamagedFiles = (
   now: Survey,
   dirs: readonly LogDirFiles[],
@@ -55,10 +62,11 @@ export const findDamagedFiles = (
 ): readonly DamageFinding[] => {
   const died = hasDied(signals)
   const isTiered = (topic: string) => isTopicTiered(now, topic)
+  const unformatted = listUnformattedDirs(now)
   const found = listFileDamages(usesKraft(now)).flatMap(({ id, signature, find }) => {
-    const lines = listDamageLines(signals).filter((line) => signature.test(line))
+    const lines = listDamageLines(signals).filter((line) => signature?.test(line))
     return dirs.flatMap((dir) =>
-      (find?.({ dir, dirs, lines, died, isTiered }) ?? []).map(
+      (find?.({ dir, dirs, lines, died, isTiered, isUnformatted: unformatted.includes(dir.path) }) ?? []).map(
         ({ damaged, names, partition = null, unconfirmed }): DamageFinding => ({
           damage: id,
           dir: dir.path,
@@ -66,7 +74,7 @@ export const findDamagedFiles = (
           names,
           partition,
           confirmed: unconfirmed !== true,
-          fatal: died && lines.length > 0,
+          fatal: signature === null || (died && lines.length > 0),
         }),
       ),
     )
@@ -80,11 +88,15 @@ const getDamage = ({ damage }: DamageFinding): FileDamage => {
   return row
 }
 
+export const movesWholeDir = (finding: DamageFinding): boolean => getDamage(finding).condition === 'all-replicas'
+
 /** By log directory, without what is inside a folder that moves. `ownFolders`: see `buildOwnKeptDir`. */
 export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders = false): readonly LogDirEntries[] =>
   Array.from(
     groupBy(findings, ({ dir }) => dir),
-    ([dir, own]) => {
+    ([dir, own]): LogDirEntries => {
+      if (own.some(movesWholeDir))
+        return { dir, names: ['.kafka_cleanshutdown'], keptIn: buildOwnKeptDir(dir, OLD_DISK_PREFIX), everything: true }
       const all = new Set(own.flatMap(({ names }) => names))
       const names = [...all].filter((name) => !name.includes('/') || !all.has(name.slice(0, name.indexOf('/'))))
       // A broker that lacks a replica must not count as shut down cleanly: Kafka could elect it (KIP-966).
@@ -109,6 +121,7 @@ export const describeFindings = (
 
 const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
   never: 'read its log',
+  'all-replicas': 'if other brokers have all its partitions in sync, move all files out of the log directory',
   always: 'move that file or folder out of the log directory',
   'other-replica': 'if another broker has the partition in sync, move its folder out of the log directory',
   'no-election': `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
@@ -182,6 +195,15 @@ const createReplicaCheck = (now: Survey, { name, id }: ClusterNode): ((partition
   }
 }
 
+/** One that will stay comes first. */
+const findReplicaObstacle = (partitions: readonly string[], check: (partition: string) => MoveObstacle | null): MoveObstacle | null => {
+  const all = partitions.flatMap((name) => {
+    const obstacle = check(name)
+    return obstacle === null ? [] : { ...obstacle, because: `${obstacle.because} (${name})` }
+  })
+  return all.find(({ lacksData }) => !lacksData) ?? all[0] ?? null
+}
+
 interface HeldFinding extends MoveObstacle {
   readonly finding: DamageFinding
 }
@@ -197,6 +219,7 @@ export const listHeldFindings = (
     always: () => null,
     never: () => refuse('Kafka cannot get it back'),
     quorum: () => otherVoters,
+    'all-replicas': ({ names }) => otherVoters ?? findReplicaObstacle(names, checkReplica),
     'other-replica': ({ partition }) =>
       partition === null || classifyFolderName(partition) === 'inactive' ? null : checkReplica(partition),
     // A start cuts off a log that ends before its snapshot. So only a start shows that the only voter has that log.

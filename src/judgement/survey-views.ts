@@ -97,7 +97,7 @@ export const findLoggedDamage = (now: Survey, signals: readonly LogSignal[]): Lo
   if (!hasDied(signals) || signals.map(getFullLine).some((line) => UNOPENED_FILE_PATTERN.test(line))) return null
   const lines = listDamageLines(signals)
   for (const damage of listFileDamages(getKraftView(now) !== null)) {
-    const line = lines.findLast((each) => damage.signature.test(each))
+    const line = lines.findLast((each) => damage.signature?.test(each))
     if (line !== undefined) return { damage, line: shortenLogLine(line) }
   }
   return null

@@ -88,6 +88,9 @@ export const unknownIfUnmounted = (path: string, how: 'missing' | 'empty', by: s
 
 export const mayBeUnmounted = (state: Known<unknown>): boolean => isUnknownBecause(state, 'not-mounted')
 
+/** The directory has data, but not the file that says whose it is. */
+export const lacksIdentity = (state: Known<unknown>): boolean => isUnknownBecause(state, 'no-identity')
+
 /** One data directory, as the platform sees it. */
 export interface DataDirListing {
   readonly path: string
@@ -126,7 +129,7 @@ const classifyUnmarkedDir = (dir: DataDirListing, markerFile: string, by: string
   if (unread !== undefined) return unknown(unread, by)
   if (names === null) return isSeparateDisk(dir) ? known('gone', by) : unknownIfUnmounted(path, 'missing', by)
   const data = names.find(isDataFileName)
-  if (data !== undefined) return unknown(`it has ${data} but no ${markerFile}`, by)
+  if (data !== undefined) return unknownBecause('no-identity', `it has ${data} but no ${markerFile}`, by)
   return isSeparateDisk(dir) ? known('blank', by) : unknownIfUnmounted(path, 'empty', by)
 }
 

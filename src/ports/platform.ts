@@ -52,8 +52,8 @@ export interface PlatformCommands {
   reconnect(node: string): string
   /** Omitted if the platform has no volume claims. */
   readonly deleteClaim?: (claim: string) => string
-  /** The command that formats a controller's empty disk for this cluster; null: its start does that. */
-  format(node: string, clusterId: string): string | null
+  /** The command that formats a node's disk for this cluster; null: its start does that. */
+  format(node: string, clusterId: string, hasData?: boolean): string | null
   /**
    * The command line of a Kafka tool on this platform: `tool` is the script without .sh, and reads `input` from
    * /dev/stdin.

@@ -6,8 +6,8 @@ import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { findDamagedFiles, listHeldFindings } from '../../src/judgement/damaged-files.ts'
-import { mapKnown, unknown } from '../../src/model/known.ts'
-import type { ClusterNode } from '../../src/model/node.ts'
+import { mapKnown, unknown, known } from '../../src/model/known.ts'
+import { type ClusterNode, type TargetIdentity } from '../../src/model/node.ts'
 import { findNodeByName, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { minutes } from '../../src/units.ts'
@@ -16,6 +16,10 @@ import { getDisasters } from './disasters.ts'
 import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
 import { type ComposedRun, composeRun, makeGrantApprover, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
+import { classifyKafkaDirs } from '../../src/model/disks.ts'
+import { parseLogSignals } from '../../src/survey/log-signals.ts'
+import { withVolumesChanged } from '../../src/steps/nodes.ts'
+import { projectNode } from '../../src/survey/projection.ts'
 
 const NO_ABORT = new AbortController().signal
 const ALL: readonly SimFileDamage[] = ['snapshot', 'quorum-state', 'checkpoint', 'epochs', 'topic-id', 'foreign-folder']
@@ -153,4 +157,65 @@ describe('the last copy', () => {
     expect(await executeRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({ exit: 'refused' })
     expect(listEffects(simulation, 'move-aside')).toEqual([])
   })
+})
+
+describe('a log directory with data, but without meta.properties', () => {
+  /** Until kdr has emptied the disk. */
+  const composeUnmarkedRun = async (replicas: readonly number[], platform: TargetIdentity['platform'] = 'simulated') => {
+    const simulation = openSimulation({ mode: 'kraft' })
+    await simulation.write.probe.createTopic('extra', [replicas], {}, NO_ABORT)
+    const node = getSimNode(simulation.state, 'kafka3')
+    await simulation.faults.inject('kill-broker', { broker: 3 }, NO_ABORT)
+    await simulation.clock.sleep(minutes(1))
+    const { deps } = composeRun(simulation)
+    const listing = { path: '', names: ['extra-0'], own: true }
+    const [status] = classifyKafkaDirs({ roles: ['broker'], metadataDir: null }, [listing], 'test')
+    const signals = known(parseLogSignals(['java.lang.RuntimeException: No readable meta.properties files found.']), 'test')
+    const observe: typeof deps.observe = async (...asked) => {
+      const now = await deps.observe(...asked)
+      if (listEffects(simulation, 'move-aside').length > 0) return now
+      const unmarked = withVolumesChanged(now, node.name, (volume) => ({ ...volume, ...status }))
+      return { ...projectNode(unmarked, node.name, { signals }), target: { ...now.target, platform } }
+    }
+    return { simulation, deps: { ...deps, observe } }
+  }
+
+  it('is moved aside before the first start, and the broker copies its replicas', async () => {
+    const { simulation, deps } = await composeUnmarkedRun([3, 1, 2])
+    const { exit, why, gates } = await executeRun(deps)
+    expect(exit, why).toBe('ok')
+    expect(gates.flatMap(({ text }) => text).join()).toMatch(/meta.properties is missing.*on a BLANK disk/)
+  })
+
+  it.each([
+    ['it has the last copy of a partition', [3], 'simulated'],
+    ['no start formats it', [3, 1, 2], 'docker'],
+  ] as const)('stays, with the command that formats it, if %s', async (_, replicas, platform) => {
+    const { simulation, deps } = await composeUnmarkedRun(replicas, platform)
+    const { hint, why } = await executeRun(deps)
+    expect(hint, why).toContain(`format kafka3 for ${simulation.state.clusterId} --ignore-formatted`)
+    expect([...listEffects(simulation, 'move-aside'), ...listEffects(simulation, 'start')]).toEqual([])
+  })
+})
+
+it('names the repair if no ZooKeeper server has a snapshot, in the run and in the diagnosis', async () => {
+  const simulation = openSimulation({ mode: 'zookeeper' })
+  const servers = ['zk1', 'zk2', 'zk3'].map((name) => getSimNode(simulation.state, name))
+  const lines = [
+    'ERROR Unable to load database on disk (org.apache.zookeeper.server.quorum.QuorumPeer)',
+    'java.io.IOException: No snapshot found, but there are log entries. Something is broken!',
+    'ERROR Unexpected exception, exiting abnormally (org.apache.zookeeper.server.quorum.QuorumPeerMain)',
+  ]
+  for (const server of servers) {
+    getDisasters(simulation).ail(server.name, 'torn-log')
+    server.startupFault = { kind: 'torn-log', lines }
+  }
+  await simulation.clock.sleep(minutes(1))
+  const { deps } = composeRun(simulation, { scenario: quorumRunbook })
+  const repair = expect.stringMatching(/zk1, zk2, zk3.*snapshot.trust.empty=true/)
+  expect(await executeRun(deps)).toMatchObject({ hint: repair, advice: { command: null } })
+  const diagnosis = diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, NO_ABORT))
+  expect(diagnosis).toMatchObject({ next: [], instead: repair, because: expect.not.stringContaining('intact') })
+  for (const { name } of servers) getDisasters(simulation).mend(name)
+  expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered' })
 })

@@ -221,7 +221,7 @@ it('advises no bare resume for a broker that dies at every start', async () => {
   const simulation = openSimulation()
   getDisasters(simulation).ail('kafka3', 'bad-keystore')
   const first = await run(simulation, 'recover single-broker')
-  expect(first.hint).toBe(`repair the cause above, then kdr runs resume ${first.run}`)
+  expect(first.hint).toMatch(new RegExp(`^(correct the configuration|read the log) .* kdr runs resume ${first.run}$`))
   expect((await run(simulation, `runs resume ${first.run}`)).hint).toContain('has ended like this before')
 })
 

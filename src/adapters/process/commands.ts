@@ -39,8 +39,8 @@ export const buildProcessCommands = (state: ProcessState): PlatformCommands => {
     restart: (nodeName, grace) => withNode(nodeName, (node) => `${stop(node, grace)}; ${start(node)}`),
     reconnect: (nodeName) => `# ${nodeName} is a process of this machine, without a network of its own`,
     // Starting a broker formats its empty directories.
-    format: (nodeName, clusterId) =>
-      findNode(nodeName)?.roles.includes('broker')
+    format: (nodeName, clusterId, hasData) =>
+      !hasData && findNode(nodeName)?.roles.includes('broker')
         ? null
         : withNode(nodeName, (node) =>
             [`${state.tools}/kafka-storage`, 'format', '-t', clusterId, '-c', node.file].map(shellQuote).join(' '),

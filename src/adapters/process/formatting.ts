@@ -16,6 +16,7 @@ import {
   resolveLogDirs,
   WILDCARD_LISTENER_HOSTS,
 } from './volumes.ts'
+import { isOldDiskFolder } from '../../model/disks.ts'
 
 const IGNORE_FORMATTED_FLAG = '--ignore-formatted'
 
@@ -57,6 +58,8 @@ const buildJoinFormatArgv = async (
   return isDynamicVoter(node, properties) ? [...tool, '--no-initial-controllers'] : tool
 }
 
+const showsMountedDisk = (name: string): boolean => name === 'meta.properties' || isOldDiskFolder(name)
+
 /** null: the start formats nothing. Brokers with ZooKeeper need no formatting, and a person formats controllers. */
 export const planStartFormat = async (state: ProcessState, node: ProcessNode): Promise<StorageFormat | null> => {
   const properties = await readNodeProperties(node)
@@ -64,7 +67,7 @@ export const planStartFormat = async (state: ProcessState, node: ProcessNode): P
   const folders = hasFolderDisks(state)
   const { paths } = resolveLogDirs(properties, node)
   const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
-  if (dirs.some(({ names, own: isDisk }) => !isDisk && names?.includes('meta.properties') !== true)) return null
+  if (dirs.some(({ names, own: isDisk }) => !isDisk && names?.some(showsMountedDisk) !== true)) return null
   const argv =
     node.format === null ? await buildJoinFormatArgv(state, node, properties) : ignoringFormatted(node.format)
   // `guarded`, because the start script stays on disk: a person who runs it after a reboot would format

@@ -52,8 +52,10 @@ export const measureColumns = (text: string): number => countColumns(stripColour
 /** At the end of a text, after a colon. Another command may come before it. */
 const KUBECTL_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+ )*?(?:patch|taint|delete node) .*)$/
 
+const FORMAT_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )([^:]*kafka-storage\S* format -.*)$/
+
 const splitIntoWords = (text: string): readonly string[] => {
-  const [, prose = text, ...command] = (text.includes('kubectl ') && KUBECTL_REPAIR_PATTERN.exec(text)) || []
+  const [, prose = text, ...command] = (text.includes('kubectl ') && KUBECTL_REPAIR_PATTERN.exec(text)) || (text.includes('kafka-storage') && FORMAT_REPAIR_PATTERN.exec(text)) || []
   return [...splitOutsideCommands(prose), ...command]
 }
 

@@ -1,9 +1,9 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
 
-import { adviseByHand } from '../../model/damaged-files/table.ts'
-import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
+import { adviseByHand, FORMAT_IN_PLACE_ADVICE } from '../../model/damaged-files/table.ts'
+import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted, lacksIdentity } from '../../model/disks.ts'
 import { kdr } from '../../model/kdr-command.ts'
-import { isKnownAs, isKnownFalse, mapKnown } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, mapKnown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
@@ -30,6 +30,7 @@ export type BrokerFailureKind =
   | 'network'
   | 'volume'
   | 'blank-disk'
+  | 'no-identity'
   | 'running-unregistered'
   | 'healthy'
   | 'unknown'
@@ -147,6 +148,25 @@ export const classifyByVolume: FailureRule = ({ node }) => {
   return buildFailure('volume', 'no', unmounted.state.why, describeUnmountedDiskRepair(node), unmounted.state.by)
 }
 
+/** `own`: the platform's command, if it has one. */
+export const adviseFormatInPlace = ({ clusterId }: Survey, own?: (clusterId: string) => string | null): string => {
+  const id = valueOr(clusterId, 'CLUSTER_ID')
+  return `${FORMAT_IN_PLACE_ADVICE}: ${own?.(id) ?? `kafka-storage format -t ${id} -c PROPERTIES_FILE`} --ignore-formatted`
+}
+
+const MOVE_ALL_NOTE = 'kdr offers to move its files aside, if other brokers have all its replicas in sync'
+
+/** With KRaft, Kafka starts on no such directory. Most images format it first, so there only the log tells. */
+export const classifyByMissingIdentity: FailureRule = (facts) => {
+  const volume = facts.node.volumes.find(({ state }) => lacksIdentity(state))
+  if (volume === undefined || facts.running || getZooKeeperView(facts.survey) !== null) return null
+  const because = `${volume.path} has data, but no meta.properties`
+  if (isLocalPlatform(facts)) return buildFailure('no-identity', 'yes', because, MOVE_ALL_NOTE, volume.state.by)
+  return findLogSignal(facts, 'not-formatted') === undefined
+    ? null
+    : buildFailure('no-identity', 'no', because, adviseFormatInPlace(facts.survey), volume.state.by)
+}
+
 const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'
 
 /** The disk is proven empty: G2 decides whether the broker may start. */
@@ -246,7 +266,7 @@ export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): Log
 export const getLogSource = (facts: FailureFacts): string => (facts.node.signals.known ? facts.node.signals.by : 'log')
 
 /** kdr sees this machine as the broker does, and the start formats empty disks. */
-const isLocalPlatform = ({ survey }: FailureFacts): boolean => ['process', 'simulated'].includes(survey.target.platform)
+export const isLocalPlatform = ({ survey }: Pick<FailureFacts, 'survey'>): boolean => ['process', 'simulated'].includes(survey.target.platform)
 
 const MIN_FREE_SHARE = 0.05
 

@@ -33,9 +33,10 @@ import { EPOCH_CHECKPOINT, listTieredFoldersWithoutEpochs, RESTORE_EPOCHS_BY_HAN
  * - `other-replica`: another broker leads the partition, and this one is not in its ISR.
  * - `no-election`: the node has no vote, is the only voter, or the other voters have a quorum.
  * - `quorum`: the other nodes have a quorum, and the whole metadata log.
+ * - `all-replicas`: `quorum`, and `other-replica` for every partition of the log directory. All of it moves.
  * - `never`: only a person can repair it.
  */
-export type MoveCondition = 'always' | 'other-replica' | 'no-election' | 'quorum' | 'never'
+export type MoveCondition = 'always' | 'other-replica' | 'no-election' | 'quorum' | 'all-replicas' | 'never'
 
 /** One instance of a damage. Names are relative to the log directory. */
 interface DamageSite {
@@ -56,6 +57,8 @@ interface DamageSearch {
   readonly lines: readonly string[]
   /** The node ended itself with an error. */
   readonly died: boolean
+  /** The directory has lost meta.properties, and the start of its node formats only an empty one. */
+  readonly isUnformatted: boolean
   /** Undefined: not known. */
   readonly isTiered: (topic: string) => boolean | undefined
 }
@@ -65,7 +68,8 @@ export interface FileDamage {
   readonly id: string
   /** Omitted: with ZooKeeper and with KRaft. */
   readonly mode?: 'kraft' | 'zookeeper'
-  readonly signature: RegExp
+  /** null: the files alone show that a start would fail. */
+  readonly signature: RegExp | null
   readonly cause: string
   readonly condition: MoveCondition
   /** What happens after the move. */
@@ -219,6 +223,11 @@ const adviseQuorumFirst = (): string =>
   `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run ${kdr('diagnose')}`
 
 /** A log line stands for the first row whose signature it has, and a file for the last row that finds it. */
+export const NO_ZOOKEEPER_SNAPSHOT = 'zookeeper-snapshot'
+
+export const FORMAT_IN_PLACE_ADVICE =
+  'check that the disk is that of this broker and of this cluster, then write its meta.properties again, which deletes no record'
+
 export const FILE_DAMAGES: readonly FileDamage[] = [
   buildCheckpointRow('replication-offset-checkpoint', 'the broker learns the high watermarks again from the replicas'),
   buildCheckpointRow(
@@ -382,6 +391,20 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
       'write version=1, cluster.id and node.id into it. Do not empty the directory',
     find: inLogDir('meta.properties', isValidKraftIdentity),
   },
+  // Whatever deleted the file may have deleted segments too, and Kafka does not notice a gap within a log.
+  {
+    id: 'no-meta-properties',
+    mode: 'kraft',
+    signature: null,
+    cause: 'meta.properties is missing',
+    condition: 'all-replicas',
+    cure: 'all files of the log directory go, and the broker copies its replicas again, which needs their space twice',
+    byHand: FORMAT_IN_PLACE_ADVICE,
+    find: ({ dir, isUnformatted }) =>
+      isUnformatted && findFile(dir, 'meta.properties') === undefined
+        ? [{ damaged: 'meta.properties', names: listFolders(dir, 'active').map(({ name }) => name) }]
+        : [],
+  },
   {
     id: 'bootstrap-checkpoint',
     mode: 'kraft',
@@ -440,7 +463,16 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
         unconfirmed: true,
       })),
   },
-  // The step `set-data-aside` moves it.
+  // The step `set-data-aside` moves these two.
+  {
+    id: NO_ZOOKEEPER_SNAPSHOT,
+    mode: 'zookeeper',
+    signature: /No snapshot found, but there are log entries/,
+    cause: 'version-2 has transaction logs, but no snapshot',
+    condition: 'quorum',
+    cure: 'the leader sends all data again',
+    unmeasured: true,
+  },
   {
     id: 'zookeeper-data',
     mode: 'zookeeper',
@@ -465,7 +497,7 @@ export const listFileDamages = (kraft: boolean): readonly FileDamage[] =>
   FILE_DAMAGES.filter(({ mode }) => mode === undefined || (mode === 'kraft') === kraft)
 
 /** For the survey, which knows no mode. */
-export const hasDamageSignature = (line: string): boolean => FILE_DAMAGES.some(({ signature }) => signature.test(line))
+export const hasDamageSignature = (line: string): boolean => FILE_DAMAGES.some(({ signature }) => signature?.test(line))
 
 export const adviseByHand = ({ byHand }: { readonly byHand?: FileDamage['byHand'] }) =>
   typeof byHand === 'function' ? byHand() : byHand

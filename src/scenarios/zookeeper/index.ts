@@ -35,16 +35,17 @@ import {
   usesKraft,
 } from '../../judgement/quorum/identity.ts'
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
-import { describeLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
+import { describeLoggedDamage, getZooKeeperView, findLoggedDamage } from '../../judgement/survey-views.ts'
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
 import { kdr } from '../../model/kdr-command.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
+import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
 
 const getCurrentClusterId = (survey: Survey): Known<string | null> => {
   const ofZooKeeper = getZooKeeperView(survey)?.clusterId
@@ -177,7 +178,11 @@ const quorumLostRule: DiagnosisRule = {
     if (isKnownTrue(view.quorum)) return ruleExcluded('zookeeper', `there is a ${what}`, view.quorum.by)
     if (view.quorum.known) {
       const nodes = filterNodesByRole(survey.members, getQuorumRole(view))
+      const missing = findMissingSnapshots(survey)
+      if (missing !== null)
+        return { ...ruleMatches('zookeeper', `the ${what} is lost: ${missing.because}`, view.quorum.by), advice: missing.advice }
       const intact = nodes
+        .filter(({ signals }) => findLoggedDamage(survey, valueOr(signals, [])) === null)
         .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
         .map(({ name }) => name)
       const blank = nodes.length > 0 && !nodes.some(mayHaveData)

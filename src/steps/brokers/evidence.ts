@@ -15,6 +15,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { FailedBrokerInputs } from './failed-broker.ts'
 import type { BrokerOutage } from './outage.ts'
+import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 
 export interface SavedEvidence {
   readonly files: readonly string[]
@@ -131,7 +132,10 @@ export const classifyBrokerFailure = ({ from }: FailedBrokerInputs): Step =>
     aspects: ['signals'],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
-      const { kind, restart, because, instead } = classifyFailure(await world.survey(), from.value().broker)
+      const [now, { broker, member }] = [await world.survey(), from.value()]
+      const { kind, restart, because, instead } = classifyFailure(now, broker)
+      if (kind === 'no-identity' && restart === 'no')
+        return { blocked: because, hint: adviseFormatInPlace(now, (id) => world.platform.commands.format(member, id)) }
       if (restart === 'no') return { blocked: `${kind}: ${because}`, ...(instead === null ? {} : { hint: instead }) }
       // A restart brings the broker back; the message also says how to prevent the failure.
       return { target: { kind, because: instead === null ? because : `${because}; ${instead}` } }

@@ -15,17 +15,7 @@ import {
 } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { isBrokerUp, listFailedLogDirs } from '../../judgement/brokers/status.ts'
-import {
-  type DamagedFilesTarget,
-  type DamageFinding,
-  describeFindings,
-  describeManualRepair,
-  findDamagedFiles,
-  lastCopyGuard,
-  listEntriesToMove,
-  listHeldFindings,
-  refuseHeldFindings,
-} from '../../judgement/damaged-files.ts'
+import { type DamagedFilesTarget, type DamageFinding, describeFindings, describeManualRepair, findDamagedFiles, lastCopyGuard, listEntriesToMove, listHeldFindings, refuseHeldFindings, movesWholeDir } from '../../judgement/damaged-files.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
@@ -45,18 +35,12 @@ import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import {
-  getNodeState,
-  isAutoRestarting,
-  listNodeVolumes,
-  type NodeTarget,
-  observeNode,
-  unknownNodeState,
-  withNodeStopped,
-} from '../nodes.ts'
+import { getNodeState, isAutoRestarting, listNodeVolumes, type NodeTarget, observeNode, unknownNodeState, withNodeStopped, withVolumesChanged } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
 import { checkNodeStopped, stopCurrentIncarnation } from './delete-leftovers.ts'
+import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
+import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 
 interface FileRepairInputs {
   readonly member: () => string
@@ -149,14 +133,12 @@ const findCrashLoop = async (
   return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
 }
 
-const NO_DAMAGE = 'found nothing that stops a start'
-
 const describeCheck = (member: string, { dirs }: FileCheckState, findings: readonly DamageFinding[]): string => {
   if (!dirs.known) return `the files of ${member} were not checked: ${dirs.why}`
   if (findings.length > 0) return describeFindings(findings).join('; ')
   if (dirs.value.length === 0) return `the files of ${member} were not checked: kdr found no log directory`
   const folders = sumBy(dirs.value, (dir) => dir.folders.length)
-  return `${NO_DAMAGE} in ${plural(folders, 'folder')}; kdr does not read segments`
+  return `found nothing that stops a start in ${plural(folders, 'folder')}; kdr does not read segments`
 }
 
 const checkFiles = (context: FileRepairContext): Step =>
@@ -180,7 +162,7 @@ const checkFiles = (context: FileRepairContext): Step =>
       state.needsRepair = state.dirs.known ? findings.length > 0 : findLoggedDamage(now, signals) !== null
       return { target: { result: describeCheck(member, state, findings) } }
     },
-    isRoutine: ({ result }) => result.startsWith(NO_DAMAGE),
+    isRoutine: () => !context.state.needsRepair && valueOr(context.state.dirs, []).length > 0,
     summary: ({ result }) => result,
   })
 
@@ -303,7 +285,7 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
   },
   // The leader itself may lack records that only this replica has.
   recordLossGuard(disks.facts, (now, target) =>
-    startsByItself(now, target) || (target.uid === null && target.findings.some(({ partition }) => partition !== null))
+    startsByItself(now, target) || (target.uid === null && target.findings.some((each) => each.partition !== null || movesWholeDir(each)))
       ? listBrokersOnNodes(now, [target.member])
       : [],
   ),
@@ -342,9 +324,12 @@ const resolveFilesToMove = async (
   const now = isDecided(first) ? first : await surveyUntil(world, isDecided, { timeout: GUARD_RETRY_TIMEOUT_MS })
   const held = listHeld(now)
   const refusal = held.length === 0 ? null : refuseHeldFindings(member, held)
+  const format = held.some(({ finding }) => movesWholeDir(finding))
+    ? adviseFormatInPlace(now, (id) => world.platform.commands.format(member, id, true))
+    : null
   // Some versions of Kafka start with such a file, and the log does not show a repair. Then only a start tells.
   if (refusal !== null && !context.mayPostpone && held.some(({ finding }) => finding.fatal && finding.confirmed))
-    return { blocked: describeRefusal(refusal), hint: refusal.instead ?? kdr('diagnose') }
+    return { blocked: describeRefusal(refusal), hint: format ?? refusal.instead ?? kdr('diagnose') }
   const stays = new Set(held.map(({ finding }) => finding))
   const findings = all.filter((finding) => !stays.has(finding))
   const left = refusal === null ? [] : [`NOT MOVED: ${refusal.because}`]
@@ -363,6 +348,12 @@ const hasJustCrashed = (node: ClusterNode | undefined): boolean =>
   isAutoRestarting(node) &&
   valueOr(node.restarts, 0) > 0 &&
   valueOr(node.waiting, null)?.reason !== 'NotCreated'
+
+const withMovedDirsBlank = (now: Survey, { member, findings }: MoveFilesTarget): Survey => {
+  const dirs = findings.filter(movesWholeDir).map(({ dir }) => dir)
+  const blank = { state: known('blank' as const, 'projected'), clusterId: known(null, 'projected') }
+  return dirs.length === 0 ? now : withVolumesChanged(now, member, (volume) => (dirs.includes(volume.path) ? { ...volume, ...blank } : volume))
+}
 
 const moveFilesAside = (context: FileRepairContext): Step => {
   const { state, round, disks } = context
@@ -384,7 +375,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
         ...describeFindings(findings, ({ cure }) => `: ${cure}`),
         findings.length === 0 && 'kdr lists them once it has read them',
         ...left,
-        `nothing is deleted: they stay in ${KEPT_FILES_DIR} of the log directory, which Kafka ignores`,
+        `nothing is deleted: they stay in ${findings.some(movesWholeDir) ? `${OLD_DISK_PREFIX}*` : KEPT_FILES_DIR} of the log directory, which Kafka ignores`,
       ]),
     }),
     act: async (world, { member, uid, findings }, signal) => {
@@ -394,7 +385,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
       const entries = listEntriesToMove(findings, hasSeveralDirs && !usesKraft(now))
       state.kept = await world.change.platform.moveAside({ name: member, uid }, entries, signal)
     },
-    expect: (now) => now,
+    expect: withMovedDirsBlank,
     // No survey shows the files. A resumed run reads them again, and moves what is left.
     done: (now, { member }) => {
       if (state.kept === null) return { state: 'not-started', detail: `${member} may still have damaged files` }

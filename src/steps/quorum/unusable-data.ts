@@ -12,7 +12,7 @@ import {
   type WriteStepSpec,
 } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
@@ -20,7 +20,7 @@ import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
-import type { LogSignal } from '../../model/node.ts'
+import { type LogSignal, filterNodesByRole } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -52,6 +52,9 @@ import {
   waitForQuorumNode,
 } from './repair-node.ts'
 import { resolveRunningNode, SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
+import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
+import { findLoggedDamage } from '../../judgement/survey-views.ts'
+import { countMajority } from '../../model/quorum.ts'
 
 interface CorruptDataTarget extends QuorumGuardTarget {
   readonly line: string
@@ -102,6 +105,20 @@ const isElectionOver = (now: Survey): boolean => {
   )
 }
 
+/** Other servers may have the same fault. */
+const explainUnreadableMajority = (now: Survey, blocked: string): StepResolution<never> => {
+  const missing = findMissingSnapshots(now)
+  if (missing !== null) return { blocked: missing.because, hint: missing.advice }
+  const servers = filterNodesByRole(now.members, 'zookeeper')
+  const damaged = servers.filter(({ signals }) => findLoggedDamage(now, valueOr(signals, [])) !== null)
+  const repair =
+    servers.length - damaged.length >= countMajority(servers.length)
+      ? 'bring back another node of the quorum first, then resume'
+      : `copy version-2 of ${joinTruncated(listNames(damaged))}, then repair the file that the log of each names ` +
+        `(zkTxnLogToolkit.sh -r repairs a transaction log). Then run ${kdr('recover', 'zookeeper')}`
+  return { blocked, hint: repair }
+}
+
 const resolveExitCause = async (
   world: ReadWorld,
   nodeInputs: QuorumNodeInputs,
@@ -129,11 +146,7 @@ const resolveExitCause = async (
       hint: `repair the cause that its log shows (${logs}), then resume`,
     }
   const refused = quorumWithoutNodeGuard.check(now, target)
-  if (refused !== null)
-    return {
-      blocked: `${member} cannot read its data (${line}), and ${refused.because}`,
-      hint: 'bring back another node of the quorum first, then resume',
-    }
+  if (refused !== null) return explainUnreadableMajority(await world.survey([...QUORUM_ASPECTS, 'signals']), `${member} cannot read its data (${line}), and ${refused.because}`)
   const paths = observed.node.volumes.map(({ path }) => `${path}/version-2`)
   if (observed.node.revives === 'always' && observed.uid !== null)
     return {

@@ -88,6 +88,9 @@ export const errorCode = (error: unknown): string | undefined =>
 export const hasCode = (error: unknown, ...codes: readonly (ErrorCode | ForeignErrorCode)[]): boolean =>
   codes.some((code) => code === errorCode(error))
 
+/** Kafka has refused a request for lack of an ACL. */
+export const isAuthorizationError = (error: unknown): boolean => /^kafka-.+-authorization-failed$/.test(errorCode(error) ?? '')
+
 /**
  * For `catch`: gives `fallback` after an error with one of these codes, and throws any other again.
  * `read().catch(onCode(null, 'ENOENT'))`

@@ -69,6 +69,8 @@ export interface CanaryResult {
   readonly ledBy: readonly number[]
   readonly lost: number
   readonly problem: string | null
+  /** The problem is an ACL that kdr lacks. */
+  readonly denied?: true
   /** How often records were sent, because all came back, but late. The other values are those of the last time. */
   readonly rounds?: number
   /** Some acknowledged records were missing after a round, so kdr waited once more. */

@@ -256,9 +256,8 @@ export const LIST_OFFSETS_CHUNK_SIZE = 5000
 /** An error code of Kafka is an answer of the broker. */
 const KAFKA_ERROR_PATTERN = /^[A-Z][A-Z_\d]+$/
 
-/** A reason from Metadata means that kdr did not ask the broker. */
 const isUnanswered = (offset: Known<bigint>): boolean =>
-  !offset.known && offset.by !== 'Metadata' && !KAFKA_ERROR_PATTERN.test(offset.why)
+  !offset.known && offset.code !== 'not-asked' && !KAFKA_ERROR_PATTERN.test(offset.why)
 
 /** The leaders that were silent for all their partitions, with the reason. */
 const findSilentLeaders = (

@@ -20,6 +20,7 @@ import { composeRun, findEffectsWithoutIntent, openSimulation } from './harness.
 import { exportManifestFile, openWithSchemas } from './registry-setup.ts'
 import { produceSampleRecords, signal } from './restore-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
+import { kafkaResponseError } from '../../src/adapters/kafka/protocol/error-codes.ts'
 
 const OPTIONS: VerifyOptions = {
   parts: ['system', 'application', 'performance'],
@@ -223,7 +224,7 @@ describe('kdr verify', () => {
 
   it('does not take a missing permission for a broken broker', async () => {
     const createTopic = async () =>
-      Promise.reject(new Error('topic __kdr_canary_x was not created: TOPIC_AUTHORIZATION_FAILED'))
+      Promise.reject(kafkaResponseError('topic __kdr_canary_x was not created', 29))
     const simulation = await stage()
     const { having, detailOf } = await verify(simulation, {
       write: { probe: { ...simulation.write.probe, createTopic } },

@@ -122,6 +122,8 @@ export const captureClusterMetadata = async (
   incomplete: string[],
   signal: AbortSignal,
   excluded: readonly TopicMetadata[] = [],
+  /** Gets the problems of ACLs, quotas and users instead. */
+  accessProblems = incomplete,
 ) => {
   const { backup } = ports
   const asUnknown = (by: string) => unlessAborted(signal, (error) => unknown(errorMessage(error), by))
@@ -136,17 +138,17 @@ export const captureClusterMetadata = async (
     backup.clientSettings([], signal).catch(asUnknown('DescribeConfigs')),
     backup.delegationTokens(signal).catch(asUnknown('DescribeDelegationToken')),
   ])
-  const valuesOrReport = <T>(what: string, read: Known<readonly T[]>): readonly T[] => {
-    if (!read.known) incomplete.push(`kdr could not read ${what}: ${read.why}`)
+  const valuesOrReport = <T>(what: string, read: Known<readonly T[]>, problems = incomplete): readonly T[] => {
+    if (!read.known) problems.push(`kdr could not read ${what}: ${read.why}`)
     return valueOr(read, [])
   }
   const describe = (topic: TopicMetadata) => toTopicBackup(topic, overrides.get(topic.name), incomplete)
   const [described, excludedTopics] = [topics.map(describe), excluded.map(describe)]
   return {
     topics: described,
-    acls: omitFenceAcls(valuesOrReport('ACLs', acls)),
-    quotas: valuesOrReport('quotas', quotas),
-    scramUsers: valuesOrReport('SCRAM users', users),
+    acls: omitFenceAcls(valuesOrReport('ACLs', acls, accessProblems)),
+    quotas: valuesOrReport('quotas', quotas, accessProblems),
+    scramUsers: valuesOrReport('SCRAM users', users, accessProblems),
     brokerSettings: valuesOrReport('the settings of the brokers', settings),
     schemas,
     ...omitUndefined({

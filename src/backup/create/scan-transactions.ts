@@ -1,6 +1,6 @@
 // Follows the end of one log while kdr looks for a cut: its high watermark in each round, and the transactions and
 // offset commits that were written meanwhile. It keeps no records.
-import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
+import { errorMessage, KdrError, onKdrError, isAuthorizationError } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, type BatchView } from '../../model/batches/batch.ts'
 import { isAbortMarker } from '../../model/batches/read-committed.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
@@ -38,6 +38,8 @@ export class PartitionTransactionScan implements TopicPartition {
   leaderEpoch = -1
   /** Why kdr could not read up to the last high watermark; null if it could. */
   problem: string | null = null
+  /** With `problem`: kdr lacks the ACL to read this log. */
+  isDenied = false
   #position: bigint
   readonly #samples: { readonly round: number; readonly end: bigint }[]
   readonly #open = new Map<bigint, GrowingPart>()
@@ -81,6 +83,7 @@ export class PartitionTransactionScan implements TopicPartition {
       while (this.unread > 0n) await this.#fetch(context)
     } catch (error) {
       this.problem = onKdrError(context.signal, errorMessage)(error)
+      this.isDenied ||= isAuthorizationError(error)
       return
     }
     for (const part of this.#open.values()) part.ended = { after: this.#last.round, by: Number.POSITIVE_INFINITY }
@@ -93,6 +96,7 @@ export class PartitionTransactionScan implements TopicPartition {
     const options = { maxBytes: SCAN_FETCH_BYTES, rack: null, uncommitted: true }
     const fetch = await backup.fetchRaw(this, from, options, signal)
     try {
+      this.isDenied = fetch.error === 'TOPIC_AUTHORIZATION_FAILED'
       if (fetch.error !== null) throw fail(`the leader answered ${fetch.error}`)
       budget.bytes -= fetch.batches.length
       const { valid, damage } = validateFetchedBatches(fetch.batches, from, fetch.highWatermark)

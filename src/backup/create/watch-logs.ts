@@ -190,7 +190,7 @@ export class LogEndWatcher {
       const silent = round < this.#lastFullRound ? 'its leader did not answer' : null
       const why = this.#ignored.get(index) ?? this.scans.get(index)?.problem ?? silent
       if (why === null) continue
-      const transient = !this.#ignored.has(index) && this.#budget.bytes > 0 && !why.includes('AUTHORIZATION_FAILED')
+      const transient = !this.#ignored.has(index) && this.#budget.bytes > 0 && this.scans.get(index)?.isDenied !== true
       yield { ...(this.#partitions[index] as TopicPartition), why, transient }
     }
   }

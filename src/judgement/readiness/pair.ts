@@ -50,7 +50,7 @@ const checkLag = ({ pair, source, target, record, lag, topics }: PairFacts): Rea
   const lacking = `${target} lacks records older than ${formatDuration(limit)} of ${listSome(stalled)}`
   if (stalled.length > 0) return failReadiness(`${lag.known ? 'heartbeats cross, but ' : ''}${lacking}`, MIRROR_LOG_FIX)
   // Without a topic of heartbeats the records tell. With a wrong clock, neither does.
-  if (!lag.known && (compared === 0 || lag.by !== 'Metadata'))
+  if (!lag.known && (compared === 0 || lag.code !== 'no-topic'))
     return unknownReadiness(`the lag is not known: ${lag.why}`, HEARTBEATS_FIX)
   return passReadiness(lag.known ? toEvidence(1, 'heartbeat') : toEvidence(compared, 'partition'), text)
 }

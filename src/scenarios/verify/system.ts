@@ -75,8 +75,8 @@ const withUnknownReason = (check: HealthCheck, why: string | undefined): HealthC
   check.result === 'UNKNOWN' && why !== undefined ? { ...check, detail: `not known: ${why}` } : check
 
 /** Without the permission to write, kdr has tested nothing: the brokers may be well. */
-const downgradeIfUnauthorized = (check: HealthCheck): HealthCheck =>
-  check.result === 'FAIL' && /AUTHORIZATION_FAILED/.test(check.detail)
+const downgradeIfUnauthorized = ({ canary }: Survey, check: HealthCheck): HealthCheck =>
+  check.id === 'canary' && check.result === 'FAIL' && canary.known && canary.value.denied === true
     ? { ...check, result: 'UNKNOWN', detail: `not known: ${check.detail}` }
     : check
 
@@ -173,7 +173,7 @@ const checkSystem = (
     check.id.startsWith('canary')
       ? withLeftoverNote(
           now,
-          downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, probeFailures.get('canary')))),
+          downgradeIfUnauthorized(now, requireEveryBroker(now, withUnknownReason(check, probeFailures.get('canary')))),
         )
       : requireEveryVoter(now, check),
   )

@@ -4,7 +4,7 @@
 // An acknowledged record counts as lost only if it is still missing after one more round.
 import { compact, sumBy } from '../../collections.ts'
 import { type ActWorld, act, type Step } from '../../engine/step.ts'
-import { errorMessage, hasCode } from '../../errors.ts'
+import { errorMessage, hasCode, isAuthorizationError } from '../../errors.ts'
 import { type HealthThresholds, joinTruncated } from '../../judgement/findings.ts'
 import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
 import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
@@ -83,6 +83,13 @@ class CanaryProgress {
   }
 }
 
+type CanaryProblem = Pick<CanaryResult, 'problem' | 'denied'>
+
+const toProblem = (error: unknown, prefix = ''): CanaryProblem => ({
+  problem: `${prefix}${errorMessage(error)}`,
+  ...(isAuthorizationError(error) && { denied: true }),
+})
+
 /** Records that the last round still waited for count as records of this one. */
 const sendRound = async (
   world: ActWorld,
@@ -93,14 +100,14 @@ const sendRound = async (
   const sent = assignments.length * RECORDS_PER_PARTITION + countPending(pending)
   const progress = new CanaryProgress(world, sent)
   const latencies: Millis[] = []
-  let problem: string | null = null
+  let failure: CanaryProblem = { problem: null }
   const receivedCounts = await mapConcurrently(
     [...pending.entries()],
     PARALLEL_PARTITIONS,
     ([partition, partitionPending]) =>
       roundTripPartition(world, { topic, partition }, partitionPending, latencies, progress, signal).catch(
         (error: unknown) => {
-          problem ??= errorMessage(error)
+          if (failure.problem === null) failure = toProblem(error)
           return 0
         },
       ),
@@ -112,7 +119,7 @@ const sendRound = async (
       receivedCounts[partition] !== 0 && pending[partition]?.ids.size === 0 ? [leader] : [],
     ),
     p99: Math.round(computeP99(latencies)),
-    problem,
+    ...failure,
   }
 }
 
@@ -193,7 +200,7 @@ const runCanary = async (
 ): Promise<CanaryResult> => {
   const { topic, assignments } = target
   const pending = assignments.map((): PendingCanaryRecords => ({ ids: new Set(), from: null }))
-  let round: Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99' | 'problem'> = {
+  let round: Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99'> & CanaryProblem = {
     sent: assignments.length * RECORDS_PER_PARTITION,
     received: 0,
     ledBy: [],
@@ -222,11 +229,11 @@ const runCanary = async (
     placed = await readPlacement(world, target, signal)
     await poll(world.clock, sendNextRound, { until: (isLast) => isLast, every: RETRY_INTERVAL_MS, signal })
   } catch (error) {
-    round = { ...round, problem: errorMessage(error) }
+    round = { ...round, ...toProblem(error) }
   } finally {
     await world.change.probe.deleteTopic(topic, signal).catch((error: unknown) => {
       left = isDeletionDisabled(error)
-      if (!left) round = { ...round, problem: round.problem ?? `${topic} could not be deleted: ${errorMessage(error)}` }
+      if (!left && round.problem === null) round = { ...round, ...toProblem(error, `${topic} could not be deleted: `) }
     })
   }
   return {

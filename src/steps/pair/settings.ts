@@ -66,8 +66,10 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   const metadata = await captureClusterMetadata(
     { ...source.ports, schemas: async () => null },
     topics,
-    incomplete,
+    [],
     signal,
+    [],
+    incomplete,
   )
   const schemas = await readSchemaRecords(source.ports, move.source.schemasTopic, signal).catch(
     unlessAborted(signal, (error) => void incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)),
@@ -80,13 +82,12 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
         (error) => void incomplete.push(`kdr could not read the consumer groups: ${errorMessage(error)}`),
       ),
     )
-  const relevant = incomplete.filter((text) => /ACLs|quotas|SCRAM|schemas|consumer groups/.test(text))
   return {
     metadata,
     commits: { groups: groups ?? [], at: groups === undefined ? 0 : Number.POSITIVE_INFINITY },
     schemas: schemas ?? [],
     origin: source.cluster,
-    incomplete: relevant,
+    incomplete,
   }
 }
 

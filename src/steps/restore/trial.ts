@@ -10,7 +10,7 @@ import {
 } from '../../backup/restore/topic-configs.ts'
 import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { act, type Step } from '../../engine/step.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { errorMessage, unlessAborted, hasCode } from '../../errors.ts'
 import { encodeBatches } from '../../model/batches/records.ts'
 import { buildFillerBatch, patchForProduce } from '../../model/batches/rewrite.ts'
 import { RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
@@ -219,7 +219,7 @@ class TrialTopic {
     return this.#world.change.restore.deleteRecords(rows, this.#signal).then(
       () => null,
       (error: unknown) => {
-        if (!/POLICY_VIOLATION|INVALID_REQUEST|UNSUPPORTED_VERSION/.test(errorMessage(error))) throw error
+        if (!hasCode(error, 'kafka-policy-violation', 'kafka-invalid-request', 'kafka-unsupported-version')) throw error
         return 'this cluster refuses DeleteRecords'
       },
     )

@@ -3,7 +3,7 @@
 import { compact, isPlainObject, parseJsonObject } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, unknown, valueOr, unknownBecause } from '../../model/known.ts'
 import {
   type MirrorConnectorConfig,
   type MirrorRoute,
@@ -104,7 +104,7 @@ export const readMirroredHeartbeat = (
   const at = { topic: toTargetTopic(route, 'heartbeats'), partition: 0 }
   const read = async (): Promise<Known<Instant>> => {
     if ((await target.backup.topics([at.topic], signal)).topics.length === 0)
-      return unknown(`there is no topic ${at.topic}, so no heartbeat has been mirrored`, 'Metadata')
+      return unknownBecause('no-topic', `there is no topic ${at.topic}, so no heartbeat has been mirrored`, 'Metadata')
     const log = requireMirrorLog(await describeMirrorLogs(target, [at], signal), at)
     const records = await readRecordsBefore(target, log, log.end, ({ length }) => length > 0, signal)
     const time = decodeEach(records, decodeHeartbeat).at(-1)

@@ -1,5 +1,5 @@
 // Offsets by isolation and replica, and end offsets of leader epochs. Each request goes to the broker that knows them.
-import { known, unknown } from '../../../model/known.ts'
+import { known, unknown, unknownBecause } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { EpochEndResult, OffsetQuery, OffsetResult, TopicPartition } from '../../../ports/kafka.ts'
 import type { Millis } from '../../../units.ts'
@@ -116,6 +116,7 @@ const searchLeaderlessLatest = async (
       byName.get(formatPartition(row)) ?? {
         why: 'not read: before Kafka 3.0, kdr asks only for partitions without a leader',
         by: 'Metadata',
+        code: 'not-asked',
       },
   )
 }
@@ -167,7 +168,11 @@ export const listPartitionOffsets = async (
         )
   return results.map((result, at) => {
     const { topic, partition } = partitions[at] as TopicPartition
-    if ('why' in result) return { topic, partition, offset: unknown(result.why, result.by), leaderEpoch: null }
+    if ('why' in result) {
+      const { why, by, code } = result
+      const offset = code === 'not-asked' ? unknownBecause(code, why, by) : unknown(why, by)
+      return { topic, partition, offset, leaderEpoch: null }
+    }
     const { error, offset, leaderEpoch, timestamp } = result.answer
     if (error !== 0)
       return { topic, partition, offset: unknown(getKafkaErrorName(error), result.by), leaderEpoch: null }

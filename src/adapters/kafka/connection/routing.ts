@@ -109,7 +109,7 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   const sources = new Map(groups.map(([endpoint]) => [endpoint, `${message.name} from ${endpoint}`]))
   return rows.map((_, at) => {
     const route = routes[at] ?? { why: 'no broker to ask' }
-    if ('why' in route) return { why: route.why, by: 'Metadata' }
+    if ('why' in route) return { why: route.why, by: 'Metadata', code: 'not-asked' }
     const [answer, by] = [answers[at], sources.get(route.endpoint) as string]
     return answer === undefined
       ? { why: 'the answer lacks the partition', ...failures.get(route.endpoint), by }

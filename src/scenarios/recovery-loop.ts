@@ -1,7 +1,7 @@
 // The loop of `kdr recover` without a scenario: diagnose, run the recovery that fits, diagnose again. It changes nothing
 // itself. Each run has its own questions, guards and journal.
 
-import { sumBy } from '../collections.ts'
+import { sumBy, compact } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
@@ -11,6 +11,7 @@ import type { Diagnosis, Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
 import { SCENARIOS } from './index.ts'
+import { omitFlags } from '../model/kdr-command.ts'
 
 export interface DiagnosedState {
   readonly survey: Survey
@@ -163,6 +164,16 @@ const isRepetition = ({ scenario, broker, resume }: RecoveryRequest, earlier: Re
     ? earlier.request.resume === null && earlier.request.scenario === scenario && earlier.request.broker === broker
     : resume === findRunEnd(earlier)?.run
 
+/** A run has read disks that the diagnosis has not. Any further flag, as --gone, is a person's decision. */
+const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequest | null => {
+  const words = (attempt && findRunEnd(attempt)?.advice?.command?.words) ?? []
+  const [command, name, ...more] = omitFlags(words, ['--cluster', '--broker'])
+  const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((each) => each === name))
+  const broker = words.includes('--broker') ? Number(readFlag(words, '--broker')) : null
+  const isPlain = command === 'recover' && more.length === 0 && !Number.isNaN(broker)
+  return isPlain && scenario !== undefined && !scenario.rebuilds ? { scenario: scenario.id, broker, resume: null } : null
+}
+
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
 
 const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): ExitName => {
@@ -184,11 +195,13 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     const state = await (deps.isDryRun ? deps.diagnose() : diagnoseSettled(deps))
     const finish = (end: RecoveryEnd) => ({ end, exit: decideExit(end, attempts), state, attempts })
     const chosen = chooseRecovery(state, deps.takeOver)
-    const request = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
-    if (typeof request === 'string') return finish(request)
+    const diagnosed = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
+    if (typeof diagnosed === 'string') return finish(diagnosed)
     const stateKey = computeStateKey(state)
-    const isRepeated = attempts.some((each) => each.stateKey === stateKey && isRepetition(request, each))
-    if (isRepeated || attempts.length === MAX_RUNS) return finish('no-progress')
+    const request = compact([diagnosed, chosen !== 'healthy' && findAdvisedRecovery(attempts.at(-1))]).find(
+      (candidate) => !attempts.some((each) => each.stateKey === stateKey && isRepetition(candidate, each)),
+    )
+    if (request === undefined || attempts.length === MAX_RUNS) return finish('no-progress')
     const attempt = { request, stateKey, ...(await deps.run(request, state)) }
     attempts.push(attempt)
     if (deps.isDryRun) return { ...finish('dry-run'), exit: attempt.exit }

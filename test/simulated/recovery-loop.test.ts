@@ -8,6 +8,9 @@ import { seconds } from '../../src/units.ts'
 import { composeRealRun, makeGrantApprover, openSimulation } from './harness.ts'
 import { recoverAlone } from './recover-alone.ts'
 import type { Simulation } from './simulation.ts'
+import { kdr } from '../../src/model/kdr-command.ts'
+import { inspect } from '../../src/engine/step.ts'
+import { singleBrokerRunbook } from '../helpers/runbooks.ts'
 
 const NO_ABORT = new AbortController().signal
 
@@ -118,4 +121,21 @@ it('leaves a cluster alone on which a run works', async () => {
   }
   await recover(simulation, { approver: { ask } })
   expect(seen).toEqual([{ end: 'locked', exit: 'locked', runs: [] }])
+})
+
+it.each([
+  [kdr('recover', 'quorum'), ['single-broker', 'zookeeper']],
+  [kdr('recover', 'multi-broker', '--gone', 2), ['single-broker']],
+  [kdr('recover', 'complete-loss'), ['single-broker']],
+])('follows the advice of a run that has refused, if it needs no decision (%#)', async (hint, runs) => {
+  const refuse = inspect({
+    id: 'refuse',
+    title: 'Refuse',
+    why: 'A test.',
+    budget: { expected: 1, deadline: seconds(1) },
+    resolve: async () => ({ blocked: 'no', hint }),
+    summary: () => '',
+  })
+  const scenario = { ...singleBrokerRunbook, steps: () => [refuse] }
+  expect(await recover(await openBroken('kill-broker'), { scenario })).toMatchObject({ end: 'no-progress', runs })
 })

@@ -146,7 +146,7 @@ const printEnding = (
         describeState(state),
         'Next: find the cause in the log of that node: it has failed again after its recovery',
       )
-    else print(...formatRunEnding(finished, findRunStart(last)))
+    else printLines(terminal, formatRunEnding(finished, findRunStart(last), terminal))
   else if (last === undefined || (end !== 'healthy' && end !== 'dry-run'))
     printLines(terminal, formatDiagnosis(state.view, style, terminal))
 }

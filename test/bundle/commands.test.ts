@@ -3,7 +3,7 @@
 // it.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { writeDockerLab } from '../../src/lab/docker/lab-file.ts'
@@ -155,6 +155,9 @@ const envOf = (line: string): Readonly<Record<string, string>> => {
   return line.endsWith('--workers 1') ? { KDR_JOB: 'job', JOB_COMPLETION_INDEX: '0' } : {}
 }
 
+/** What the mark of a command that was never spelt becomes in UTF-8, JSON and YAML. */
+const LEAKED_MARK_PATTERN = /(?:\ufffd|\\udbf[01])kdr /i
+
 it.each(COMMANDS)('kdr %s', async (line, code, words) => {
   const ran = await binary.run(line, envOf(line))
   const text = `${ran.out}${ran.err}`.replaceAll(/\s+/g, ' ')
@@ -163,6 +166,15 @@ it.each(COMMANDS)('kdr %s', async (line, code, words) => {
   // kdr reports what an adapter throws as something that it could not see, so the exit code alone does not show a
   // broken import.
   expect(text).not.toMatch(/is not a (?:function|constructor)|Cannot read properties|is not defined|a bug in kdr/)
+  expect(text).not.toMatch(LEAKED_MARK_PATTERN)
+})
+
+it('has spelt every command in the files that these have written', () => {
+  const texts = readdirSync(home, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => ({ name, text: readFileSync(join(parentPath, name), 'utf8') }))
+  expect(texts.map(({ name }) => name)).toContain('journal.ndjson')
+  expect(texts.flatMap(({ name, text }) => (LEAKED_MARK_PATTERN.test(text) ? name : []))).toEqual([])
 })
 
 it('kdr readiness --serve', async () => {

@@ -89,7 +89,8 @@ export const hasCode = (error: unknown, ...codes: readonly (ErrorCode | ForeignE
   codes.some((code) => code === errorCode(error))
 
 /** Kafka has refused a request for lack of an ACL. */
-export const isAuthorizationError = (error: unknown): boolean => /^kafka-.+-authorization-failed$/.test(errorCode(error) ?? '')
+export const isAuthorizationError = (error: unknown): boolean =>
+  /^kafka-.+-authorization-failed$/.test(errorCode(error) ?? '')
 
 /**
  * For `catch`: gives `fallback` after an error with one of these codes, and throws any other again.

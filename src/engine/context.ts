@@ -265,7 +265,12 @@ export class RunContext {
   /** Why the loss of this run can no longer be measured; null: it can. */
   unprovenReason: string | null = null
   /** The failure of the current step; null: it has not failed, or was tried again. */
-  failure: { readonly key: string; readonly kind: string; readonly isSecondFailure: boolean; readonly repair: string | null } | null = null
+  failure: {
+    readonly key: string
+    readonly kind: string
+    readonly isSecondFailure: boolean
+    readonly repair: string | null
+  } | null = null
   readonly gates: Gate[] = []
   readonly samples: ClusterSampler
   /** Skipped steps that have not run since, with the reason, by key. */

@@ -11,7 +11,7 @@ import { formatDuration, type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { TransientEntry } from './events.ts'
 import { encodeJournalValue } from './journal-values.ts'
-import { SecondFailure, StepFailure, RepairNeeded } from './outcome.ts'
+import { RepairNeeded, SecondFailure, StepFailure } from './outcome.ts'
 import { isWriteStep, type Step, type StepProgress } from './step.ts'
 import { checkProofValidity, publishDecision } from './step-migration.ts'
 import { computeStepTimeout, createProgressDetector, hasProgressMeasure } from './timeouts.ts'
@@ -34,7 +34,11 @@ interface StepWaitRequest {
 
 type StepWaitResult =
   | { readonly result: 'done'; readonly detail: string; readonly survey: Survey }
-  | { readonly result: 'failed' | 'deadline' | 'unknown' | 'second-failure'; readonly why: string; readonly repair?: string }
+  | {
+      readonly result: 'failed' | 'deadline' | 'unknown' | 'second-failure'
+      readonly why: string
+      readonly repair?: string
+    }
 
 /** A partial survey does not show everything. */
 const FULL_SURVEY_INTERVAL_MS = seconds(15)
@@ -72,7 +76,11 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
     const elapsed = clock.monotonic() - start
     if (progress.state === 'done') return { result: 'done', detail: progress.detail, survey }
     if (progress.fatalReason !== undefined)
-      return { result: progress.secondFailure ? 'second-failure' : 'failed', why: progress.fatalReason, ...(progress.repair && { repair: progress.repair }) }
+      return {
+        result: progress.secondFailure ? 'second-failure' : 'failed',
+        why: progress.fatalReason,
+        ...(progress.repair && { repair: progress.repair }),
+      }
     if (hasAdvanced(progress)) limit = elapsed + deadline
     if (progress.detail !== shown.detail || elapsed - shown.at >= request.heartbeat) {
       request.show(progress, elapsed, estimate(progress, clock.monotonic()), limit)
@@ -211,7 +219,8 @@ export const settleStep = async (
     },
   })
   if (result.result === 'second-failure') throw new SecondFailure(result.why)
-  if (result.result === 'failed' && result.repair !== undefined) throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
+  if (result.result === 'failed' && result.repair !== undefined)
+    throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
   if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
   const loss = step.loss?.(result.survey, target)
   if (loss !== undefined) context.lost = loss

@@ -16,7 +16,7 @@ import {
   listFileDamages,
   type MoveCondition,
 } from '../model/damaged-files/table.ts'
-import { METADATA_LOG_DIR, lacksIdentity, OLD_DISK_PREFIX } from '../model/disks.ts'
+import { lacksIdentity, METADATA_LOG_DIR, OLD_DISK_PREFIX } from '../model/disks.ts'
 import { isKnownAs, listKnownValues, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
 import {
@@ -27,13 +27,13 @@ import {
   type QuorumVoter,
 } from '../model/quorum.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
+import { isLocalPlatform } from './brokers/failure-rules.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from './findings.ts'
 import { hasQuorumGuard } from './guards/start-stop.ts'
 import { buildRunningIsrLookup } from './loss/compare-replicas.ts'
 import { isTopicTiered } from './loss/tiering.ts'
 import { usesKraft } from './quorum/identity.ts'
 import { getKraftView, hasDied, listBrokersOnNodes, listDamageLines } from './survey-views.ts'
-import { isLocalPlatform } from './brokers/failure-rules.ts'
 
 /** One damage on the disks of a node. Journals store it. */
 export interface DamageFinding {
@@ -196,7 +196,10 @@ const createReplicaCheck = (now: Survey, { name, id }: ClusterNode): ((partition
 }
 
 /** One that will stay comes first. */
-const findReplicaObstacle = (partitions: readonly string[], check: (partition: string) => MoveObstacle | null): MoveObstacle | null => {
+const findReplicaObstacle = (
+  partitions: readonly string[],
+  check: (partition: string) => MoveObstacle | null,
+): MoveObstacle | null => {
   const all = partitions.flatMap((name) => {
     const obstacle = check(name)
     return obstacle === null ? [] : { ...obstacle, because: `${obstacle.because} (${name})` }

@@ -215,7 +215,9 @@ export const joinTextParts = (parts: readonly TextPart[]): string =>
 /** A text, or every text of a plain value, with shell lines for its commands. Do this before it is escaped or cut. */
 export const spellCommands = <T>(value: T, selection?: CommandSelection): T => {
   if (typeof value === 'string')
-    return stripCommandMarks(value.replace(MARKED_PATTERN, (marked) => spellCommand(decodeCommand(marked), selection))) as T
+    return stripCommandMarks(
+      value.replace(MARKED_PATTERN, (marked) => spellCommand(decodeCommand(marked), selection)),
+    ) as T
   if (Array.isArray(value)) return value.map((item) => spellCommands(item, selection)) as T
   if (!isPlainObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return value
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, spellCommands(item, selection)])) as T

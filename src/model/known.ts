@@ -8,7 +8,15 @@ import { errorMessage, hasCode } from '../errors.ts'
 export type ValueSource = string
 
 /** The reasons for an unknown value that code tells apart. `why` is only for people. */
-export type UnknownCode = 'no-identity' | 'no-quorum-leader' | 'no-topic' | 'not-asked' | 'not-mounted' | 'not-offered' | 'refused' | 'timeout'
+export type UnknownCode =
+  | 'no-identity'
+  | 'no-quorum-leader'
+  | 'no-topic'
+  | 'not-asked'
+  | 'not-mounted'
+  | 'not-offered'
+  | 'refused'
+  | 'timeout'
 
 export type Known<T> =
   | { readonly known: true; readonly value: T; readonly by: ValueSource }

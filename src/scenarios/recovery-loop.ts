@@ -1,17 +1,17 @@
 // The loop of `kdr recover` without a scenario: diagnose, run the recovery that fits, diagnose again. It changes nothing
 // itself. Each run has its own questions, guards and journal.
 
-import { sumBy, compact } from '../collections.ts'
+import { compact, sumBy } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
+import { omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
 import type { Diagnosis, Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
 import { SCENARIOS } from './index.ts'
-import { omitFlags } from '../model/kdr-command.ts'
 
 export interface DiagnosedState {
   readonly survey: Survey
@@ -171,7 +171,9 @@ const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequ
   const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((each) => each === name))
   const broker = words.includes('--broker') ? Number(readFlag(words, '--broker')) : null
   const isPlain = command === 'recover' && more.length === 0 && !Number.isNaN(broker)
-  return isPlain && scenario !== undefined && !scenario.rebuilds ? { scenario: scenario.id, broker, resume: null } : null
+  return isPlain && scenario !== undefined && !scenario.rebuilds
+    ? { scenario: scenario.id, broker, resume: null }
+    : null
 }
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }

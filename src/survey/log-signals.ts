@@ -179,7 +179,8 @@ const SERVING_TAIL_LINES = 3000
 
 const OUT_OF_FILES = { isOutOfFiles: true } as const
 
-const isExitedController = (node: ClusterNode): boolean => node.roles.includes('controller') && isNodeDown(node)
+const isExitedVoter = (node: ClusterNode): boolean =>
+  node.roles.some((role) => role === 'controller' || role === 'zookeeper') && isNodeDown(node)
 
 /**
  * The logs of brokers that are certainly up are read only for `all-signals`, and for stalled ones: those have replicas
@@ -205,7 +206,7 @@ export const readLogSignals = async (
     const kept = wants('signals', 'all-signals')
       ? node
       : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
-    if (!node.roles.includes('broker') && !isExitedController(node) && node.rollout === undefined) return kept
+    if (!node.roles.includes('broker') && !isExitedVoter(node) && node.rollout === undefined) return kept
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) return { ...kept, ...(findPrevious(node)?.isOutOfFiles && OUT_OF_FILES) }

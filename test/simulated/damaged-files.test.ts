@@ -6,20 +6,20 @@ import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { findDamagedFiles, listHeldFindings } from '../../src/judgement/damaged-files.ts'
-import { mapKnown, unknown, known } from '../../src/model/known.ts'
-import { type ClusterNode, type TargetIdentity } from '../../src/model/node.ts'
+import { classifyKafkaDirs } from '../../src/model/disks.ts'
+import { known, mapKnown, unknown } from '../../src/model/known.ts'
+import type { ClusterNode, TargetIdentity } from '../../src/model/node.ts'
 import { findNodeByName, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { withVolumesChanged } from '../../src/steps/nodes.ts'
+import { parseLogSignals } from '../../src/survey/log-signals.ts'
+import { projectNode } from '../../src/survey/projection.ts'
 import { minutes } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
 import { type ComposedRun, composeRun, makeGrantApprover, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
-import { classifyKafkaDirs } from '../../src/model/disks.ts'
-import { parseLogSignals } from '../../src/survey/log-signals.ts'
-import { withVolumesChanged } from '../../src/steps/nodes.ts'
-import { projectNode } from '../../src/survey/projection.ts'
 
 const NO_ABORT = new AbortController().signal
 const ALL: readonly SimFileDamage[] = ['snapshot', 'quorum-state', 'checkpoint', 'epochs', 'topic-id', 'foreign-folder']
@@ -161,16 +161,24 @@ describe('the last copy', () => {
 
 describe('a log directory with data, but without meta.properties', () => {
   /** Until kdr has emptied the disk. */
-  const composeUnmarkedRun = async (replicas: readonly number[], platform: TargetIdentity['platform'] = 'simulated') => {
-    const simulation = openSimulation({ mode: 'kraft' })
-    await simulation.write.probe.createTopic('extra', [replicas], {}, NO_ABORT)
+  const composeUnmarkedRun = async (
+    replicas: readonly number[],
+    platform: TargetIdentity['platform'] = 'simulated',
+  ) => {
+    const simulation = openSimulation({
+      mode: 'kraft',
+      topics: [{ name: 'extra', partitions: 1, assignments: [replicas] }],
+    })
     const node = getSimNode(simulation.state, 'kafka3')
     await simulation.faults.inject('kill-broker', { broker: 3 }, NO_ABORT)
     await simulation.clock.sleep(minutes(1))
     const { deps } = composeRun(simulation)
     const listing = { path: '', names: ['extra-0'], own: true }
     const [status] = classifyKafkaDirs({ roles: ['broker'], metadataDir: null }, [listing], 'test')
-    const signals = known(parseLogSignals(['java.lang.RuntimeException: No readable meta.properties files found.']), 'test')
+    const signals = known(
+      parseLogSignals(['java.lang.RuntimeException: No readable meta.properties files found.']),
+      'test',
+    )
     const observe: typeof deps.observe = async (...asked) => {
       const now = await deps.observe(...asked)
       if (listEffects(simulation, 'move-aside').length > 0) return now
@@ -181,7 +189,7 @@ describe('a log directory with data, but without meta.properties', () => {
   }
 
   it('is moved aside before the first start, and the broker copies its replicas', async () => {
-    const { simulation, deps } = await composeUnmarkedRun([3, 1, 2])
+    const { deps } = await composeUnmarkedRun([3, 1, 2])
     const { exit, why, gates } = await executeRun(deps)
     expect(exit, why).toBe('ok')
     expect(gates.flatMap(({ text }) => text).join()).toMatch(/meta.properties is missing.*on a BLANK disk/)

@@ -76,7 +76,8 @@ const listLayoutProblems = (view: DiagnosisView, lines: readonly string[], maxRo
     isRoomy && lines.some((line) => line.endsWith('…')) && 'a text is cut',
     lines.at(-1)?.startsWith('Next: ') !== true && 'Next: is not last',
     countLabel(lines, 'Do not:') > 3 && 'more than three warnings',
-    lines.filter((line) => /^.{9}kdr recover/.test(line)).length > 1 && 'competing repairs',
+    // A repair by hand may have a command for each of its cases.
+    view.command !== null && lines.filter((line) => /^.{9}kdr recover/.test(line)).length > 1 && 'competing repairs',
     /\b1 (?:brokers|partitions|instances|voters)\b|undefined/.test(lines.join(' ')) && 'an odd sentence',
   ])
 }

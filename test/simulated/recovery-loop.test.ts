@@ -2,15 +2,15 @@
 import { expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { inspect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
+import { kdr } from '../../src/model/kdr-command.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { seconds } from '../../src/units.ts'
+import { singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRealRun, makeGrantApprover, openSimulation } from './harness.ts'
 import { recoverAlone } from './recover-alone.ts'
 import type { Simulation } from './simulation.ts'
-import { kdr } from '../../src/model/kdr-command.ts'
-import { inspect } from '../../src/engine/step.ts'
-import { singleBrokerRunbook } from '../helpers/runbooks.ts'
 
 const NO_ABORT = new AbortController().signal
 

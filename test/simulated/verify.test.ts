@@ -1,5 +1,6 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
 import { describe, expect, it } from 'vitest'
+import { kafkaResponseError } from '../../src/adapters/kafka/protocol/error-codes.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { computeOverallGrade, type VerifyGrade } from '../../src/judgement/findings.ts'
@@ -20,7 +21,6 @@ import { composeRun, findEffectsWithoutIntent, openSimulation } from './harness.
 import { exportManifestFile, openWithSchemas } from './registry-setup.ts'
 import { produceSampleRecords, signal } from './restore-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
-import { kafkaResponseError } from '../../src/adapters/kafka/protocol/error-codes.ts'
 
 const OPTIONS: VerifyOptions = {
   parts: ['system', 'application', 'performance'],
@@ -223,8 +223,7 @@ describe('kdr verify', () => {
   })
 
   it('does not take a missing permission for a broken broker', async () => {
-    const createTopic = async () =>
-      Promise.reject(kafkaResponseError('topic __kdr_canary_x was not created', 29))
+    const createTopic = async () => Promise.reject(kafkaResponseError('topic __kdr_canary_x was not created', 29))
     const simulation = await stage()
     const { having, detailOf } = await verify(simulation, {
       write: { probe: { ...simulation.write.probe, createTopic } },

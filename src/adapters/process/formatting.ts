@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
+import { isOldDiskFolder } from '../../model/disks.ts'
 import { parseServerProperties } from '../../model/formats/java-properties.ts'
 import { deriveKafkaUuid } from '../system/cluster-id.ts'
 import type { StorageFormat } from './start-script.ts'
@@ -16,7 +17,6 @@ import {
   resolveLogDirs,
   WILDCARD_LISTENER_HOSTS,
 } from './volumes.ts'
-import { isOldDiskFolder } from '../../model/disks.ts'
 
 const IGNORE_FORMATTED_FLAG = '--ignore-formatted'
 

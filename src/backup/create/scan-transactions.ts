@@ -1,6 +1,6 @@
 // Follows the end of one log while kdr looks for a cut: its high watermark in each round, and the transactions and
 // offset commits that were written meanwhile. It keeps no records.
-import { errorMessage, KdrError, onKdrError, isAuthorizationError } from '../../errors.ts'
+import { errorMessage, isAuthorizationError, KdrError, onKdrError } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, type BatchView } from '../../model/batches/batch.ts'
 import { isAbortMarker } from '../../model/batches/read-committed.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'

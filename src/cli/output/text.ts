@@ -55,7 +55,10 @@ const KUBECTL_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+
 const FORMAT_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )([^:]*kafka-storage\S* format -.*)$/
 
 const splitIntoWords = (text: string): readonly string[] => {
-  const [, prose = text, ...command] = (text.includes('kubectl ') && KUBECTL_REPAIR_PATTERN.exec(text)) || (text.includes('kafka-storage') && FORMAT_REPAIR_PATTERN.exec(text)) || []
+  const [, prose = text, ...command] =
+    (text.includes('kubectl ') && KUBECTL_REPAIR_PATTERN.exec(text)) ||
+    (text.includes('kafka-storage') && FORMAT_REPAIR_PATTERN.exec(text)) ||
+    []
   return [...splitOutsideCommands(prose), ...command]
 }
 

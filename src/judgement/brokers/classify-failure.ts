@@ -7,7 +7,22 @@ import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isWaitingFor } from '../survey-views.ts'
-import { type BrokerFailure, type BrokerFailureKind, buildFailure, classifyByDiskSpace, classifyByEmptyDisk, classifyByFatalLine, classifyByLog, classifyByVolume, classifyServingBroker, type FailureFacts, type FailureRule, findLogSignal, getLogSource, classifyByMissingIdentity } from './failure-rules.ts'
+import {
+  type BrokerFailure,
+  type BrokerFailureKind,
+  buildFailure,
+  classifyByDiskSpace,
+  classifyByEmptyDisk,
+  classifyByFatalLine,
+  classifyByLog,
+  classifyByMissingIdentity,
+  classifyByVolume,
+  classifyServingBroker,
+  type FailureFacts,
+  type FailureRule,
+  findLogSignal,
+  getLogSource,
+} from './failure-rules.ts'
 import { describeOldRevision, findBadRollout, NO_QUORUM_PATTERN } from './rollouts.ts'
 import {
   findConnectionFailure,

@@ -1,7 +1,7 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
 
 import { adviseByHand, FORMAT_IN_PLACE_ADVICE } from '../../model/damaged-files/table.ts'
-import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted, lacksIdentity } from '../../model/disks.ts'
+import { ENOUGH_FREE_BYTES, isDiskFull, lacksIdentity, mayBeUnmounted } from '../../model/disks.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownFalse, mapKnown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
@@ -266,7 +266,8 @@ export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): Log
 export const getLogSource = (facts: FailureFacts): string => (facts.node.signals.known ? facts.node.signals.by : 'log')
 
 /** kdr sees this machine as the broker does, and the start formats empty disks. */
-export const isLocalPlatform = ({ survey }: Pick<FailureFacts, 'survey'>): boolean => ['process', 'simulated'].includes(survey.target.platform)
+export const isLocalPlatform = ({ survey }: Pick<FailureFacts, 'survey'>): boolean =>
+  ['process', 'simulated'].includes(survey.target.platform)
 
 const MIN_FREE_SHARE = 0.05
 

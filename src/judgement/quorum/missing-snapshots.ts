@@ -12,7 +12,9 @@ import { findLoggedDamage } from '../survey-views.ts'
 /** By their logs. null: the other servers are a majority, whose leader sends all data again. */
 export const findMissingSnapshots = (now: Survey): { readonly because: string; readonly advice: string } | null => {
   const servers = filterNodesByRole(now.members, 'zookeeper')
-  const lacking = servers.filter(({ signals }) => findLoggedDamage(now, valueOr(signals, []))?.damage.id === NO_ZOOKEEPER_SNAPSHOT)
+  const lacking = servers.filter(
+    ({ signals }) => findLoggedDamage(now, valueOr(signals, []))?.damage.id === NO_ZOOKEEPER_SNAPSHOT,
+  )
   if (lacking.length === 0 || servers.length - lacking.length >= countMajority(servers.length)) return null
   const names = joinTruncated(listNames(lacking))
   return {

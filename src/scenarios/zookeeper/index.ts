@@ -34,8 +34,9 @@ import {
   listServingBrokers,
   usesKraft,
 } from '../../judgement/quorum/identity.ts'
+import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
-import { describeLoggedDamage, getZooKeeperView, findLoggedDamage } from '../../judgement/survey-views.ts'
+import { describeLoggedDamage, findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
@@ -45,7 +46,6 @@ import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
 
 const getCurrentClusterId = (survey: Survey): Known<string | null> => {
   const ofZooKeeper = getZooKeeperView(survey)?.clusterId
@@ -180,7 +180,10 @@ const quorumLostRule: DiagnosisRule = {
       const nodes = filterNodesByRole(survey.members, getQuorumRole(view))
       const missing = findMissingSnapshots(survey)
       if (missing !== null)
-        return { ...ruleMatches('zookeeper', `the ${what} is lost: ${missing.because}`, view.quorum.by), advice: missing.advice }
+        return {
+          ...ruleMatches('zookeeper', `the ${what} is lost: ${missing.because}`, view.quorum.by),
+          advice: missing.advice,
+        }
       const intact = nodes
         .filter(({ signals }) => findLoggedDamage(survey, valueOr(signals, [])) === null)
         .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))

@@ -5,6 +5,7 @@ import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type ReadStepSpec, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import { adviseToolPause, type ManagingTool } from '../../model/node.ts'
@@ -15,7 +16,6 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { FailedBrokerInputs } from './failed-broker.ts'
 import type { BrokerOutage } from './outage.ts'
-import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 
 export interface SavedEvidence {
   readonly files: readonly string[]

@@ -14,8 +14,20 @@ import {
   type StepResolution,
 } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
+import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { isBrokerUp, listFailedLogDirs } from '../../judgement/brokers/status.ts'
-import { type DamagedFilesTarget, type DamageFinding, describeFindings, describeManualRepair, findDamagedFiles, lastCopyGuard, listEntriesToMove, listHeldFindings, refuseHeldFindings, movesWholeDir } from '../../judgement/damaged-files.ts'
+import {
+  type DamagedFilesTarget,
+  type DamageFinding,
+  describeFindings,
+  describeManualRepair,
+  findDamagedFiles,
+  lastCopyGuard,
+  listEntriesToMove,
+  listHeldFindings,
+  movesWholeDir,
+  refuseHeldFindings,
+} from '../../judgement/damaged-files.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
@@ -24,6 +36,7 @@ import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
@@ -35,12 +48,19 @@ import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { getNodeState, isAutoRestarting, listNodeVolumes, type NodeTarget, observeNode, unknownNodeState, withNodeStopped, withVolumesChanged } from '../nodes.ts'
+import {
+  getNodeState,
+  isAutoRestarting,
+  listNodeVolumes,
+  type NodeTarget,
+  observeNode,
+  unknownNodeState,
+  withNodeStopped,
+  withVolumesChanged,
+} from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
 import { checkNodeStopped, stopCurrentIncarnation } from './delete-leftovers.ts'
-import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
-import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 
 interface FileRepairInputs {
   readonly member: () => string
@@ -285,7 +305,8 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
   },
   // The leader itself may lack records that only this replica has.
   recordLossGuard(disks.facts, (now, target) =>
-    startsByItself(now, target) || (target.uid === null && target.findings.some((each) => each.partition !== null || movesWholeDir(each)))
+    startsByItself(now, target) ||
+    (target.uid === null && target.findings.some((each) => each.partition !== null || movesWholeDir(each)))
       ? listBrokersOnNodes(now, [target.member])
       : [],
   ),
@@ -352,7 +373,9 @@ const hasJustCrashed = (node: ClusterNode | undefined): boolean =>
 const withMovedDirsBlank = (now: Survey, { member, findings }: MoveFilesTarget): Survey => {
   const dirs = findings.filter(movesWholeDir).map(({ dir }) => dir)
   const blank = { state: known('blank' as const, 'projected'), clusterId: known(null, 'projected') }
-  return dirs.length === 0 ? now : withVolumesChanged(now, member, (volume) => (dirs.includes(volume.path) ? { ...volume, ...blank } : volume))
+  return dirs.length === 0
+    ? now
+    : withVolumesChanged(now, member, (volume) => (dirs.includes(volume.path) ? { ...volume, ...blank } : volume))
 }
 
 const moveFilesAside = (context: FileRepairContext): Step => {

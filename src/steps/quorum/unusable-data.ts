@@ -16,11 +16,14 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { findLoggedDamage } from '../../judgement/survey-views.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
-import { type LogSignal, filterNodesByRole } from '../../model/node.ts'
+import { filterNodesByRole, type LogSignal } from '../../model/node.ts'
+import { countMajority } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -52,9 +55,6 @@ import {
   waitForQuorumNode,
 } from './repair-node.ts'
 import { resolveRunningNode, SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
-import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
-import { findLoggedDamage } from '../../judgement/survey-views.ts'
-import { countMajority } from '../../model/quorum.ts'
 
 interface CorruptDataTarget extends QuorumGuardTarget {
   readonly line: string
@@ -146,7 +146,11 @@ const resolveExitCause = async (
       hint: `repair the cause that its log shows (${logs}), then resume`,
     }
   const refused = quorumWithoutNodeGuard.check(now, target)
-  if (refused !== null) return explainUnreadableMajority(await world.survey([...QUORUM_ASPECTS, 'signals']), `${member} cannot read its data (${line}), and ${refused.because}`)
+  if (refused !== null)
+    return explainUnreadableMajority(
+      await world.survey([...QUORUM_ASPECTS, 'signals']),
+      `${member} cannot read its data (${line}), and ${refused.because}`,
+    )
   const paths = observed.node.volumes.map(({ path }) => `${path}/version-2`)
   if (observed.node.revives === 'always' && observed.uid !== null)
     return {

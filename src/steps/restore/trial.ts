@@ -10,7 +10,7 @@ import {
 } from '../../backup/restore/topic-configs.ts'
 import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { act, type Step } from '../../engine/step.ts'
-import { errorMessage, unlessAborted, hasCode } from '../../errors.ts'
+import { errorMessage, hasCode, unlessAborted } from '../../errors.ts'
 import { encodeBatches } from '../../model/batches/records.ts'
 import { buildFillerBatch, patchForProduce } from '../../model/batches/rewrite.ts'
 import { RESTORE_CAPABILITIES } from '../../model/capabilities.ts'

@@ -3,7 +3,7 @@
 import { compact, isPlainObject, parseJsonObject } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
-import { type Known, known, unknown, valueOr, unknownBecause } from '../../model/known.ts'
+import { type Known, known, unknown, unknownBecause, valueOr } from '../../model/known.ts'
 import {
   type MirrorConnectorConfig,
   type MirrorRoute,

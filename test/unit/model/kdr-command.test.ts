@@ -1,8 +1,19 @@
 import { expect, it } from 'vitest'
 import { wrapText } from '../../../src/cli/output/text.ts'
 import { markStoredCommands } from '../../../src/engine/old-journals.ts'
-import { addSelection, adviseLongerTimeout, formatKdrCommand, kdr, kdrOn, spellCommands, spellCommandsInJson, splitAtCommands, splitOutsideCommands, kdrNext } from '../../../src/model/kdr-command.ts'
 import { toAdvice } from '../../../src/model/advice.ts'
+import {
+  addSelection,
+  adviseLongerTimeout,
+  formatKdrCommand,
+  kdr,
+  kdrNext,
+  kdrOn,
+  spellCommands,
+  spellCommandsInJson,
+  splitAtCommands,
+  splitOutsideCommands,
+} from '../../../src/model/kdr-command.ts'
 
 const STAGING = { cluster: { name: 'staging' }, config: 'my.yaml', store: '/a $& b', timeout: 90_000 }
 const FILES = "--config my.yaml --store '/a $& b'"

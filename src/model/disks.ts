@@ -302,6 +302,8 @@ export interface ReplicaCopyFailure {
   readonly why: string
   /** The two logs have different records at one offset of the same leader epoch. */
   readonly diverged: boolean
+  /** The last segment of the source is damaged after this batch, before the part that a listing reads. */
+  readonly sourceEndsWith?: BatchIdentity
 }
 
 /** A replica of which only the line in the high watermark checkpoint is left. */

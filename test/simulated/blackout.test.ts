@@ -1,5 +1,6 @@
 // A power cut of the whole cluster, after which each broker has the longest log of other partitions.
 import { describe, expect, it } from 'vitest'
+import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
@@ -115,6 +116,24 @@ it('a StatefulSet that is scaled to 0 comes back with every record', async () =>
   expectHealed(simulation, result.why)
 })
 
+describe('pods with ZooKeeper', () => {
+  it.each([0, 3])(
+    'come back with every record if the quorum is scaled to 0, and the brokers to %i',
+    async (replicas) => {
+      const simulation = await withRecords({ mode: 'zookeeper', set: true })
+      const { state, clock } = simulation
+      getDisasters(simulation).cutPower()
+      for (const set of state.statefulSets) updateStatefulSet(state, set, { replicas: 0 })
+      await clock.sleep(seconds(60))
+      cutCrosswise(simulation)
+      for (const set of state.statefulSets) if (set.role === 'broker') updateStatefulSet(state, set, { replicas })
+      await clock.sleep(seconds(60))
+      const { result } = await recover(simulation)
+      expectHealed(simulation, result.why)
+    },
+  )
+})
+
 it.each([{ combined: 3 }, {}])('stops a broker that runs and waits for its quorum: %j', async (options) => {
   const simulation = await afterPowerCut({ mode: 'kraft', ...options })
   getDisasters(simulation).revive('kafka1')
@@ -167,6 +186,28 @@ describe('a copy that does not work', () => {
       approver: createDrillApprover(true),
     })
     expect(result, result.why).toMatchObject({ exit: 'breached', lossAccepted: ['orders-1', 'orders-2'] })
+  })
+
+  it('takes the next longest log if the longest turns out to be damaged', async () => {
+    const simulation = await afterPowerCut({ mode: 'zookeeper' })
+    const { platform } = simulation.ports
+    // Broker 3 seems to have the most of orders-1, which is whole on broker 2.
+    const replicas: typeof platform.replicas = async (name, signal) =>
+      (await platform.replicas(name, signal)).map((each) =>
+        name === 'kafka3' && each.partition === 1 ? { ...each, end: 11 } : each,
+      )
+    const failure = { name: 'orders-1', why: 'damaged', diverged: false, sourceEndsWith: { end: 5, epoch: 0, crc: 0 } }
+    // Broker 1 then needs as few copies as broker 3, and starts first.
+    simulation.world.log(1, 'orders', 2).follow(simulation.world.log(3, 'orders', 2), 0)
+    const { result, copies } = await recover(simulation, {
+      ports: { ...simulation.ports, platform: { ...platform, replicas } },
+      copy: async (request, signal) =>
+        request.from.name === 'kafka3'
+          ? { kept: [], failures: [failure] }
+          : simulation.write.platform.copyReplicas(request, signal),
+    })
+    expectHealed(simulation, result.why)
+    expect(copies).toHaveLength(2)
   })
 
   it('leaves logs alone that differ within one leader epoch', async () => {

@@ -82,7 +82,7 @@ describe('after a power cut', () => {
   })
 })
 
-it('names the loss that no order of starts avoids, and brings everything back once it is accepted', async () => {
+it('copies one replica where no order of starts keeps every record', async () => {
   const simulation = openSimulation({
     mode: 'kraft',
     topics: [{ ...ORDERS, partitions: 3, assignments: [1, 2, 3].map(() => [1, 2, 3]) }],
@@ -101,13 +101,9 @@ it('names the loss that no order of starts avoids, and brings everything back on
     Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [at + 1] })
     simulation.world.log(at + 1, 'orders', at).records.length -= 1
   }
-  const refused = await run(simulation, { approver: createDrillApprover(true) })
-  expect(refused.result.hint).toMatch(
-    /copy the folder orders-\d from broker \d to broker \d.*--force=unclean-election continues and may lose: orders-/,
-  )
-  const { result } = await run(simulation, { approver: createDrillApprover(true), force: ['UNCLEAN'] })
-  expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: 1 })
-  expect(simulation.world.lost()).toHaveLength(1)
+  const { result } = await run(simulation)
+  expect(simulation.world.lost(), result.why).toEqual([])
+  expect(simulation.world.effects.filter(({ what }) => what === 'copy-replicas')).toHaveLength(1)
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
 })
 

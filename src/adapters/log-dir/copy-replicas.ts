@@ -136,10 +136,11 @@ const createLogCheck = ({ name, end, replaces }: ReplicaFolder, files: readonly 
       return { name, diverged: true, why: `the logs differ at offset ${divergesAt}, in the same leader epoch` }
     // Kafka cuts a log off at its first damage.
     const final = segments.find((file) => !scanners.get(file)?.isWhole) ?? lastSegment
-    const validEnd = final && (scanners.get(final)?.end.lastValidBatch?.end ?? Number.parseInt(final.name, 10))
-    return validEnd === end
-      ? null
-      : { name, diverged: false, why: `the valid records of the source end at offset ${validEnd ?? 0}, not at ${end}` }
+    const last = final && scanners.get(final)?.end.lastValidBatch
+    const validEnd = last?.end ?? Number.parseInt(final?.name ?? '0', 10)
+    if (final !== undefined && validEnd === end) return null
+    const why = `the valid records of the source end at offset ${validEnd}, not at ${end}`
+    return { name, diverged: false, why, ...(final === lastSegment && last && { sourceEndsWith: last }) }
   }
   return { add: (file: FolderFile, content: Buffer) => scanners.get(file)?.add(content), lastSegment, findFailure }
 }

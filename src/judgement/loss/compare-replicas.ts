@@ -26,18 +26,6 @@ export interface DiskListing {
 const getAppendTime = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Instant | null =>
   written === null ? null : (modifiedAt ?? writtenAt)
 
-/**
- * The replica as its broker will have it. After a crash Kafka cuts the last segment off at the first wrong checksum
- * (LogSegment.recover). A broker that runs has no mark of a clean shutdown either, but has not crashed.
- */
-export const applyLogRecovery = (found: ReplicaOnDisk, isStopped: boolean): ReplicaOnDisk => {
-  const { crashed, ...replica } = found
-  if (!crashed || !isStopped) return replica
-  return found.corruptFrom === undefined
-    ? found
-    : { ...found, end: found.corruptFrom, written: found.lastValidBatch?.epoch ?? null }
-}
-
 export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing => {
   const replicas = new Map<string, ReplicaOnDisk>()
   let lastWriteAt: Instant | null = null
@@ -49,21 +37,6 @@ export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing =
     if (at !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, at)
   }
   return { replicas, lastWriteAt }
-}
-
-/** The listing of `target` after a copy. Its checkpoint is outside the folders, and stays. */
-export const projectCopiedReplicas = (
-  source: DiskListing,
-  target: DiskListing,
-  folders: readonly { readonly name: string }[],
-): DiskListing => {
-  const replicas = new Map(target.replicas)
-  for (const { name } of folders) {
-    const copied = source.replicas.get(name)
-    if (copied !== undefined)
-      replicas.set(name, { ...copied, highWatermark: replicas.get(name)?.highWatermark ?? null })
-  }
-  return { ...target, replicas }
 }
 
 /**

@@ -3,6 +3,7 @@
 import { sumBy } from '../../collections.ts'
 import type { PossibleLosses } from '../../engine/step.ts'
 import type { Survey } from '../../model/survey.ts'
+import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
 import { recordLossGuard } from '../guards/replicas.ts'
 import { compareOfflinePartitions, type ReplicaComparison, type ReplicaFacts } from './compare-replicas.ts'
@@ -15,9 +16,9 @@ export interface MissingRecords {
 export const countUnacceptedRecords = ({ accepted }: ReplicaFacts, { name, missing }: ReplicaComparison): number =>
   missing > (accepted?.get(name) ?? 0) ? missing : 0
 
-const isMadeFinalBy = ({ eligible, replicas, copies, committed, unread }: ReplicaComparison, broker: number): boolean =>
+const isMadeFinalBy = ({ eligible, replicas, copies, committed }: ReplicaComparison, broker: number): boolean =>
   (eligible ?? replicas).includes(broker) ||
-  (unread.length === 0 && copies.some((copy) => copy.broker === broker && copy.highWatermark === committed))
+  copies.some((copy) => copy.broker === broker && copy.highWatermark === committed)
 
 /**
  * What the operator must accept before these brokers start. The first such start asks for all partitions. Those for
@@ -29,7 +30,10 @@ export const listMissingRecordsAtStart = (
   brokers: readonly number[],
 ): readonly MissingRecords[] => {
   const compared = facts.disks.size === 0 ? [] : compareOfflinePartitions(now, facts, brokers)
-  const unaccepted = compared.filter((each) => countUnacceptedRecords(facts, each) > 0)
+  // A disk that was not read may have them, until another broker leads. A dry run reads no disk that needs a pod.
+  const isCertain = (each: ReplicaComparison) =>
+    each.unread.length === 0 || (!isProjected(now) && brokers.some((id) => each.eligible?.includes(id)))
+  const unaccepted = compared.filter((each) => countUnacceptedRecords(facts, each) > 0 && isCertain(each))
   if (unaccepted.length === 0) return []
   const refused = new Set(
     recordLossGuard(
@@ -39,9 +43,7 @@ export const listMissingRecordsAtStart = (
   )
   const open = unaccepted.filter(({ name }) => !refused.has(name))
   const isFinal = (each: ReplicaComparison) => brokers.some((broker) => isMadeFinalBy(each, broker))
-  return (open.some(isFinal) ? open : [])
-    .filter((each) => each.unread.length === 0 || isFinal(each))
-    .map(({ name, missing }) => ({ name, records: missing }))
+  return open.some(isFinal) ? open.map(({ name, missing }) => ({ name, records: missing })) : []
 }
 
 export const summarizeMissingRecords = (missing: readonly MissingRecords[]): PossibleLosses => ({

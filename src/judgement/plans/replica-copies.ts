@@ -1,7 +1,7 @@
 // Which folders kdr copies between stopped brokers. After a power cut each broker may have the longest log of other
 // partitions. The first one to start would then lead some without their last records, whichever it is.
 import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
-import { type ClusterNode, parsePodOrdinal } from '../../model/node.ts'
+import { type ClusterNode, filterNodesByRole, parsePodOrdinal } from '../../model/node.ts'
 import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { isBrokerUp } from '../brokers/status.ts'
 import { getDiskFitness } from '../guards/partitions.ts'
@@ -133,14 +133,11 @@ export const planCopiesBeforeQuorum = (
 }
 
 /** No broker takes connections, so a stop takes nothing from clients. */
-export const isEveryBrokerSilent = (now: Survey): boolean =>
-  now.brokers.known &&
-  now.brokers.value.every(({ id, reachable }) => {
-    const node = findBrokerNode(now, id)
-    return (
-      isKnownFalse(reachable) ||
-      node === undefined ||
-      isKnownAs(node.state, 'stopped') ||
-      isKnownAs(node.state, 'pending')
-    )
-  })
+export const isEveryBrokerSilent = ({ members, brokers }: Survey): boolean =>
+  members.known &&
+  filterNodesByRole(members, 'broker').every(
+    ({ name, state }) =>
+      isKnownAs(state, 'stopped') ||
+      isKnownAs(state, 'pending') ||
+      valueOr(brokers, []).some(({ member, reachable }) => isKnownAs(member, name) && isKnownFalse(reachable)),
+  )

@@ -144,7 +144,7 @@ const declareDecisions = ({ thresholds, gone }: RecoveryOptions, { findNewestBac
   ]
   const loss = createLossMeter(disks, {
     doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
-    atRisk: () => laterStarts.valueOrNull()?.atRisk ?? [],
+    atRisk: () => [...(laterStarts.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
     uncleanSeen: listUncleanTopics,
   })
   const proof = {

@@ -4,7 +4,7 @@
 
 import { choose, forEach, phase, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth, ZOOKEEPER_CASES } from '../../judgement/quorum/status.ts'
-import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
+import { holdBrokersForCopy, inspectSilentBrokers } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -61,6 +61,7 @@ export const buildZooKeeperSteps = (options: RecoveryOptions, sources: ScenarioS
       quorum.step,
       captureQuorumEvidence(inputs).step,
       ...decisions.confirmed.parts,
+      inspectSilentBrokers(hasMetadata),
       decisions.replicasBefore.step,
       ...warnOfOldDisks(sources.findNewestBackup),
     ),

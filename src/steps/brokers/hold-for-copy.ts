@@ -104,18 +104,20 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
     done: checkNodesHeld,
   })
 
-const inspectHeldDisks = (): Step =>
+const listUninspectedBrokers = (now: Survey): readonly string[] =>
+  listNames(filterNodesByRole(now.members, 'broker').filter(hasUninspectedDisks))
+
+const inspectStoppedBrokers = (): Step =>
   perform<Pick<HoldTarget, 'members'>, void>({
-    id: 'look-at-held',
+    id: 'look-at-broker-claims',
     title: 'Look at the disks of the stopped brokers',
-    why: 'No running pod shows these disks any more.',
+    why: 'No running pod shows these disks.',
     effect: 'probe',
     aspects: ['members'],
     budget: { expected: seconds(15), deadline: minutes(30) },
     guards: [],
     resolve: async (world) => {
-      const nodes = filterNodesByRole((await world.survey()).members, 'broker')
-      const members = listNames(nodes.filter((node) => node.revives === 'never' && hasUninspectedDisks(node)))
+      const members = listUninspectedBrokers(await world.survey())
       return members.length === 0 ? { nothing: 'kdr has already seen every disk' } : { target: { members } }
     },
     preview: previewInspection,
@@ -129,11 +131,25 @@ const inspectHeldDisks = (): Step =>
     summary: (_, { members }) => `kdr has looked at the disks of ${joinTruncated(members)}`,
   })
 
+/** If no broker serves, only their volume claims tell which brokers exist, and whether one lacks records. */
+export const inspectSilentBrokers = (applies: () => boolean): RunbookPart =>
+  forEach({
+    id: 'silent-brokers',
+    title: 'if no broker serves, and no pod shows their disks: look at them',
+    isRare: true,
+    sample: () => [inspectStoppedBrokers()],
+    readsSurvey: 'last',
+    items: (now) =>
+      applies() && isEveryBrokerSilent(now) && listUninspectedBrokers(now).length > 0
+        ? [{ key: 'brokers', title: 'the brokers', parts: [inspectStoppedBrokers()] }]
+        : [],
+  })
+
 export const holdBrokersForCopy = (disks: ReplicaDisks, applies = () => true): RunbookPart => {
   const parts = [
     pauseOperatorToHold((now) => listNodesToHold(now, disks), disks),
     holdBrokers(disks),
-    inspectHeldDisks(),
+    inspectStoppedBrokers(),
   ]
   return forEach({
     id: 'hold-for-copy',

@@ -151,11 +151,25 @@ const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean)
     summary: (result) => result,
   })
 
-const buildCopySteps = (disks: ReplicaDisks, plan: CopyPlanner): readonly Step[] =>
-  [true, false].map((required) => copyReplicas(disks, plan, required))
+const buildCopySteps = (disks: ReplicaDisks, plan: CopyPlanner): readonly RunbookPart[] => {
+  const listSteps = () => [true, false].map((required) => copyReplicas(disks, plan, required))
+  const again = forEach({
+    id: 'copy-again',
+    title: 'if a copy has failed: take the next best source',
+    isRare: true,
+    sample: listSteps,
+    items: () =>
+      disks.listUncopied().length > 0 ? [{ key: 'again', title: 'other sources', parts: listSteps() }] : [],
+  })
+  return [...listSteps(), again]
+}
 
 /** If the start of `broker` needs a copy, these steps also make those for the brokers that start `later`. */
-export const copyBeforeBrokerStart = (disks: ReplicaDisks, broker: number, later: readonly number[]): readonly Step[] =>
+export const copyBeforeBrokerStart = (
+  disks: ReplicaDisks,
+  broker: number,
+  later: readonly number[],
+): readonly RunbookPart[] =>
   buildCopySteps(disks, async (world, now) => {
     if (!now.partitions.known) return []
     const starting = listCoStartedBrokers(now, broker)

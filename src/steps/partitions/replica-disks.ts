@@ -8,7 +8,6 @@ import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/st
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getDiskFitness } from '../../judgement/guards/partitions.ts'
 import {
-  applyLogRecovery,
   buildDiskListing,
   buildRunningIsrLookup,
   compareOfflinePartitions,
@@ -18,11 +17,11 @@ import {
   type FailedReplicaCopy,
   getLastRecordEpoch,
   getReplicaCopy,
-  projectCopiedReplicas,
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../../judgement/loss/compare-replicas.ts'
 import { listContestedCopies } from '../../judgement/loss/folder-identity.ts'
+import { applyFoundCorruption, applyLogRecovery, projectCopiedReplicas } from '../../judgement/loss/listing-changes.ts'
 import {
   buildCommittedBaseline,
   buildIsrBaseline,
@@ -101,6 +100,8 @@ export interface ReplicaDisks {
   readonly lateNodes: () => readonly string[]
   readonly isUneven: () => boolean
   readonly recordCopyFailures: (failures: readonly FailedReplicaCopy[]) => void
+  /** Partitions for which a copy has failed in this process. */
+  readonly listUncopied: () => readonly string[]
   /** For a dry run: the listing of `to` gets these folders of `from`. */
   readonly projectCopy: (from: number, to: number, folders: readonly { readonly name: string }[]) => void
   /** This process does not ask for these losses again. */
@@ -149,11 +150,13 @@ const reliesOnSingleReplica = (
 
 /**
  * Without a quorum, a node that is also a controller must start before the ISR is known, and a pod starts by itself.
+ * A broker that waits for the quorum joins it at once.
  */
 const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
   const node = findBrokerNode(now, broker)
-  const serves = isKnownTrue(findBrokerById(now, broker)?.reachable ?? unknown('no such broker', 'survey'))
-  return node !== undefined && !serves && (node.roles.length > 1 || node.revives !== 'never')
+  const reachable = findBrokerById(now, broker)?.reachable ?? unknown<boolean>('no such broker', 'survey')
+  const waits = getNodeState(node) === 'running' && isKnownFalse(reachable)
+  return node !== undefined && !isKnownTrue(reachable) && (waits || node.roles.length > 1 || node.revives !== 'never')
 }
 
 /** The brokers whose disks decide about a start of `restarting`. `all`: without a partition table, every disk does. */
@@ -394,8 +397,13 @@ export const createReplicaDisks = (
     lateNodes: () => recorded()[0]?.lateNodes ?? [],
     isUneven: () => recorded().some((each) => ('isUneven' in each ? each.isUneven : true)),
     recordCopyFailures: (failures) => {
-      for (const failure of failures) pushToGroup(copyFailures, failure.name, failure)
+      for (const failure of failures) {
+        const source = disks.get(failure.from)
+        if (source?.known) disks.set(failure.from, known(applyFoundCorruption(source.value, failure), source.by))
+        pushToGroup(copyFailures, failure.name, failure)
+      }
     },
+    listUncopied: () => [...copyFailures.keys()],
     projectCopy: (from, to, folders) => {
       const [source, target] = [disks.get(from), disks.get(to)]
       if (source?.known && target?.known)

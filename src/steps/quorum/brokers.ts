@@ -366,7 +366,7 @@ export const reviveDeadBrokers = (
   })
   return {
     each,
-    atRisk: () => rest.valueOrNull()?.atRisk ?? [],
+    atRisk: () => [...(rest.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
     uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()],
   }
 }

@@ -18,7 +18,7 @@ import { openLocalShell } from '../../../../src/adapters/log-dir/data-files.ts'
 import { readLogDirReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
 import { SegmentScanner } from '../../../../src/adapters/log-dir/segments.ts'
 import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
-import { applyLogRecovery } from '../../../../src/judgement/loss/compare-replicas.ts'
+import { applyLogRecovery } from '../../../../src/judgement/loss/listing-changes.ts'
 import { BATCH_FIELD_OFFSET } from '../../../../src/model/batches/batch.ts'
 import { KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
 import { MIB } from '../../../../src/units.ts'
@@ -111,6 +111,11 @@ it('refuses a source with a wrong checksum in an older segment', async () => {
     { diverged: false, why: expect.stringContaining('offset 1, not at 3') },
   ])
   expect(holds(`to/${FIRST}`, batch(0))).toBe(true)
+})
+
+it('says where the valid records of a damaged last segment end', async () => {
+  write(`from/${FIRST}`, batch(0), corrupt(batch(1)), batch(2))
+  expect((await copy({ end: 3 })).failures).toMatchObject([{ sourceEndsWith: { end: 1 } }])
 })
 
 it('ends a log at its first wrong checksum only if its broker has crashed', async () => {

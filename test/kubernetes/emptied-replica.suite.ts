@@ -15,16 +15,17 @@ interface DeployedCluster {
   readonly config: string
 }
 
-const removeFolderOnClaim = async (
-  { sandbox, namespace }: DeployedCluster,
+/** Runs a shell script in the log directory on a volume claim. */
+export const runOnClaim = async (
+  { sandbox, namespace }: Omit<DeployedCluster, 'config'>,
   claim: string,
-  folder: string,
+  script: string,
 ): Promise<void> => {
-  const file = path.join(sandbox.home, 'remove.json')
+  const file = path.join(sandbox.home, 'on-claim.json')
   const container = {
     name: 'tools',
     image: 'kdr.local/tools:1',
-    command: ['rm', '-r', `/claim/data/${folder}`],
+    command: ['sh', '-c', `cd /claim/data || exit 1\n${script}`],
     volumeMounts: [{ name: 'claim', mountPath: '/claim' }],
   }
   const spec = {
@@ -34,15 +35,14 @@ const removeFolderOnClaim = async (
   }
   writeFileSync(
     file,
-    JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'remove-folder', namespace }, spec }),
+    JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'on-claim', namespace }, spec }),
   )
   kubectl('apply', '-f', file)
   await waitUntil(
-    'the folder is removed',
-    async () =>
-      kubectl('-n', namespace, 'get', 'pod', 'remove-folder', '-o', 'jsonpath={.status.phase}') === 'Succeeded',
+    'the script has ended',
+    async () => kubectl('-n', namespace, 'get', 'pod', 'on-claim', '-o', 'jsonpath={.status.phase}') === 'Succeeded',
   )
-  kubectl('-n', namespace, 'delete', 'pod', 'remove-folder')
+  kubectl('-n', namespace, 'delete', 'pod', 'on-claim')
 }
 
 /**
@@ -73,7 +73,7 @@ export const describeKubernetesEmptiedReplica = (kind: ClusterSubject['mode'], g
             400_000,
           )
         },
-        removeFolder: (folder) => removeFolderOnClaim(getDeployment(), 'data-kafka-0', folder),
+        removeFolder: (folder) => runOnClaim(getDeployment(), 'data-kafka-0', `rm -r ${folder}`),
       }
     }, 1)
   })

@@ -1,9 +1,11 @@
 // A lab of processes, for the scenario suites of test/lab.
 import path from 'node:path'
+import { startLab } from '../../src/lab/lifecycle.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { createLabFaults, openTestLedger, type TestLab } from '../lab/test-lab.ts'
-import { getSandboxLabs, startProcessLab, stopProcessLab } from './harness.ts'
+import { createSandbox, getSandboxLabs, openLabClients, startProcessLab, stopProcessLab } from './harness.ts'
 import { newDeadline } from './waiting.ts'
 
 const NODE_PREFIXES = { broker: 'kafka', zookeeper: 'zk', controller: 'ctl' } as const
@@ -18,9 +20,22 @@ export const openProcessTestLab = async (
   name: string,
   kafka: LabVersion,
   flags: readonly string[] = [],
+): Promise<ProcessTestLab> => toTestLab(await startProcessLab(name, kafka, flags), kafka)
+
+/** Three nodes of Kafka 4 that are both broker and controller. */
+export const openCombinedTestLab = async (name: string): Promise<ProcessTestLab> => {
+  const sandbox = createSandbox()
+  const folders = { home: getSandboxLabs(sandbox), cache: KDR_CACHE_FOLDER, kafkaHome: null }
+  const task = { progress: () => {}, signal: new AbortController().signal }
+  await startLab({ name, platform: 'process', kafka: '4', controllers: 'combined', ...folders, ...task })
+  return toTestLab({ sandbox, name, clients: openLabClients(sandbox, name) }, '4')
+}
+
+const toTestLab = async (
+  lab: Awaited<ReturnType<typeof startProcessLab>>,
+  kafka: LabVersion,
 ): Promise<ProcessTestLab> => {
-  const lab = await startProcessLab(name, kafka, flags)
-  const { sandbox, clients } = lab
+  const { sandbox, name, clients } = lab
   const ledger = await openTestLedger(clients).catch(async (error) => {
     await stopProcessLab(lab)
     throw error

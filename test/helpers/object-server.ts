@@ -10,13 +10,13 @@ import { text } from 'node:stream/consumers'
 export type StoredKubeObject = Record<string, any>
 
 const KINDS = [
-  ...['Namespace', 'PersistentVolume', 'PersistentVolumeClaim', 'Secret', 'ConfigMap', 'Pod', 'Deployment'],
+  ...['Namespace', 'PersistentVolume', 'PersistentVolumeClaim', 'Secret', 'ConfigMap', 'Pod', 'Deployment', 'Node'],
   ...['StatefulSet', 'Lease', 'Kafka', 'KafkaNodePool', 'KafkaTopic', 'KafkaUser', 'StrimziPodSet'],
 ]
 const RESOURCES = KINDS.map((kind) => ({
   kind,
   name: `${kind.toLowerCase()}s`,
-  namespaced: kind !== 'Namespace' && kind !== 'PersistentVolume',
+  namespaced: !['Namespace', 'PersistentVolume', 'Node'].includes(kind),
 }))
 
 const merge = (object: unknown, patch: unknown): unknown => {

@@ -36,7 +36,7 @@ import {
   readUnmountedDisks,
   withBrokerClaims,
 } from './disks/disk-pod.ts'
-import { replaceStrandedClaims } from './disks/stranded-claims.ts'
+import { replaceVolumeClaims } from './disks/replace-claims.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
 import { openKubeDialer, withoutLoopback } from './network/dial.ts'
@@ -234,7 +234,6 @@ const createKubeWriter = (
       throw new KdrError(`${ref.name} does not run, so kdr cannot run a command in it`, { code: 'exec-failed' })
     return execInPod(client, ref.name, container.name, argv, signal)
   }
-  const { replaceVolumes, ...operator } = createStrimziWriter(client, findWithClaims)
   return {
     stop: async (ref, options, signal) => {
       const entry = await find(ref.name, signal)
@@ -250,13 +249,9 @@ const createKubeWriter = (
       }
       return startNodePod(client, findToStart, ref, signal)
     },
-    operator,
-    replaceVolumes: async (name, claims, signal) => {
-      const fresh = await findWithClaims(name, signal)
-      return fresh.entry.strimzi
-        ? replaceVolumes(name, claims, signal)
-        : replaceStrandedClaims(client, fresh, claims, signal)
-    },
+    operator: createStrimziWriter(client, findWithClaims),
+    replaceVolumes: async (name, claims, signal) =>
+      replaceVolumeClaims(client, await findWithClaims(name, signal), claims, signal),
     reconnect: async ({ name }) => {
       throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, {
         code: 'not-on-this-platform',

@@ -244,7 +244,7 @@ export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
   const spared = new Set<string>()
   const enqueue = createSerialQueue()
   return async (entry, request, work, signal) => {
-    // Only controllers get new volumes while no other pod of their StatefulSet runs.
+    // Only controllers get new volumes while no other pod of their workload runs.
     const affinity =
       entry.pod === null && entry.roles.includes('controller')
         ? buildNewVolumeAffinity(entry, await takeKubeSnapshot(client, signal))

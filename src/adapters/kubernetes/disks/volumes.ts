@@ -17,6 +17,7 @@ import { type NodeVolume, parsePodOrdinal, STRANDED_PHASE, type VolumeBacking } 
 import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName } from '../resources.ts'
+import { listPoolVolumes } from '../strimzi/pod-sets.ts'
 
 export interface PodDisk {
   readonly path: string
@@ -116,10 +117,14 @@ const getAbsentClaimPhase = ({ claims }: KubeSnapshot, released: V1PersistentVol
   return released === undefined ? 'Missing' : 'Released'
 }
 
+/** Without one, a deleted claim could not be created again. */
+const hasClaimTemplate = ({ statefulSet, strimzi }: ExpectedPod): boolean =>
+  statefulSet !== null || (strimzi?.kafka !== undefined && listPoolVolumes(strimzi).size > 0)
+
 /** While a pod is on that Kubernetes node, it may still run there. */
-const isStranded = ({ statefulSet, pod }: ExpectedPod, kubeNode: string | null, { nodes }: KubeSnapshot): boolean =>
-  statefulSet !== null &&
-  pod?.spec?.nodeName === undefined &&
+const isStranded = (entry: ExpectedPod, kubeNode: string | null, { nodes }: KubeSnapshot): boolean =>
+  hasClaimTemplate(entry) &&
+  entry.pod?.spec?.nodeName === undefined &&
   kubeNode !== null &&
   nodes.known &&
   findByName(nodes, kubeNode) === undefined

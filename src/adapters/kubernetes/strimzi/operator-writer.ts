@@ -2,16 +2,14 @@
 import { KdrError } from '../../../errors.ts'
 import { kdrNext } from '../../../model/kdr-command.ts'
 import { isKnownFalse, valueOr } from '../../../model/known.ts'
-import type { OperatorWriter, PlatformWriter } from '../../../ports/platform.ts'
-import { seconds } from '../../../units.ts'
+import type { OperatorWriter } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
-import { stopNodePod } from '../pod-writes.ts'
 import { getPodIncarnation } from '../read/pods.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { isOperatorRunning, restartClusterOperator } from './cluster-operator.ts'
 import { isPauseInEffect, isPauseRequested, pauseKafka, unpauseKafka } from './pause.ts'
-import { movePodSetEntry, replaceLostClaims, touchPodSet } from './pod-set-writes.ts'
+import { movePodSetEntry, touchPodSet } from './pod-set-writes.ts'
 import { isHeldDown } from './pod-sets.ts'
 
 interface FreshEntry {
@@ -36,13 +34,13 @@ export const prepareStrimziStart = async (client: KubeClient, { entry, snapshot 
 export const createStrimziWriter = (
   client: KubeClient,
   readEntry: (name: string, signal: AbortSignal) => Promise<FreshEntry>,
-): OperatorWriter & Required<Pick<PlatformWriter, 'replaceVolumes'>> => {
+): OperatorWriter => {
   const read = async (name: string, signal: AbortSignal) => {
     const { entry, snapshot } = await readEntry(name, signal)
     const [node, { strimzi }] = [entry.strimzi, snapshot]
     if (node?.kafka === undefined || strimzi === undefined)
       throw refusedError(`kdr no longer finds the Kafka resource of ${name}`)
-    return { entry, node, strimzi, kafka: node.kafka }
+    return { node, strimzi, kafka: node.kafka }
   }
   return {
     pause: async (name, run, signal) => pauseKafka(client, (await read(name, signal)).kafka.metadata.name, run, signal),
@@ -60,13 +58,6 @@ export const createStrimziWriter = (
       if (node.listing !== 'listed') return
       saveManifest(`${JSON.stringify(node.template, null, 2)}\n`)
       await movePodSetEntry(client, node, 'saved', signal)
-    },
-    replaceVolumes: async (name, claims, signal) => {
-      const { entry, node } = await read(name, signal)
-      // A pod keeps its claims from being deleted once it is on a Kubernetes node. The next pod cannot get there.
-      if (entry.pod?.spec?.nodeName !== undefined)
-        await stopNodePod(client, { name, uid: null }, entry, { grace: seconds(30), evenIfEnded: true }, signal)
-      await replaceLostClaims(client, node, claims, signal)
     },
   }
 }

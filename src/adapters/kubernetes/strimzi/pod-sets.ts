@@ -115,6 +115,9 @@ const parseClaimName = ({ metadata }: V1PersistentVolumeClaim, setName: string) 
   return pod === `${setName}-${parsePodOrdinal(pod)}` ? [{ volume, pod }] : []
 }
 
+export const isPoolClaim = ({ setName }: StrimziNode, name: string): boolean =>
+  parseClaimName({ metadata: { name } }, setName).length > 0
+
 /** The operator has a line `VERSION=IMAGE` for each version of Kafka, the newest last. */
 export const listKafkaImages = (operators: readonly V1Deployment[]): ReadonlyMap<string, string> => {
   const variables = operators

@@ -1,4 +1,4 @@
-// Where the new volumes of a stopped StatefulSet may be created.
+// Where the new volumes of a stopped workload may be created.
 import type { V1Affinity, V1PersistentVolumeClaim } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import { buildNewVolumeAffinity } from '../../../../../src/adapters/kubernetes/disks/affinity.ts'
@@ -47,6 +47,22 @@ it('keeps a new volume off the Kubernetes nodes on which its pod could not run b
   })
   expect(affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution).toEqual({
     nodeSelectorTerms: [{ matchExpressions: [pool, AWAY] }],
+  })
+})
+
+it('does the same for a node pool of Strimzi', () => {
+  const name = 'kafka-2'
+  const terms = [{ topologyKey: HOST, labelSelector: { matchLabels: labels } }]
+  const spec = {
+    containers: [container],
+    volumes: [{ name: 'data', persistentVolumeClaim: { claimName: `data-${name}` } }],
+    affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: terms } },
+  }
+  const pool = { setName: 'kafka', labels, kafka: undefined, pool: undefined, podSet: undefined }
+  const strimzi = { ...pool, name, listing: 'saved' as const, template: { metadata: { labels }, spec } }
+  const entry = { name, roles: [], pod: null, container, statefulSet: null, deployment: null, absent: null, strimzi }
+  expect(buildNewVolumeAffinity(entry, SNAPSHOT)?.nodeAffinity).toMatchObject({
+    requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [{ matchExpressions: [AWAY] }] },
   })
 })
 

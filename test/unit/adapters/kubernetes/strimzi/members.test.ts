@@ -18,9 +18,10 @@ const putOperator = (name: string, replicas: number) => {
   const template = { metadata: { labels: { 'strimzi.io/kind': 'cluster-operator' } }, spec: { containers: [] } }
   put('Deployment', name, { spec: { replicas, selector: {}, template }, status: { readyReplicas: replicas } })
 }
-const readController = async () => {
+const { signal } = new AbortController()
+const openPlatform = () => {
   const { kubeconfig } = server
-  const platform = openKubernetes({
+  return openKubernetes({
     kubeconfig,
     context: null,
     env: {},
@@ -28,8 +29,8 @@ const readController = async () => {
     namespace: 'kafka',
     selectors: {},
   })
-  return (await platform.members(new AbortController().signal))[0]
 }
+const readController = async () => (await openPlatform().members(signal))[0]
 
 beforeEach(async () => {
   server = await startObjectServer(() => {})
@@ -47,6 +48,24 @@ it.each([
 ])('knows whether a controller with JBOD has lost its log with volume %i', async (volume, metadata) => {
   putClaim(volume, 'Lost')
   expect((await readController())?.volumes.map((each) => each.metadata)).toEqual(metadata)
+})
+
+it.each([
+  ['is deleted', 'node2', 'Stranded'],
+  ['has come back', 'node1', 'Bound'],
+])('replaces a local volume only if its Kubernetes node is gone: it %s', async (_, kubeNode, phase) => {
+  const claim = 'data-0-main-quorum-3'
+  const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['node1'] }]
+  put('PersistentVolume', 'disk', {
+    spec: { nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } } },
+  })
+  put('PersistentVolumeClaim', claim, { spec: { volumeName: 'disk' }, status: { phase: 'Bound' } })
+  put('Node', kubeNode)
+  expect((await readController())?.volumes.map(({ backing }) => backing?.phase)).toEqual([phase, 'Bound'])
+  await openPlatform().replaceVolumes?.('main-quorum-3', [claim], signal)
+  const deleted = phase === 'Stranded' ? [`DELETE PersistentVolumeClaim ${claim}`] : []
+  expect(server.requests.filter((each) => each.startsWith('DELETE'))).toEqual(deleted)
+  expect(server.objects.has(`PersistentVolumeClaim ${claim}`)).toBe(true)
 })
 
 it('leaves out an operator that is scaled to 0 beside one that runs, and chooses none of two that run', async () => {

@@ -1,17 +1,19 @@
-// Replaces the volume claims of a StatefulSet's pod whose local volumes are on a Kubernetes node that no longer exists.
+// Replaces the volume claims of a node whose volumes are lost, or are on a Kubernetes node that no longer exists.
 import { compact } from '../../../collections.ts'
 import { STRANDED_PHASE } from '../../../model/node.ts'
+import { seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { deleteExactPod } from '../pod-writes.ts'
+import { deleteExactPod, stopNodePod } from '../pod-writes.ts'
 import { readPod } from '../read/pods.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName } from '../resources.ts'
+import { replaceLostClaims } from '../strimzi/pod-set-writes.ts'
 import { deleteVolumeClaim } from './delete-claim.ts'
 import { getClaimBacking } from './volumes.ts'
 
-/** Leaves a claim alone whose Kubernetes node has come back. Throws `not-removed`. */
-export const replaceStrandedClaims = async (
+/** Leaves a claim alone whose Kubernetes node has come back. Throws `not-removed`, and as `stopNodePod`. */
+export const replaceVolumeClaims = async (
   client: KubeClient,
   { entry, snapshot }: { readonly entry: ExpectedPod; readonly snapshot: KubeSnapshot },
   claims: readonly string[],
@@ -22,6 +24,18 @@ export const replaceStrandedClaims = async (
   )
   for (const claim of compact(stranded.map((name) => findByName(snapshot.claims, name))))
     await deleteVolumeClaim(client, claim, signal)
+  if (entry.strimzi !== undefined) {
+    // A pod keeps its claims from being deleted once it is on a Kubernetes node. The next pod cannot get there.
+    if (entry.pod?.spec?.nodeName !== undefined)
+      await stopNodePod(
+        client,
+        { name: entry.name, uid: null },
+        entry,
+        { grace: seconds(30), evenIfEnded: true },
+        signal,
+      )
+    return replaceLostClaims(client, entry.strimzi, claims, signal)
+  }
   // Before Kubernetes 1.27, the StatefulSet creates claims only together with a pod.
   const pod = await readPod(client, entry.name, signal)
   if (pod !== null && pod.spec?.nodeName === undefined) await deleteExactPod(client, pod, 1, signal)

@@ -28,3 +28,7 @@ rules:
   - { apiGroups: [""], resources: [secrets], verbs: [delete] }
   - { apiGroups: [apps], resources: [deployments], verbs: [delete] }
   - { apiGroups: [core.strimzi.io], resources: [strimzipodsets], verbs: [list, delete] }
+  # Optional: leave the fields of a chart's objects to Helm, and see whether Argo CD or Flux would start Connect again.
+  - { apiGroups: [""], resources: [configmaps, secrets], verbs: [patch] }
+  - { apiGroups: [kafka.strimzi.io], resources: [kafkanodepools, kafkausers], verbs: [patch] }
+  - { apiGroups: [kafka.strimzi.io], resources: [kafkaconnects, kafkamirrormaker2s], verbs: [list] }

@@ -3,8 +3,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: { name: kdr-strimzi-read, namespace: kafka }
 rules:
-  # Know the nodes that have no pod, and see a pause.
-  - { apiGroups: [kafka.strimzi.io], resources: [kafkas, kafkanodepools], verbs: [list] }
+  # Know the nodes that have no pod, and see a pause, or a topic that kdr has left unmanaged.
+  - { apiGroups: [kafka.strimzi.io], resources: [kafkas, kafkanodepools, kafkatopics], verbs: [list] }
   - { apiGroups: [core.strimzi.io], resources: [strimzipodsets], verbs: [list] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1

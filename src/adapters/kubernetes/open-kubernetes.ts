@@ -79,7 +79,7 @@ const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedPod): 
 }
 
 const formatHeldStart = ({ heldDown, commands }: NodeOperator): string =>
-  `${commands.unpause}  # starts all held nodes${heldDown === 'alone' ? '; kdr puts only this one back' : ''}`
+  `${commands.unpause}  # starts all held nodes${heldDown === 'alone' ? '; kdr starts only those of this step' : ''}`
 
 const toKubectlNode = (node: ClusterNode, entry: ExpectedPod | undefined): KubectlNode => ({
   container: entry?.container?.name ?? null,

@@ -376,7 +376,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
     preview: ({ members, unpause }, commands) => ({
       sentence: `start ${joinTruncated(members)}`,
       changes: [...unpause, 'the controllers elect a leader, and running brokers follow it'],
-      commands: members.map((name) => commands.start(name)),
+      commands: unique(members.map((name) => commands.start(name))),
     }),
     act: async (world, { members }, signal) => {
       disks.expire(brokers)

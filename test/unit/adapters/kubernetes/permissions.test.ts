@@ -45,12 +45,17 @@ const asked = (need: Parameters<typeof listRequiredRbacVerbs>[0]): readonly stri
 describe('the shipped roles', () => {
   it('rbac-read-only.yaml', () => expect(granted('rbac-read-only.yaml')).toEqual(asked('look')))
   it('rbac-recovery.yaml', () => expect(granted('rbac-recovery.yaml')).toEqual(asked('everything')))
-  it('rbac-strimzi-rebuild.yaml, for every namespace', () =>
+  it('rbac-strimzi-rebuild.yaml, for every namespace, and what only Helm, Argo CD and Flux need', () => {
+    const optional = [
+      ...['configmaps', 'secrets'].map((resource) => `Role: patch ${resource}`),
+      ...['patch kafkanodepools', 'patch kafkausers', 'list kafkaconnects', 'list kafkamirrormaker2s'].map(
+        (each) => `Role: ${each}.kafka.strimzi.io`,
+      ),
+    ]
     expect(granted('rbac-strimzi-rebuild.yaml')).toEqual(
-      asked('saved-resources')
-        .map((each) => each.replace(/^Role/, 'ClusterRole'))
-        .sort(),
-    ))
+      [...asked('saved-resources'), ...optional].map((each) => each.replace(/^Role/, 'ClusterRole')).sort(),
+    )
+  })
   it('rbac-workers.yaml, and the limits of the namespace, without which Jobs run too', () => {
     const [all, isLimit] = [granted('rbac-workers.yaml'), (each: string) => /resourcequotas|limitranges/.test(each)]
     expect(all.filter((each) => !isLimit(each))).toEqual(asked('workers'))

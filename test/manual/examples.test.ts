@@ -1,6 +1,7 @@
 // The manual's examples show what kdr prints today. `npm run docs:examples` rewrites them.
 import path from 'node:path'
 import { expect, it } from 'vitest'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import { EXAMPLES } from './examples.ts'
 import { MANUAL_PAGES, PROJECT_ROOT, readPage } from './pages.ts'
 
@@ -22,7 +23,7 @@ it.each(MANUAL_PAGES.filter((page) => listExamples(page).length > 0))(
   '%s is as `npm run docs:examples` writes it',
   async (page) => {
     const outputs = new Map<string, string>()
-    for (const name of listExamples(page)) outputs.set(name, `${(await EXAMPLES[name]!()).join('\n')}\n`)
+    for (const name of listExamples(page)) outputs.set(name, `${spellCommands(await EXAMPLES[name]!()).join('\n')}\n`)
     const current = readPage(page).replaceAll(BLOCK_PATTERN, (block, head, name, shown) => {
       const output = outputs.get(name)!
       return maskMeasurements(shown) === maskMeasurements(output) ? block : `${head}${output}\`\`\``

@@ -21,7 +21,6 @@ import type { Approver, RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { ExitName } from '../../src/errors.ts'
 import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
-import { spellCommands } from '../../src/model/kdr-command.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
@@ -79,7 +78,7 @@ const showRun = async <Options>(deps: RunDeps<Options>, { exit, shows, report }:
     { columns: COLUMNS },
   )
   const all = [...lines, OMITTED, ...(report?.lines() ?? []), '', ...ending]
-  return spellCommands(all).filter((line, at) => line !== '' || all[at - 1] !== OMITTED)
+  return all.filter((line, at) => line !== '' || all[at - 1] !== OMITTED)
 }
 
 const breakCluster = async (fault: Fault, simulation = openSimulation()): Promise<Simulation> => {

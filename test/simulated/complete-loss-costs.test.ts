@@ -7,6 +7,7 @@ import { readHeldRetention, readRestoreFacts } from '../../src/cli/commands/read
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import {
   listLocalRestoreRecords,
@@ -85,7 +86,10 @@ it('names one command for all topics without a retention, and readiness reports 
     )
     return findReadinessIssues(makeReadyFacts({ heldRetention })).get('retention')
   }
-  expect(await findIssue()).toMatchObject({ evidence: expect.stringMatching(/: orders, people$/), commands: [command] })
+  expect(spellCommands(await findIssue())).toMatchObject({
+    evidence: expect.stringMatching(/: orders, people$/),
+    commands: [command],
+  })
   expect((await restoreRetention(loss, grant())).exit).toBe('approvalMissing')
   expect(await readRetention(loss)).toEqual(['-1,-1', '-1,-1', '-1,-1'])
   expect((await restoreRetention(loss)).exit).toBe('ok')
@@ -135,7 +139,10 @@ it('names --retained-only for a chain that outgrows the disks, on a good day and
   Object.assign(SIM_DISK_BYTES, { usable: 1 })
   expect(await findIssue()).toBeUndefined()
   Object.assign(SIM_DISK_BYTES, { total: restore.work.bytes - 1, usable: restore.work.bytes - 1 })
-  expect(await findIssue()).toMatchObject({ result: 'FAIL', fix: expect.stringContaining('--retained-only') })
+  expect(spellCommands(await findIssue())).toMatchObject({
+    result: 'FAIL',
+    fix: expect.stringContaining('--retained-only'),
+  })
   getDisasters(simulation).loseEverything()
   await simulation.clock.sleep(seconds(30))
   const { hint, gates } = await recover(loss)

@@ -6,6 +6,7 @@ import type { Approver } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import { multiBrokerScenario } from '../../src/scenarios/multi-broker/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES } from '../../src/scenarios/scenario.ts'
 import { zookeeperScenario } from '../../src/scenarios/zookeeper/index.ts'
@@ -149,7 +150,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a recovery from disks in %s', (m
     expect(await executeRun(composeRebuild(setup, COMPARING).deps)).toMatchObject({
       exit: 'refused',
       why,
-      hint: formatQuorumCommand(mode),
+      hint: spellCommands(formatQuorumCommand(mode)),
     })
     expect(await recoverFromDisks(setup)).toMatchObject({ exit: 'breached', rpoRecords: null, why })
   })

@@ -92,7 +92,8 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     await saved?.afterFault?.()
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
-    const run = await executeRunWithPhases((saved ?? prepared)?.deps ?? deps, phases, settled)
+    const incidentSources = { runs: deps.store, healthyAt: healthy.takenAt }
+    const run = await executeRunWithPhases({ ...((saved ?? prepared)?.deps ?? deps), incidentSources }, phases, settled)
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
     await timed('stop writing', () => ledger.stop())

@@ -16,8 +16,9 @@ import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
 import type { Gate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
+import { type IncidentRun, LossLedger, openIncidentLog } from './incident.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
-import type { Journal } from './journal.ts'
+import { type Journal, readJournal } from './journal.ts'
 import type { RunState } from './run-state.ts'
 import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
@@ -120,6 +121,7 @@ type RunStartDetails = Pick<
   | 'clusterFlags'
   | 'ownSteps'
   | 'sharedIn'
+  | 'earlierRuns'
 >
 
 export const buildRunStarted = (
@@ -171,6 +173,7 @@ export const createReadWorld = (
 ): ReadWorld => ({
   ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
+  incident: deps.incident,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
     const base = aspects === undefined ? null : memory.last
@@ -296,8 +299,8 @@ export class RunContext {
   clockStopped: boolean
   /** Restarts the RTO clock. `watchRto` sets it. */
   startClock: () => void = () => {}
-  /** Lost acknowledged records, as the proof of the recovery reports them; null: no step has reported a loss. */
-  lost: Known<number> | null = null
+  /** What this run and the earlier ones of its incident have found lost. */
+  readonly losses: LossLedger
   /** The length of the period whose records are lost, as the last step reports it; null: no step has reported one. */
   lostWindow: Known<Millis> | null
   /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
@@ -309,6 +312,7 @@ export class RunContext {
     journal: Journal,
     past: RunState,
     parts: readonly RunbookPart[],
+    earlier: readonly IncidentRun[] = [],
   ) {
     this.deps = deps
     this.journal = journal
@@ -324,6 +328,8 @@ export class RunContext {
     this.clockStopped = this.lastProof !== null && this.proved.has(this.lastProof)
     this.skipped = new Map([...past.skipped].filter(([key]) => !isOwnStepKey(key)))
     this.lossAccepted = new Set(past.lossAccepted)
+    const own = { run: past.run, lines: readJournal(folder).lines }
+    this.losses = new LossLedger([...earlier, own], own.run)
     this.lostWindow = restoreLossWindow(past.lossSeconds)
     for (const [key, step] of past.steps) if (step.status === 'intent') this.open.set(key, step.target)
     const recordEvidence = (file: string, sha256: string): string => {
@@ -353,6 +359,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
+      incident: openIncidentLog(journal, this.losses, own, earlier),
       listOpened: () => this.opened,
       hasSettled: (key) => this.findings.has(key),
       survey: async (aspects) => {

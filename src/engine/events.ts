@@ -4,6 +4,7 @@
 import type { Advice } from '../model/advice.ts'
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
+import type { LossFinding } from '../model/loss.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
 import type { OpenedNames, RunVerdict, StepFindings } from '../model/verdict.ts'
@@ -102,6 +103,8 @@ type DurableEntry<Word> =
       readonly clusterFlags?: readonly string[]
       /** The team's own steps; omitted if the run has none. */
       readonly ownSteps?: readonly OwnStepOutline[]
+      /** The other runs of its incident, oldest first. Only the recovery of a cluster has it. */
+      readonly earlierRuns?: readonly string[]
       /** The backup store that gets a copy of the journal; omitted if there is none. */
       readonly sharedIn?: string
     }
@@ -113,6 +116,7 @@ type DurableEntry<Word> =
       readonly reason: string | null
       /** The journal so far came from the backup store. `incomplete`: the run may have done more than it shows. */
       readonly copy?: 'complete' | 'incomplete'
+      readonly earlierRuns?: readonly string[]
       readonly sharedIn?: string
     }
   | { readonly type: 'phase.started'; readonly phase: string; readonly title: string }
@@ -157,6 +161,7 @@ type DurableEntry<Word> =
       readonly proves: 'recovery' | 'stability' | null
       /** The length of the period whose records are lost, if the step measures it; null: not known. */
       readonly lossSeconds?: number | null
+      readonly loss?: LossFinding
       /** The step has found nothing that the operator must know. */
       readonly routine?: boolean
       readonly opened?: OpenedNames
@@ -175,6 +180,10 @@ type DurableEntry<Word> =
       readonly choice: 'retry' | 'look' | 'done' | 'skip' | 'stop'
       readonly by: 'operator' | 'policy'
     })
+  /** Written at once: the next start of a broker may overwrite the proof. It replaces the last one of its witness. */
+  | { readonly type: 'loss.found'; readonly loss: LossFinding }
+  /** The logs on the disks, read outside a decision. The loss of the incident is measured against them too. */
+  | { readonly type: 'baseline.kept'; readonly target: unknown }
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   | { readonly type: 'note'; readonly text: string; readonly kind?: 'patience' | 'no-survey' }
   /** kdr calls people: written before the message leaves. */

@@ -8,10 +8,11 @@ import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { RunVerdict, SignalName } from '../model/verdict.ts'
 import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
-import type { ReadPorts, WritePorts } from '../ports/world.ts'
+import type { IncidentLog, ReadPorts, WritePorts } from '../ports/world.ts'
 import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
+import type { IncidentSources } from './incident.ts'
 import type { OwnStepSet } from './own-steps/placement.ts'
 import type { Redactor } from './redact.ts'
 import type { Effect, Runbook } from './step.ts'
@@ -101,6 +102,8 @@ export interface RehearsalDeps<Options> {
   readonly isDryRun?: boolean
   /** The failure in its surveys is only assumed: a refusal within the plan is part of the preview. */
   readonly assumesFailure?: boolean
+  /** Of the run that this rehearsal begins: it may find a loss, and end the run. */
+  readonly incident?: IncidentLog | undefined
   readonly scenario: Runbook<Options>
   readonly options: Options
   readonly ports: ReadPorts
@@ -125,6 +128,8 @@ export interface RehearsalDeps<Options> {
 export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly write: WritePorts
   readonly store: RunStore
+  /** Where the earlier runs of the incident are. Omitted: in `store`. */
+  readonly incidentSources?: IncidentSources
   readonly lock: RunLock
   /** Omitted: the run stays on this machine. `interrupt` must be aborted with its `lost`. */
   readonly sharing?: RunSharing

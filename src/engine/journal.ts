@@ -48,11 +48,15 @@ const isGate = objectWith({
 })
 const areShortfalls = arrayOf(objectWith({ what: isString, records: nullable(isNumber), accepted: isBoolean }))
 const isCoverage = objectWith({ extent: isString, what: isString })
+const areLostRecords: FieldCheck = (value) => isPlainObject(value) && Object.values(value).every(isNumber)
+const isLossFinding = objectWith({ witness: isString, partitions: areLostRecords, doubts: isStringArray })
 const isVerdict = objectWith({
   cause: nullable(isString),
   detail: nullable(isString),
   shortfalls: areShortfalls,
   coverage: arrayOf(isCoverage),
+  loss: optional(objectWith({ kind: isString, records: nullable(isNumber), why: nullable(isString) })),
+  incident: optional(objectWith({ earlierRuns: isStringArray, over: isBoolean })),
   missedTargets: isStringArray,
   ownSteps: objectWith({ leftOut: isStringArray, notDone: isStringArray }),
 })
@@ -88,6 +92,7 @@ const RUN_STARTED_FIELDS: FieldChecks = {
   planDigest: isString,
   config: optional(isString),
   clusterFlags: optional(isStringArray),
+  earlierRuns: optional(isStringArray),
   ownSteps: optional(arrayOf(objectWith({ id: isString, title: isString, effect: isString, anchor: isString }))),
   sharedIn: optional(isString),
 }
@@ -115,6 +120,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
     fence: isNumber,
     reason: nullable(isString),
     copy: optional(isString),
+    earlierRuns: optional(isStringArray),
     sharedIn: optional(isString),
   },
   'phase.started': { phase: isString, title: isString },
@@ -140,6 +146,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
     seconds: isNumber,
     proves: nullable(isString),
     lossSeconds: optional(isNumber),
+    loss: optional(isLossFinding),
     shortfalls: optional(areShortfalls),
     coverage: optional(isCoverage),
   },
@@ -147,6 +154,8 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
   'step.failed': { ...STEP_FIELDS, title: optional(isString), why: isString, hint: nullable(isString), kind: isString },
   'step.skipped': { ...STEP_FIELDS, reason: isString },
   'failure.answered': { ...STEP_FIELDS, choice: isString, by: isString },
+  'loss.found': { loss: isLossFinding },
+  'baseline.kept': { target: isPlainObject },
   'evidence.kept': { file: isString, sha256: isString },
   note: { text: isString },
   'cluster.sampled': {
@@ -212,6 +221,7 @@ const RUN_NAME_FIELDS = [
   'config',
   'clusterFlags',
   'sharedIn',
+  'earlierRuns',
 ]
 const STEP_NAME_FIELDS = ['step', 'key', 'phase', 'choose', 'branch', 'effect']
 /**
@@ -225,6 +235,7 @@ const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([
   'topic',
   'alert',
   'resolves',
+  'witness',
 ])
 
 /**

@@ -4,6 +4,7 @@ import { compact, isPlainObject } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { type Advice, toAdvice } from '../model/advice.ts'
 import { joinTextParts, MACHINE_FLAGS, omitFlags, splitShellWords } from '../model/kdr-command.ts'
+import type { Loss } from '../model/loss.ts'
 import { buildVerdict, type RunVerdict, type Shortfall, type SignalName, shortfall } from '../model/verdict.ts'
 import type { RunEvent } from './events.ts'
 
@@ -92,6 +93,17 @@ export const readAdvice = (
   { advice, hint }: Pick<EventOf<'run.finished'>, 'advice' | 'hint'>,
   forReader = false,
 ): Advice | null => advice ?? (hint === null ? null : toAdvice(markStoredCommands(hint, forReader)))
+
+/** The loss of a run's end. An older kdr wrote only numbers. */
+export const readLoss = (end: EventOf<'run.finished'> & { readonly verdict: RunVerdict }): Loss => {
+  const { outcome, rpoRecords: records, rpoSeconds, verdict } = end
+  if (verdict.loss) return verdict.loss
+  const rest = { why: verdict.cause === 'loss-unknown' ? end.why : null, partitions: {} }
+  if (records) return { kind: verdict.shortfalls.length > 0 ? 'at-least' : 'exact', records, ...rest }
+  return outcome === 'recovered' && verdict.cause !== 'incomplete' && (rpoSeconds ?? records) === 0
+    ? { kind: 'none', records: 0, ...rest }
+    : { kind: 'unknown', records: null, ...rest }
+}
 
 export const readNoteKind = ({ kind, text }: EventOf<'note'>): EventOf<'note'>['kind'] => {
   if (kind !== undefined) return kind

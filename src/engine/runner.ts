@@ -16,6 +16,7 @@ import { adviseAfterRun, concludeAdvice } from './advice.ts'
 import { ApprovalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
+import { findIncidentRuns, type IncidentRun } from './incident.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
 import { Journal, readJournal } from './journal.ts'
 import {
@@ -37,7 +38,7 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
-import { judgeCompletedRun, judgeHaltedRun } from './verdict.ts'
+import { judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
 
 /**
  * Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
@@ -161,6 +162,12 @@ export const executeRun = <Options>(
   relocate?: (options: Options) => Options,
 ): Promise<RunResult> => (resumed === undefined ? startRun(deps) : resumeRun(deps, resumed, relocate))
 
+/** undefined: this kind of run belongs to no incident. */
+const findEarlierRuns = (deps: RunDeps<never>, target: TargetIdentity, resumed?: string) => {
+  const { scenario, ports, store, incidentSources = { runs: store, healthyAt: null } } = deps
+  return scenario.joinsIncident ? findIncidentRuns(incidentSources, target, ports.clock.now(), resumed) : undefined
+}
+
 const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
   requireAnsweredSteps(deps.ownSteps)
@@ -168,6 +175,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
   const run = createRunId(deps)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
   try {
+    const earlier = findEarlierRuns(deps, target)
     const folder = deps.store.create(run)
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const parts = deps.scenario.steps(deps.options)
@@ -188,11 +196,12 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
           clusterFlags,
           ownSteps: outlineOwnSteps(deps.ownSteps),
           sharedIn: deps.sharing?.store,
+          earlierRuns: earlier?.map((each) => each.run),
         }),
       }),
     )
     if (deps.reason) journal.note(`reason: ${deps.reason}`)
-    return await runLocked(deps, { folder, journal, parts, target, lock }, true)
+    return await runLocked(deps, { folder, journal, parts, target, lock, earlier }, true)
   } finally {
     await deps.sharing?.end()
     await lock.release()
@@ -239,6 +248,7 @@ const resumeRun = async <Options>(
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
   try {
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
+    const earlier = findEarlierRuns(deps, target, run)
     journal.record({
       type: 'run.resumed',
       mode: deps.mode,
@@ -246,14 +256,14 @@ const resumeRun = async <Options>(
       fence: lock.holder.fence,
       reason: deps.reason ?? null,
       ...(copy && { copy: copy.complete ? 'complete' : 'incomplete' }),
-      ...omitUndefined({ sharedIn: deps.sharing?.store }),
+      ...omitUndefined({ sharedIn: deps.sharing?.store, earlierRuns: earlier?.map((each) => each.run) }),
     })
     if (copy?.complete === false)
       journal.note(`the journal may lack the last steps of ${copy.by}: kdr checks each step before it acts`)
     if (computePlanDigest(parts) !== past.planDigest)
       journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
     for (const note of notes) journal.note(note)
-    return await runLocked(deps, { folder, journal, parts, target, lock }, false)
+    return await runLocked(deps, { folder, journal, parts, target, lock, earlier }, false)
   } finally {
     await deps.sharing?.end()
     await lock.release()
@@ -278,16 +288,17 @@ interface LockedRun {
   readonly parts: readonly RunbookPart[]
   readonly target: TargetIdentity
   readonly lock: HeldLock
+  readonly earlier: readonly IncidentRun[] | undefined
 }
 
 const runLocked = async (
   deps: RunDeps<never>,
-  { folder, journal, parts, target, lock }: LockedRun,
+  { folder, journal, parts, target, lock, earlier }: LockedRun,
   fresh: boolean,
 ): Promise<RunResult> => {
   // A colleague may have other names for the same cluster.
   const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']) }
-  const context = new RunContext(deps, folder, journal, past, parts)
+  const context = new RunContext(deps, folder, journal, past, parts, earlier)
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
   if (deps.approver.needsPlan === true) context.planFrom = createPlanner(context)
   const pager = startPaging(context)
@@ -296,7 +307,7 @@ const runLocked = async (
   const walk = async (): Promise<void> => {
     try {
       if (fresh) {
-        await runPreflight(deps, journal)
+        await runPreflight({ ...deps, incident: context.world.incident }, journal)
         await saveBaselineSurvey(context)
       } else skipRemovedSteps(context)
     } finally {
@@ -316,8 +327,9 @@ const runLocked = async (
     (error: unknown) => ({ error }),
   )
   stopRtoWatch()
-  const ending = thrown === null ? judgeCompletedRun(context) : judgeHaltedRun(context, thrown.error)
+  const judged = thrown === null ? judgeCompletedRun(context) : judgeHaltedRun(context, thrown.error)
   await undoTemporaryChanges(context)
+  const ending = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
   const advised = concludeAdvice(context, ended, thrown?.error)

@@ -3,6 +3,7 @@
 import type { Evidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'
 import type { Known } from '../model/known.ts'
+import type { LossFinding } from '../model/loss.ts'
 import type { OwnStep } from '../model/own-steps.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import type { ProbeResults, Survey, SurveyAspect, Verdict } from '../model/survey.ts'
@@ -156,7 +157,7 @@ interface StepDefinition<T> {
    */
   readonly closes?: 'itself' | 'earlier-steps'
   /** Lost acknowledged records for the RPO, as far as they are known once this step is done; undefined: not measured. */
-  readonly loss?: (now: Survey, target: T) => Known<number> | undefined
+  readonly loss?: (now: Survey, target: T) => LossFinding | undefined
   /**
    * The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that
    * reports one counts.
@@ -322,6 +323,8 @@ export interface Runbook<Options> {
   readonly amendSurvey?: (now: Survey, options: Options) => Survey
   /** Whether a command of the diagnosis is that of this run. Omitted: the end of the run does not ask the diagnosis. */
   readonly isOwnCommand?: (words: readonly string[], options: Options) => boolean
+  /** It recovers the cluster, so it carries the loss of the earlier runs of its incident. */
+  readonly joinsIncident?: boolean
   /** No diagnosis shows that its restore is unfinished, so only a resume can go on with it. */
   readonly restoresData?: boolean
   readonly steps: (options: Options) => readonly RunbookPart[]

@@ -4,9 +4,12 @@ import { compact, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
+import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
+import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
 import { buildVerdict, type Shortfall } from '../model/verdict.ts'
-import { formatDuration, type Millis } from '../units.ts'
+import { formatDuration, type Millis, plural } from '../units.ts'
 import type { RunContext } from './context.ts'
+import { type IncidentRun, isIncidentOver } from './incident.ts'
 import type { RunResult } from './interaction.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
 
@@ -29,12 +32,27 @@ const collectFindings = ({ findings }: RunContext) => {
   }
 }
 
+/** A backup or a standby takes the place of the disks, so its lost period replaces what they have shown. */
+const listLossFindings = (context: RunContext): readonly LossFinding[] => {
+  const { losses, unprovenReason } = context
+  const unproven = unprovenReason === null ? [] : [buildLossFinding('journal', 'the run', { doubts: [unprovenReason] })]
+  const period = getLossWindow(context)?.lost
+  if (period === undefined) return [...unproven, ...losses.findings]
+  const doubt = period.known
+    ? period.value > 0 && `the records of ${formatDuration(period.value)} are lost`
+    : period.why
+  return [...unproven, buildLossFinding('journal', period.by, { doubts: compact([doubt]) })]
+}
+
 const measureRun = (context: RunContext, shortfalls: readonly Shortfall[], isTimed: boolean) => {
-  const { recoveredAt, past, unprovenReason } = context
+  const { recoveredAt, past, unprovenReason, lostWindow, losses } = context
   // A run that lacks something never claims that nothing was lost.
-  const provenValue = (loss: Known<number> | null): number | null =>
-    loss?.known === true && unprovenReason === null && (loss.value > 0 || shortfalls.length === 0) ? loss.value : null
-  const [lost, window] = [provenValue(context.lost), provenValue(context.lostWindow)]
+  const provenValue = (loss: number | null): number | null =>
+    loss !== null && unprovenReason === null && (loss > 0 || shortfalls.length === 0) ? loss : null
+  // `rpoRecords` has only what a verification has counted without a doubt.
+  const counted = decideLoss({ findings: losses.findings, isComplete: true })
+  const lost = provenValue(recoveredAt !== null && counted.why === null ? counted.records : null)
+  const window = provenValue(lostWindow?.known === true ? lostWindow.value : null)
   const lacking = sumBy(shortfalls, ({ records }) => records ?? 0)
   return {
     rtoSeconds: recoveredAt === null || !isTimed ? null : (recoveredAt - past.startedAt) / 1000,
@@ -65,12 +83,16 @@ const missesRpo = (context: RunContext, records: number | null): boolean => {
   return (records ?? 0) > deps.scenario.objectives.rpoRecords
 }
 
-/** Why kdr cannot tell whether records were lost; null: it can. */
-const explainUnknownLoss = (context: RunContext): string | null => {
-  const { unprovenReason, lost } = context
-  const loss = getLossWindow(context)?.lost ?? lost
-  return unprovenReason ?? (loss?.known === false ? loss.why : null)
+/** Why kdr cannot tell how much was lost; null: it can, in records or as a period. */
+const explainUnknownLoss = (context: RunContext, { why }: Loss): string | null => {
+  if (getLossWindow(context)?.lost.known === true) return context.unprovenReason
+  return listLossFindings(context).some(({ doubts }) => doubts.length > 0) ? why : null
 }
+
+const describeUnknownLoss = ({ records }: Loss, why: string): string =>
+  records === null
+    ? `kdr cannot tell whether records were lost: ${why}`
+    : `at least ${plural(records, 'acknowledged record is', 'acknowledged records are')} lost; ${why}`
 
 /** The lost period, for the final sentence of the run. */
 const describeLossWindow = (context: RunContext): string => {
@@ -93,8 +115,9 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   const { declinedSteps, deps } = context
   const findings = collectFindings(context)
   const measured = measureRun(context, findings.shortfalls, true)
+  const loss = decideLoss({ findings: listLossFindings(context), shortfalls: findings.shortfalls, isComplete: true })
   // Another check could not tell more. An objective that is not shown to be met counts as missed.
-  const unknownLoss = explainUnknownLoss(context)
+  const unknownLoss = explainUnknownLoss(context, loss)
   const missedTargets = compact<'rto' | 'rpo'>([
     (measured.rtoSeconds ?? 0) * 1000 > deps.scenario.objectives.rto && 'rto',
     (unknownLoss !== null || missesRpo(context, measured.rpoRecords)) && 'rpo',
@@ -115,7 +138,7 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
     ...measured,
     why: compact([
       !isWhole && `the restore is incomplete: ${describeShortfalls(lacking)}`,
-      unknownLoss !== null && `kdr cannot tell whether records were lost: ${unknownLoss}`,
+      unknownLoss !== null && describeUnknownLoss(loss, unknownLoss),
       isWhole && unknownLoss === null && `recovered and verified${describeLossWindow(context)}`,
       leftOut,
     ]).join('; '),
@@ -124,6 +147,7 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
       cause: isWhole ? cause : 'incomplete',
       detail: compact([!isWhole && describeShortfalls(lacking), unknownLoss, leftOut]).join('; ') || null,
       ...findings,
+      loss,
       missedTargets,
     }),
   }
@@ -163,5 +187,24 @@ export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun =
   const findings = collectFindings(context)
   // An earlier proof covers only a part: a run that ends before the last proof has no RTO.
   const measured = measureRun(context, findings.shortfalls, context.clockStopped)
-  return { outcome, examined: null, exit, ...measured, why, hint, verdict: { ...verdict, ...findings } }
+  const loss = decideLoss({ findings: listLossFindings(context), shortfalls: findings.shortfalls, isComplete: false })
+  return { outcome, examined: null, exit, ...measured, why, hint, verdict: { ...verdict, ...findings, loss } }
+}
+
+/** Adds whether the incident is over. A run that finds nothing to recover may follow a repair by hand. */
+export const judgeIncident = async (
+  { deps, surveyMemory }: RunContext,
+  end: JudgedRun,
+  earlier: readonly IncidentRun[],
+): Promise<JudgedRun> => {
+  const { cause } = end.verdict
+  const isVerified = end.examined !== null || cause === 'loss-unknown' || cause === 'incomplete'
+  let now = isVerified ? surveyMemory.last : null
+  if (cause === 'nothing-to-recover' && earlier.length > 0)
+    now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal).catch(() => null)
+  const over =
+    now === null
+      ? cause === 'nothing-to-recover' && earlier.length === 0
+      : isIncidentOver(deps.diagnose(now), isVerified)
+  return { ...end, verdict: { ...end.verdict, incident: { earlierRuns: earlier.map(({ run }) => run), over } } }
 }

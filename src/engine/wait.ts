@@ -223,7 +223,7 @@ export const settleStep = async (
     throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
   if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
   const loss = step.loss?.(result.survey, target)
-  if (loss !== undefined) context.lost = loss
+  if (loss !== undefined) context.losses.add(context.past.run, key, loss)
   const window = step.lossWindow?.(result.survey, target)
   if (window !== undefined) context.lostWindow = window
   const findings = omitUndefined({
@@ -249,7 +249,7 @@ export const settleStep = async (
     seconds,
     proves: step.proves ?? null,
     ...findings,
-    ...omitUndefined({ routine: step.isRoutine?.(target), opened }),
+    ...omitUndefined({ routine: step.isRoutine?.(target), opened, loss }),
     ...(window === undefined ? {} : { lossSeconds: window.known ? window.value / 1000 : null }),
   })
   context.open.delete(key)

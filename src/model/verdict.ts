@@ -2,6 +2,7 @@
 // only displays it.
 
 import { joinTruncated } from '../collections.ts'
+import type { Loss } from './loss.ts'
 
 /** Something that a recovery did not bring back. */
 export interface Shortfall {
@@ -67,6 +68,10 @@ export interface RunVerdict {
   readonly coverage: readonly Coverage[]
   /** Omitted if there are none. */
   readonly followUps?: readonly FollowUp[]
+  /** Of the whole incident so far. Omitted in a dry run, and by an older kdr. */
+  readonly loss?: Loss
+  /** Only for the recovery of a cluster. `over`: the cluster is healthy, so the next run begins a new incident. */
+  readonly incident?: { readonly earlierRuns: readonly string[]; readonly over: boolean }
   readonly missedTargets: readonly ('rto' | 'rpo')[]
   /** The team's own steps, each with its reason. */
   readonly ownSteps: { readonly leftOut: readonly string[]; readonly notDone: readonly string[] }

@@ -2,6 +2,7 @@
 // not compile. A dry run has no write half at all.
 import type { KdrError } from '../errors.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
+import type { LossFinding } from '../model/loss.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
 import type { OpenedNames } from '../model/verdict.ts'
 import type { Clock } from './clock.ts'
@@ -60,6 +61,19 @@ export interface ProgressUpdate {
   readonly activity?: string
 }
 
+/** What the runs of one incident hand on to each other, through their journals. */
+export interface IncidentLog {
+  /**
+   * The baselines of earlier processes: the decisions of these steps in other runs, and all that were kept.
+   * `hasChanged`: their run has changed the cluster.
+   */
+  listBaselines(steps: readonly string[]): readonly { readonly baseline: unknown; readonly hasChanged: boolean }[]
+  /** Journals a baseline that is no decision. */
+  keepBaseline(baseline: unknown): void
+  /** Journals what a witness shows, if that has changed. */
+  recordLoss(finding: LossFinding): void
+}
+
 export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {
   /** The only requests to brokers that depend on what a step has read before. */
   readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs'>
@@ -80,6 +94,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   readonly hasSettled?: (key: string) => boolean
   /** What this run has opened to clients, also before a resume. Omitted in a dry run. */
   readonly listOpened?: () => readonly OpenedNames[]
+  /** Omitted in a dry run. */
+  readonly incident?: IncidentLog | undefined
   /** Long work may call it at any rate. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }

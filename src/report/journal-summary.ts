@@ -1,11 +1,12 @@
 // What every reader of a journal needs: selecting lines, names of steps and actors, times as text, and the result of
 // the run.
-import { compact } from '../collections.ts'
+import { compact, joinTruncated } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
-import { readRunEnd } from '../engine/old-journals.ts'
+import { readLoss, readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES } from '../errors.ts'
+import { decideLoss, formatLostRecords } from '../model/loss.ts'
 import { isIncomplete, type RunVerdict } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
@@ -155,9 +156,12 @@ export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'
 
 export type FinishedRun = Extract<RunEvent, { readonly type: 'run.finished' }> & { readonly verdict: RunVerdict }
 
-/** `at least 500 records`, if a run lacks more than it could count. */
-export const formatLostRecords = ({ rpoRecords, verdict }: FinishedRun): string =>
-  `${verdict.shortfalls.length > 0 ? 'at least ' : ''}${plural(rpoRecords ?? 0, 'record')}`
+export const describeFoundLoss = ({ loss }: JournalLineOf<'loss.found'>): string => {
+  const found = decideLoss({ findings: [loss], isComplete: false })
+  const records = formatLostRecords(found)
+  if (records !== null) return `The disks lack ${records} of ${joinTruncated(Object.keys(found.partitions))}`
+  return found.why === null ? 'The missing records are on a disk again' : capitalizeSentence(found.why)
+}
 
 /** A late resume passes several marks at once. Only the missed target is worth a line. */
 export const isOvertakenMark = (mark: Extract<RunEvent, { readonly type: 'rto.used' }>): boolean =>
@@ -170,10 +174,12 @@ export const listRunCaveats = (
   { withLoss = true } = {},
 ): readonly string[] => {
   const end = readRunEnd(finished, lines)
-  const { rpoRecords, rpoSeconds, verdict } = end
-  if (!hasRunSucceeded(end) && !isIncomplete(verdict)) return []
+  const { rpoSeconds, verdict } = end
+  const records = formatLostRecords(readLoss(end))
+  if (!hasRunSucceeded(end) && !isIncomplete(verdict))
+    return compact([withLoss && records !== null && `${records} lost`])
   const period = rpoSeconds ? `the records of ${formatSeconds(rpoSeconds)}` : null
-  const lost = rpoRecords ? formatLostRecords(end) : period
+  const lost = records ?? period
   return compact([
     findDrillFailure(lines) !== null && 'the drill failed',
     withLoss && lost !== null && `${lost} lost`,

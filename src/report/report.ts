@@ -2,8 +2,9 @@
 // says what is missing.
 
 import { compact, unique } from '../collections.ts'
+import { readLossSoFar } from '../engine/incident.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
-import { isRoutineResult, readNoteKind, readRunEnd } from '../engine/old-journals.ts'
+import { isRoutineResult, readLoss, readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { getGuardName } from '../model/guards.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
@@ -182,15 +183,18 @@ const computeLoss = (
 ): ReportLoss => {
   const lostInDrill = findDrillFailure(lines)?.lost ?? 0
   const isFinal = finished?.outcome === 'recovered' && lostInDrill === 0
+  const loss = finished === null ? readLossSoFar([{ run: started.run, lines }]) : readLoss(readRunEnd(finished, lines))
   const accepted = lines.filter(isLineType('step.settled')).findLast(({ lossSeconds }) => lossSeconds)
-  const provenLoss = (loss: number | null = null): number | null => (loss === 0 && !isFinal ? null : loss)
+  const provenLoss = (lost: number | null = null): number | null => (lost === 0 && !isFinal ? null : lost)
   return {
     targetRecords: started.rpoTargetRecords,
     targetSeconds: started.rpoTargetSeconds ?? null,
-    records: lostInDrill > 0 ? lostInDrill : provenLoss(finished?.rpoRecords),
+    records: lostInDrill > 0 ? lostInDrill : provenLoss(loss.records || finished?.rpoRecords),
     seconds: provenLoss(finished?.rpoSeconds ?? accepted?.lossSeconds),
     accepted: finished?.lossAccepted ?? [],
-    ...(finished?.verdict?.shortfalls.length ? { atLeast: true } : {}),
+    ...((loss.kind === 'at-least' && lostInDrill === 0) || finished?.verdict?.shortfalls.length
+      ? { atLeast: true }
+      : {}),
   }
 }
 

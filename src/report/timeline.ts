@@ -9,6 +9,7 @@ import { describeOpenedNames } from '../model/verdict.ts'
 import {
   capitalizeSentence,
   describeDrillScore,
+  describeFoundLoss,
   describePageDelivery,
   describeStepFailure,
   findActorOfJournalLine,
@@ -140,6 +141,8 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
       return line.forced ? `The guard ${getGuardName(line.guard)} was overridden: ${line.because}` : null
     case 'page.ended':
       return `kdr ${describePageDelivery(line)}`
+    case 'loss.found':
+      return describeFoundLoss(line)
     case 'drill.scored':
       return describeDrillScore(line)
     case 'rto.used':

@@ -5,7 +5,7 @@ import type { identifyFailedBroker } from '../steps/brokers/failed-broker.ts'
 import { endWhenNodesFail } from '../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
 import { createLossMeter } from '../steps/checks/loss-meter.ts'
-import { withNewestBackup } from '../steps/checks/newest-backup.ts'
+import { withStoredWitnesses } from '../steps/checks/newest-backup.ts'
 import {
   checkStability,
   type RecoveryCriteria,
@@ -54,14 +54,14 @@ interface BrokerRecoveryParts {
 export const prepareBrokerRecovery = (
   failed: ReturnType<typeof identifyFailedBroker>,
   { thresholds, stability }: RecoveryOptions,
-  { findNewestBackup }: ScenarioSources,
+  sources: ScenarioSources,
 ): BrokerRecoveryParts => {
   const disks = createReplicaDisks(() => [failed.value()])
   const from = { from: failed, disks }
   const proof = {
     through: () => [failed.value().broker],
     before: failed.before,
-    loss: withNewestBackup(createLossMeter(disks), disks, findNewestBackup),
+    loss: withStoredWitnesses(createLossMeter(disks), disks, sources),
     thresholds,
   }
   const priorProblems = recordPriorProblems(proof)

@@ -121,6 +121,8 @@ export interface ScenarioSources {
   readonly sharing?: ShardedLoadSetup
   /** Omitted: there is no store. */
   readonly findNewestBackup?: NewestBackupFinder
+  /** The same for the surveys that are saved there. */
+  readonly findNewestSurvey?: NewestBackupFinder
 }
 
 /** For pages without a chosen backup: steps that would read one have no preview. */
@@ -209,7 +211,7 @@ export const loadRunbook = async (
     ...(rebuildQuery && { rebuildQuery }),
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers }),
-    ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true }),
+    ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     steps,
   }
 }

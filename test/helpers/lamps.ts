@@ -14,6 +14,7 @@ import {
 } from '../../src/engine/step.ts'
 import { toEvidence } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
+import { buildLossFinding } from '../../src/model/loss.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { createSimulation, type Simulation } from '../simulated/simulation.ts'
@@ -112,7 +113,7 @@ export const verifyLight = (lamp: string): Step =>
       state: getLampState(now, lamp) === 'on' ? 'done' : 'under-way',
       detail: `${lamp} is ${getLampState(now, lamp) ?? 'unseen'}`,
     }),
-    loss: () => known(0, 'lamps lose nothing'),
+    loss: () => buildLossFinding('leaders', 'lamps lose nothing'),
   })
 
 export const makeLampRunbook = (...parts: readonly RunbookPart[]): Runbook<null> => ({

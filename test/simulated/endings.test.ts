@@ -12,6 +12,7 @@ import { EXIT_CODES } from '../../src/errors.ts'
 import { computeAchievedObjectives } from '../../src/judgement/run-statistics.ts'
 import type { PageMessage } from '../../src/model/escalation.ts'
 import { unknown } from '../../src/model/known.ts'
+import { buildLossFinding } from '../../src/model/loss.ts'
 import type { OwnStep } from '../../src/model/own-steps.ts'
 import { shortfall } from '../../src/model/verdict.ts'
 import { buildHandover } from '../../src/report/handover.ts'
@@ -90,7 +91,13 @@ const ENDINGS: readonly Ending[] = [
     'unverified',
     /cannot tell/,
     /^Not verified/,
-    insert(LAST, makeStep({ loss: unread, lossWindow: unread })),
+    insert(
+      LAST,
+      makeStep({
+        loss: () => buildLossFinding('leaders', 'test', { doubts: ['the log was not read'] }),
+        lossWindow: unread,
+      }),
+    ),
   ],
   ['own step fails', 6, 'recovered', /^RECOVERED/, /step of your own is not done/, () => ({})],
   ['declined', 3, 'declined', /^DECLINED/, /^Declined/, decline],

@@ -191,6 +191,10 @@ it('does not take repeating records with LogAppendTime for a drained mirror, and
   expect(pair.canWrite('b')).toBe(false)
   pair.forward.isFrozen = false
   const resumed = await pair.resume('failover-planned')
-  expect(resumed, resumed?.why).toMatchObject({ outcome: 'recovered', rpoRecords: null })
+  expect(resumed, resumed?.why).toMatchObject({
+    exit: 'ok',
+    rpoRecords: null,
+    verdict: { loss: { kind: 'unknown', why: expect.stringContaining('not checked: records with equal key') } },
+  })
   expect(readLog(pair.b, 'switches')).toHaveLength(120)
 })

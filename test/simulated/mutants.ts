@@ -1,6 +1,5 @@
 // Runbooks with one safeguard removed from all their steps, to check that the chaos tests would notice.
 import { isWriteStep, type Runbook, type RunbookPart, type Step } from '../../src/engine/step.ts'
-import { mapKnown } from '../../src/model/known.ts'
 
 /** `change` removes a step by returning an empty list. */
 const mutateSteps =
@@ -48,7 +47,7 @@ export const withoutDiskComparison = mutateSteps((step) => {
 export const withoutLossCounting = mutateSteps((step) => {
   const loss: typeof step.loss = (now, target) => {
     const counted = step.loss?.(now, target)
-    return counted && mapKnown(counted, () => 0)
+    return counted && { ...counted, partitions: {} }
   }
   return [step.loss === undefined ? step : { ...step, loss }]
 })

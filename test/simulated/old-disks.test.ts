@@ -1,6 +1,11 @@
 // The disks that are left are older than the backup, as a snapshot is: no recovery may say that nothing was lost.
 import { describe, expect, it } from 'vitest'
-import { findNewestBackedUpLogs, type NewestBackupFinder } from '../../src/backup/choose/newest-logs.ts'
+import {
+  findNewestBackedUpLogs,
+  findNewestSurveyedLogs,
+  type NewestBackupFinder,
+} from '../../src/backup/choose/newest-logs.ts'
+import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
@@ -10,6 +15,7 @@ import { spellCommands } from '../../src/model/kdr-command.ts'
 import { multiBrokerScenario } from '../../src/scenarios/multi-broker/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES } from '../../src/scenarios/scenario.ts'
 import { zookeeperScenario } from '../../src/scenarios/zookeeper/index.ts'
+import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { hours, seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { type CompleteLossSetup, composeRebuild } from './complete-loss-setup.ts'
@@ -70,8 +76,10 @@ const recoverFromDisks = async (
   const began = simulation.clock.now()
   const findNewestBackup: NewestBackupFinder =
     find ?? ((id) => findNewestBackedUpLogs(store, id, { began, now: simulation.clock.now() }, signal))
+  const findNewestSurvey: NewestBackupFinder = (clusterId) =>
+    findNewestSurveyedLogs(store, { cluster: 'simulated', clusterId }, began, signal)
   const { deps, events } = composeRun(simulation, {
-    scenario: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, findNewestBackup }),
+    scenario: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, findNewestBackup, findNewestSurvey }),
   })
   return { ...(await executeRun(deps)), shown: JSON.stringify(events) }
 }
@@ -186,7 +194,24 @@ it('recovers without a silent store, and says what it has not checked', async ()
   const setup = await stop(await openBackedUp())
   const answerLate = () => setup.simulation.clock.sleep(hours(1)).then(() => null)
   const result = await recoverFromDisks(setup, zookeeperScenario, answerLate)
-  expect(result).toMatchObject({ exit: 'ok', verdict: { coverage: [{ extent: 'nothing' }] } })
+  expect(result).toMatchObject({
+    exit: 'breached',
+    verdict: { loss: { kind: 'unknown' }, coverage: [{ extent: 'nothing' }] },
+  })
+})
+
+it.each(['backup', 'no backup'])('counts once what old disks lack by a saved survey and %s', async (other) => {
+  const setup = await openBackedUp()
+  const { simulation, store } = setup
+  const survey = await takeSavedSurvey(simulation.ports, { cluster: 'simulated', timeout: seconds(10) }, signal)
+  await writeSavedSurvey(store, survey, signal)
+  rollBack(await stop(setup))
+  const { verdict } = await recoverFromDisks(
+    setup,
+    zookeeperScenario,
+    other === 'backup' ? undefined : async () => null,
+  )
+  expect(verdict.loss).toMatchObject({ kind: 'at-least', records: 60 })
 })
 
 it('compares neither with a backup of one topic, nor with one from during the run', async () => {

@@ -176,7 +176,8 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
     epoch: last?.epoch ?? null,
     epochStart: records.find(({ epoch }) => epoch === last?.epoch)?.offset ?? null,
     written: last?.epoch ?? null,
-    writtenAt: last?.timestamp ?? null,
+    // It stands in for the time of the file, which a producer's old timestamp does not change.
+    writtenAt: last === undefined ? null : Math.max(last.timestamp, cluster.time.begins),
     machineSince: cluster.poweredSince,
     producerId: null,
     ...(end === 0 && recreatedAt !== null ? { modifiedAt: recreatedAt } : {}),

@@ -1,5 +1,6 @@
-// How far a backup has each log, for a comparison with disks. Only manifests are read, so no key is needed.
+// How far a backup or a saved survey has each log, for a comparison with disks. No record is read, so no key is needed.
 import { onCode } from '../../errors.ts'
+import { iterateSavedPartitions } from '../../model/saved-survey.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
@@ -7,6 +8,7 @@ import { type ArchiveManifest, isGapBackupFault } from '../format/manifest.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
+import { canBelongToCluster, listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 
 export interface BackedUpLog extends TopicPartition {
@@ -76,4 +78,29 @@ export const findNewestBackedUpLogs = async (
     partial ??= toBackedUpLogs(pair.manifest)
   }
   return partial
+}
+
+/** The high watermarks of the last complete survey before `began`; null: there is none. Throws the store's errors. */
+export const findNewestSurveyedLogs = async (
+  store: BackupStoreReader,
+  { cluster, clusterId }: Readonly<Record<'cluster' | 'clusterId', string>>,
+  began: Instant,
+  signal: AbortSignal,
+): Promise<BackedUpLogs | null> => {
+  const all = await listSavedSurveys(store, signal)
+  const file = all.findLast((each) => each.whole && each.takenAt <= began && canBelongToCluster(each, cluster))
+  if (file === undefined) return null
+  const survey = await readSavedSurvey(store, file.name, signal)
+  if (survey.clusterId !== clusterId) return null
+  const logs = Array.from(iterateSavedPartitions(survey), ({ topic, partition, ...saved }) => ({
+    topic: topic.name,
+    partition,
+    topicId: topic.id,
+    leaderEpoch: saved.leaderEpoch ?? -1,
+    start: Number(saved.logStart),
+    end: Number(saved.highWatermark),
+    until: survey.takenAt,
+    isWhole: false,
+  }))
+  return { name: file.name, clusterId, logs, needsTopic: () => false }
 }

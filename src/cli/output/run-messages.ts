@@ -1,18 +1,18 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
-import { readAdvice, readRunEnd } from '../../engine/old-journals.ts'
+import { readAdvice, readLoss, readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import { toAdvice } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import { kdr, spellCommands } from '../../model/kdr-command.ts'
+import { formatLostRecords } from '../../model/loss.ts'
 import { isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
   describePageDelivery,
   type FinishedRun,
-  formatLostRecords,
   getRunKind,
   hasObjectives,
   hasRunSucceeded,
@@ -170,7 +170,8 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
       ? `${OUTCOME_LABELS.stopped}, by ${cause === 'SIGINT' ? 'Ctrl-C' : cause}`
       : 'INTERRUPTED before anything changed'
   if (finished.exitCode === EXIT_CODES.approvalMissing.code) return 'APPROVAL MISSING, nothing changed'
-  if (cause === 'loss-unknown') return 'RECOVERED, but kdr cannot tell whether records were lost'
+  if (cause === 'loss-unknown')
+    return `RECOVERED, but ${readLoss(finished).records ? '' : 'kdr cannot tell whether '}records were lost`
   return finished.outcome === 'recovered' && missedTargets.length > 0
     ? 'RECOVERED and verified, but a target was missed'
     : getOutcomeLabel(finished.outcome)
@@ -205,9 +206,10 @@ const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.st
 
 /** A run that did not recover shows the losses that it has found, and never that there are none. */
 const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string => {
-  const { outcome, verdict: judged, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
+  const { outcome, verdict: judged, rpoSeconds = null, lossAccepted = [] } = finished
   const isFinal = outcome === 'recovered' && !isIncomplete(judged)
-  const records = rpoRecords ? formatLostRecords(finished) : null
+  const loss = readLoss(finished)
+  const records = formatLostRecords(loss)
   if (rpoSeconds) {
     const isAccepted = lossAccepted.length > 0
     const acceptance = isAccepted ? ', as accepted' : ', which no one has accepted'
@@ -223,9 +225,15 @@ const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.starte
     const isMissed = target !== null && judged.missedTargets.includes('rpo')
     return isMissed ? `${records}; RPO ${plural(target, 'record')}: TARGET MISSED` : records
   }
-  if (isFinal && (rpoRecords === 0 || rpoSeconds === 0)) return 'none'
-  return judged.cause === 'loss-unknown' || isIncomplete(judged) ? 'not known' : 'not measured'
+  if (loss.kind === 'none') return 'none'
+  return loss.why !== null || isIncomplete(judged) ? 'not known' : 'not measured'
 }
+
+/** Says where a loss comes from that this run may not have seen. */
+const formatEarlierRuns = ({ verdict: { loss, incident }, rpoSeconds }: FinishedRun): string | null =>
+  incident?.earlierRuns.length && (loss?.records || loss?.why) && !rpoSeconds
+    ? `The loss includes the earlier runs of this incident: ${joinWithLimit(incident.earlierRuns)}`
+    : null
 
 /** For a run that has no advice of its own. */
 const formatUsualNext = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'>): string => {
@@ -252,6 +260,7 @@ export const formatRunVerdict = (
     ),
     isMeasured && formatTimeResult(finished, started),
     isMeasured && `Loss: ${describeLoss(finished, started)}`,
+    isMeasured && formatEarlierRuns(finished),
     ...followUps.map(({ text, command }) => `To do: ${compact([text, command]).join(': ')}`),
   ])
 }

@@ -1,6 +1,6 @@
 // The session of a scenario's run, new or resumed: its report, and the archives, the store and the pods of its steps.
 
-import { findNewestBackedUpLogs } from '../../backup/choose/newest-logs.ts'
+import { findNewestBackedUpLogs, findNewestSurveyedLogs } from '../../backup/choose/newest-logs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { omitUndefined } from '../../collections.ts'
 import type { RunResult } from '../../engine/interaction.ts'
@@ -50,6 +50,7 @@ interface ScenarioRun extends ScenarioSessionOptions {
 const buildDiskRecoverySources = ({
   invocation,
   world: {
+    name: cluster,
     ports: { clock },
   },
   began = clock.now(),
@@ -61,6 +62,8 @@ const buildDiskRecoverySources = ({
       ...NO_SCENARIO_SOURCES,
       findNewestBackup: (clusterId, signal) =>
         withStore(chosen, (opened) => findNewestBackedUpLogs(opened, clusterId, { began, now: clock.now() }, signal)),
+      findNewestSurvey: (clusterId, signal) =>
+        withStore(chosen, (opened) => findNewestSurveyedLogs(opened, { cluster, clusterId }, began, signal)),
     }
   } catch (error) {
     return {

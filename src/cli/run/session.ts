@@ -44,6 +44,7 @@ import {
   type SessionInvocation,
   STOP_ON_FAILURE,
 } from './approval.ts'
+import { readIncidentSources } from './incident.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'
@@ -239,7 +240,11 @@ export const buildRunDeps = async <Options>(
   if (world.write === null) throw new Error('a run needs a world with a write half')
   const asks = canAskOperator(invocation)
   const grants = parseGrants(invocation)
-  const team = await buildTeamDeps(invocation, { ...world, name: storeOf, observe: session.observe }, resumed)
+  const { readRuns, ...team } = await buildTeamDeps(
+    invocation,
+    { ...world, name: storeOf, observe: session.observe },
+    resumed,
+  )
   const prompter = createPrompter({
     terminal,
     style,
@@ -255,14 +260,16 @@ export const buildRunDeps = async <Options>(
   for (const note of notes) terminal.err(`note: ${note}`)
   const signal = world.ports.clock.deadline(PREFLIGHT_TIMEOUT_MS, interruption.signal)
   await requireRecoveryPermissions(world, need, signal)
-  const { identity } = await world.ports.platform.identity(signal)
+  const target = await world.ports.platform.identity(signal)
   for (const warning of await listAccessWarnings(world, need, signal)) printWrapped(terminal, `warning: ${warning}`)
+  const runs = scenario.joinsIncident && readRuns ? await readRuns(localState.store) : localState.store
   return {
     ...buildRehearsalDeps(invocation, world, session, scenario, options),
     typed: readTypedCommand(invocation, grants.allow),
     write: world.write,
     baseline: createBaselineCapture(world),
     store: localState.store,
+    incidentSources: await readIncidentSources(invocation.env, runs, target),
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world),
     ownStepExecutor: await loadOwnStepExecutor(invocation),
@@ -273,7 +280,7 @@ export const buildRunDeps = async <Options>(
     config: world.kind === 'lab' && team.sharing === undefined ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
     reason: invocation.options.reason ?? null,
-    pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, identity),
+    pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, target.identity),
     pace: RUN_PACE,
     timeout: world.timeout,
     ...team,

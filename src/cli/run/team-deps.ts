@@ -4,7 +4,7 @@ import { createRunSharing, observeAndLock } from '../../backup/runs/sharing.ts'
 import type { RunDeps } from '../../engine/interaction.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { createSharedSignal } from '../../ports/async.ts'
-import type { RunLock } from '../../ports/run-store.ts'
+import type { RunLock, RunStore } from '../../ports/run-store.ts'
 import type { RunSummary } from '../../report/history.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
@@ -12,7 +12,7 @@ import { openTeamOfCluster, type Team } from '../wiring/team.ts'
 import { loadLocalProcesses } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
 import type { ApprovalInvocation } from './approval.ts'
-import { isContinuedElsewhere, openRunHistory, type RunHistory } from './team-history.ts'
+import { isContinuedElsewhere, mergeRunHistory, openRunHistory, type RunHistory, readTeamView } from './team-history.ts'
 
 /** A run to resume, and the history that has it. */
 export interface ResumedRun {
@@ -53,12 +53,17 @@ const takeOverStaleLock = (lock: RunLock, readHistory: () => Promise<RunHistory>
     }),
 })
 
+interface TeamDeps extends Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt'> {
+  /** Adds the runs of colleagues. Waits about a second for the store. */
+  readonly readRuns: (local: RunStore) => Promise<RunStore>
+}
+
 /** Starts the worker. Call it early: it loads while kdr checks its permissions. */
 export const buildTeamDeps = async (
   invocation: ApprovalInvocation,
   world: World,
   resumed: ResumedRun | undefined,
-): Promise<Partial<Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt'>>> => {
+): Promise<Partial<TeamDeps>> => {
   const { terminal, interruption } = invocation
   const { lock, ports } = world
   const warn = (text: string): void => printWrapped(terminal, `note: ${text}`)
@@ -72,9 +77,11 @@ export const buildTeamDeps = async (
     if (unused) warn(`a run on a lab is not shared in ${unused.where}; --store shares it`)
     return {}
   }
+  const worker = team.startWorker()
+  const reading = { clock: ports.clock, signal: interruption.signal, quick: true }
   const sharing = createRunSharing({
     team,
-    worker: team.startWorker(),
+    worker,
     clock: ports.clock,
     process: (await loadLocalProcesses()).own,
     takeOver: invocation.options.takeOver ?? null,
@@ -83,6 +90,7 @@ export const buildTeamDeps = async (
   })
   return {
     ...(store && { store }),
+    readRuns: async (local) => store ?? mergeRunHistory(local, [await readTeamView(team, worker, reading)]).store,
     lock: takeOverStaleLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
     sharing,
     observe: observeAndLock(world.observe, sharing),

@@ -8,10 +8,10 @@ import { type KdrError, usageError } from '../../errors.ts'
 import type { KafkaLogin } from '../../model/connection.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { RunStore } from '../../ports/run-store.ts'
+import type { RunStore, StateFiles } from '../../ports/run-store.ts'
 import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/services.ts'
 import type { JobRunner } from '../../ports/workers.ts'
-import type { Millis } from '../../units.ts'
+import type { Instant, Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { refineSelection, registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
@@ -41,6 +41,10 @@ export const openLocalState = async (env: Invocation['env']): Promise<LocalState
   ])
   return { store: createFileRunStore(resolveStateDir(env)), clock: systemClock, actor: getLocalActor() }
 }
+
+/** By cluster: when a command last saw it healthy while an incident was open. */
+export const openIncidentEnds = async (env: Invocation['env']): Promise<StateFiles<Instant>> =>
+  (await import('../../adapters/system/run-store.ts')).openStateFiles(`${resolveStateDir(env)}/incident-ends`)
 
 export const loadLocalProcesses = async () =>
   (await import('../../adapters/system/process-mark.ts')).openSystemProcesses()

@@ -12,6 +12,7 @@ export type ComparedLog = Pick<ReplicaOnDisk, 'topic' | 'partition' | 'topicId' 
 
 interface LackingRecords {
   readonly topic: string
+  readonly partition: number
   /** Counted in offsets. */
   readonly records: number
   /** No disk has this log. Its topic may also have been deleted on purpose. */
@@ -54,7 +55,7 @@ export const compareWithBackup = (
   const lacking = backup.logs.filter(isCompared).flatMap((saved) => {
     const ends = listCopies(saved).map((log) => findSharedEnd(saved, log))
     const records = saved.end - Math.max(saved.start, ...ends)
-    return records > 0 ? [{ topic: saved.topic, records, isAbsent: ends.length === 0 }] : []
+    return records > 0 ? [{ topic: saved.topic, partition: saved.partition, records, isAbsent: ends.length === 0 }] : []
   })
   const unsaved = logs.filter((log) => log.end > 0 && !isContainedIn(savedLogs.get(formatPartition(log)), log))
   return {

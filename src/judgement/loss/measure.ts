@@ -2,149 +2,26 @@
 // the same leader epoch ends afterwards, so that new records hide nothing. Only a partition whose replica in sync has
 // served throughout needs no numbers. A tiered log can also lose its start.
 import { compact, unique } from '../../collections.ts'
-import { formatPartitionRanges, parsePartitionRanges } from '../../engine/accepted-loss.ts'
+import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { isKnownFalse, valueOr } from '../../model/known.ts'
+import { addDoubt, buildLossFinding, type LossFinding } from '../../model/loss.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import { findBrokerNode, listSurveyedBrokerIds, type Survey, type TieredLog } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { joinTruncated, sortIds } from '../findings.ts'
+import { joinTruncated } from '../findings.ts'
+import { usesKraft } from '../quorum/identity.ts'
+import type { BaselineLogMark, IsrBaseline, PartitionBaseline, RecordLossBaseline } from './baseline.ts'
 import {
-  compareLogEnds,
-  findCommonEndOffset,
-  getLastRecordEpoch,
-  type ReplicaComparison,
-  type ReplicaCopy,
-} from './compare-replicas.ts'
-import { listRecreatedCopies } from './folder-identity.ts'
+  findDiskLoss,
+  getLongestEnd,
+  groupBaselines,
+  haveMachinesFailed,
+  sortBaselines,
+} from './disk-loss.ts'
 import { describeMissingEpochs, listTieredLogs } from './tiering.ts'
-
-/** How far one log reached. */
-interface BaselineLogMark {
-  /** The leader epoch of its last record. */
-  readonly epoch: number
-  /** The offset of the first record of that epoch; null: not known. */
-  readonly start: number | null
-  /** The records below were acknowledged. */
-  readonly committed: number
-  /** The records from `committed` up to here may have been acknowledged. */
-  readonly end: number
-}
-
-/** A partition as the disks had it. */
-export interface PartitionBaseline {
-  readonly topicId: string | null
-  /** The leader epoch by the controller; null: not known. */
-  readonly leaderEpoch: number | null
-  /** The latest leader epoch that any disk knows; -1: none. */
-  readonly diskEpoch: number
-  readonly marks: readonly BaselineLogMark[]
-  /** The highest log start that a disk had saved; null: none had one. Older journals lack it. */
-  readonly logStart: number | null
-  /** The highest log end offset of any disk. Without the ISR, the marks may end before it. Older journals lack it. */
-  readonly longestEnd: number
-  /** Acknowledged records that no disk had any more. */
-  readonly missing: number
-  /** How many replicas may have lost records that no disk shows; null: the marks do not cover all replicas. */
-  readonly damaged: number | null
-}
-
-/** The partitions with their replicas in sync that were running. */
-export interface IsrBaseline {
-  readonly topics: readonly { readonly name: string; readonly id: string | null; readonly unclean: boolean }[]
-  /** `partitions`: as for `--accept-loss`, one text for each topic. */
-  readonly groups: readonly { readonly brokers: readonly number[]; readonly partitions: readonly string[] }[]
-}
-
-/** What a run records before it changes anything, and again before brokers start. */
-export interface RecordLossBaseline {
-  /** The processes of brokers that were running. */
-  readonly processes: readonly { readonly member: string; readonly uid: string }[]
-  /** null: there was no partition table, or an earlier baseline has it. */
-  readonly inSync: IsrBaseline | null
-  /** By partition name. */
-  readonly ends: Readonly<Record<string, PartitionBaseline>>
-}
-
-/** `inSync`: the running replicas in sync of a partition. */
-export const buildIsrBaseline = (
-  table: PartitionTable,
-  inSync: (row: PartitionRow) => readonly number[],
-): IsrBaseline => {
-  const groups = new Map<string, { brokers: readonly number[]; partitions: string[] }>()
-  for (const row of table.rows()) {
-    const brokers = sortIds(inSync(row))
-    const group = groups.get(brokers.join()) ?? { brokers, partitions: [] }
-    group.partitions.push(formatPartition(row))
-    groups.set(brokers.join(), group)
-  }
-  return {
-    topics: table.topics.map(({ name, id, uncleanElection }) => ({ name, id, unclean: isKnownTrue(uncleanElection) })),
-    groups: [...groups.values()].map(({ brokers, partitions }) => ({
-      brokers,
-      partitions: formatPartitionRanges(partitions),
-    })),
-  }
-}
-
-/** No mark for an empty log, and for one whose epoch cannot be read. */
-const toLogMark = (copy: ReplicaCopy, committed: number, end: number): readonly BaselineLogMark[] => {
-  const epoch = getLastRecordEpoch(copy) ?? copy.epoch
-  if (end === 0 || epoch === null) return []
-  return [{ epoch, start: epoch === copy.epoch ? copy.epochStart : null, committed: Math.min(committed, end), end }]
-}
-
-/** Every whole copy has every acknowledged record, so none is beyond what they have in common. */
-export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBaseline => {
-  const { topicId, leaderEpoch, replicas, eligible, copies, unread, whole, behind, committed, missing } = compared
-  const [shortest] = [...whole].sort(compareLogEnds)
-  const marks =
-    shortest === undefined
-      ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
-      : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEndOffset(shortest, copy))))
-  const recreated = listRecreatedCopies(compared)
-  const isSound = (copy: ReplicaCopy): boolean =>
-    copy.damage === null &&
-    !recreated.includes(copy) &&
-    (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
-  const sound = copies.filter(isSound)
-  const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
-  const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
-  const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
-  const starts = copies.flatMap(({ logStart }) => logStart ?? [])
-  return {
-    topicId,
-    leaderEpoch,
-    diskEpoch,
-    marks,
-    logStart: starts.length > 0 ? Math.max(...starts) : null,
-    longestEnd: Math.max(0, ...copies.map(({ end }) => end)),
-    missing,
-    damaged: unread.length > 0 || unmarked ? null : damaged,
-  }
-}
-
-/**
- * For a partition with a leader: the committed records on the disk of a stopped broker, which the leader must have too.
- */
-export const buildCommittedBaseline = (
-  { topicId, copies }: ReplicaComparison,
-  stopped: readonly number[],
-): PartitionBaseline => ({
-  topicId,
-  leaderEpoch: null,
-  diskEpoch: -1,
-  logStart: null,
-  longestEnd: 0,
-  marks: copies.flatMap((copy) => {
-    const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0
-    return toLogMark(copy, committed, committed).map((mark) => ({ ...mark, start: null }))
-  }),
-  missing: 0,
-  damaged: null,
-})
 
 /**
  * The leader's answer to OffsetForLeaderEpoch: the epoch that was asked for or the next lower one, and where it ends.
@@ -167,7 +44,7 @@ const findKeptOffset = ({ epoch, start, committed }: BaselineLogMark, after: Lea
 }
 
 /** Lost records, or why their number is not known. */
-type PartitionLossCount = { readonly lost: number; readonly doubt: string | null }
+type PartitionLossCount = { readonly lost: number; readonly isLowerBound: boolean; readonly doubt: string | null }
 
 /**
  * `isServed`: a replica in sync has served throughout, so records that it lacks beyond a checkpoint were never
@@ -175,21 +52,30 @@ type PartitionLossCount = { readonly lost: number; readonly doubt: string | null
  */
 const countLostRecords = (
   name: string,
-  { marks, missing }: PartitionBaseline,
+  baseline: PartitionBaseline,
   after: LeaderEpochEnds,
-  isServed: boolean,
+  { isServed, kraft }: Readonly<Record<'isServed' | 'kraft', boolean>>,
 ): PartitionLossCount => {
+  const { marks, missing } = baseline
   let [lost, cut] = [0, 0]
   for (const mark of marks) {
     const answer = after.get(toEpochKey(name, mark.epoch))
     const kept = answer === undefined ? null : findKeptOffset(mark, answer)
     if (kept === null)
-      return { lost: missing, doubt: `the leader of ${name} did not say where leader epoch ${mark.epoch} ends` }
+      return {
+        lost: missing,
+        isLowerBound: true,
+        doubt: `the leader of ${name} did not say where leader epoch ${mark.epoch} ends`,
+      }
+    // With ZooKeeper, a leader that was never seen dead writes new records in its old epoch.
+    if (kraft && missing > 0 && kept >= getLongestEnd(baseline) + missing)
+      return { lost: 0, isLowerBound: false, doubt: `${name} has ${plural(missing, 'record')} again that no disk had` }
     lost = Math.max(lost, mark.committed - kept)
     cut = Math.max(cut, mark.end - Math.max(kept, mark.committed))
   }
   return {
     lost: lost + missing,
+    isLowerBound: missing > 0 || (isServed && lost > 0),
     doubt:
       cut > 0 && !isServed ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null,
   }
@@ -204,8 +90,15 @@ const countLostAtStart = (log: TieredLog | undefined, recorded: readonly Partiti
         ...recorded.map((each) => ('logStart' in each && each.logStart !== null ? log.start - each.logStart : 0)),
       )
 
+/** From an earlier run of the incident, or from before a resume. `hasChanged`: that run has changed the cluster. */
+export interface EarlierBaseline {
+  readonly baseline: RecordLossBaseline
+  readonly hasChanged: boolean
+}
+
 export interface LossFacts {
   readonly baselines: readonly RecordLossBaseline[]
+  readonly earlier: readonly EarlierBaseline[]
   readonly after: LeaderEpochEnds
   /** Topics that had unclean election on after the first baseline. */
   readonly uncleanSeen: readonly string[]
@@ -231,7 +124,7 @@ const addDiskDoubt = (
       doubt: `no replica in sync of ${name} served throughout, and kdr could not read all its disks before`,
     }
   const minIsr = getEffectiveMinIsr(table, row)
-  if (Math.max(...damaged) < valueOr(minIsr, 1)) return outcome
+  if (Math.max(...damaged) < valueOr(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
   return {
     ...outcome,
     doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them`,
@@ -259,20 +152,6 @@ const listUncleanElectionTopics = (
   ])
 
 /**
- * The operator has put a folder back, and the partition has had no leader in between: its records were not missing
- * after all.
- */
-const discountRepaired = (recorded: readonly PartitionBaseline[]): readonly PartitionBaseline[] =>
-  recorded.map((earlier, at) => {
-    const { leaderEpoch } = earlier
-    const isRepair = (later: PartitionBaseline): boolean =>
-      leaderEpoch !== null && later.missing === 0 && later.damaged === 0 && later.diskEpoch <= leaderEpoch
-    return earlier.missing > 0 && recorded.slice(at + 1).some(isRepair)
-      ? { ...earlier, missing: 0, damaged: 0 }
-      : earlier
-  })
-
-/**
  * Whether one of these brokers has run since the first baseline and is still in sync. A reassignment removes a replica
  * only when the new ones are.
  */
@@ -290,12 +169,15 @@ const buildServedThroughout = (
 
 const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionLossCount => ({
   lost: Math.max(a.lost, b.lost),
+  // Two baselines may show the same loss, or two.
+  isLowerBound: a.isLowerBound || b.isLowerBound || (a.lost > 0 && b.lost > 0 && a.lost !== b.lost),
   doubt: a.doubt ?? b.doubt,
 })
 
 /** Without a partition to examine, 0 needs a cluster that had no topic. Topics may be hidden: disks must agree. */
-const judgeUnexaminedLoss = (now: Survey, before: IsrBaseline, isOwnTopic: LossFacts['isOwnTopic']): Known<number> => {
-  const doubt = (why: string) => unknown<number>(`kdr could examine no partition: ${why}`, 'survey')
+const judgeUnexaminedLoss = (now: Survey, before: IsrBaseline, isOwnTopic: LossFacts['isOwnTopic']): LossFinding => {
+  const doubt = (why: string) =>
+    buildLossFinding('leaders', 'survey', { doubts: [`kdr could examine no partition: ${why}`] })
   if (before.topics.some(({ name }) => !isOwnTopic(name))) return doubt('none has had a leader since before the run')
   const volumes = filterNodesByRole(now.members, 'broker').flatMap((node) => node.volumes)
   const evidence = toEvidence(volumes.length, 'disk')
@@ -305,61 +187,98 @@ const judgeUnexaminedLoss = (now: Survey, before: IsrBaseline, isOwnTopic: LossF
     !isStrayFolder(folder) && valueOr(now.partitions, null)?.topic(parseFolderTopic(folder) ?? '') !== undefined
   const other = volumes.flatMap(({ partitionFolders = [] }) => partitionFolders).find((folder) => !isShown(folder))
   return other === undefined
-    ? known(0, `the cluster had no topic, and kdr saw no other on ${describeEvidence(evidence)}`)
+    ? buildLossFinding('leaders', `the cluster had no topic, and kdr saw no other on ${describeEvidence(evidence)}`)
     : doubt(`it saw no topic before the run, but a disk has ${other}`)
 }
 
-/** The number of acknowledged records that were lost since the baselines. Its source says what it rests on. */
-export const measureRecordLoss = (
+/**
+ * An earlier run has seen the partition without a running replica in sync, so today's leader proves nothing. A run that
+ * could read no disk and changed nothing is no witness.
+ */
+const wasOfflineEarlier = (now: Survey, row: PartitionRow, earlier: readonly EarlierBaseline[]): boolean =>
+  earlier.some(({ baseline: { ends, processes }, hasChanged }) => {
+    const recorded = ends[formatPartition(row)]
+    if (recorded === undefined || (recorded.damaged === null && !hasChanged)) return false
+    const wasRunning = (id: number) => processes.some(({ member }) => member === findBrokerNode(now, id)?.name)
+    return recorded.leaderEpoch !== null || !row.replicas.some(wasRunning)
+  })
+
+export const listAllBaselines = ({ earlier, baselines }: Pick<LossFacts, 'earlier' | 'baselines'>) =>
+  sortBaselines([...earlier.map(({ baseline }) => baseline), ...baselines])
+
+/** The loss of each partition that has had a leader since the run began. */
+const measurePartitions = (
   now: Survey,
-  { baselines, after, uncleanSeen, isOwnTopic }: LossFacts,
-): Known<number> => {
-  const [first] = baselines
-  const before = baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
-  if (first === undefined || before === null)
-    return unknown('the partitions could not be read before the recovery', 'journal')
-  if (!now.partitions.known)
-    return unknown(`the partitions could not be read: ${now.partitions.why}`, now.partitions.by)
-  const table = now.partitions.value
+  table: PartitionTable,
+  { first, before }: { readonly first: RecordLossBaseline; readonly before: IsrBaseline },
+  facts: LossFacts,
+) => {
   const served = buildServedThroughout(now, first)
-  const doubts = before.topics.flatMap((topic) => (isOwnTopic(topic.name) ? [] : (findTopicChange(table, topic) ?? [])))
   const inSync = new Map(
     before.groups.flatMap(({ brokers, partitions }) =>
       partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, brokers]),
     ),
   )
-  const unclean = listUncleanElectionTopics(table, before, uncleanSeen)
+  const unclean = listUncleanElectionTopics(table, before, facts.uncleanSeen)
   const tiered = new Map(listTieredLogs(now).map((log) => [formatPartition(log), log]))
-  doubts.push(...compact([describeMissingEpochs(now), now.tiered?.known === false && now.tiered.why]))
-  const counts = { lost: 0, served: 0, compared: 0 }
-  for (const row of table.rows()) {
+  const [byPartition, kraft] = [groupBaselines(listAllBaselines(facts)), usesKraft(now)]
+  return [...table.rows()].flatMap((row) => {
     const name = formatPartition(row)
     const brokers = inSync.get(name)
     // A partition that has had no leader since before the run has not changed.
-    if (brokers === undefined || isOwnTopic(row.topic) || (row.leader < 0 && brokers.length === 0)) continue
+    if (brokers === undefined || facts.isOwnTopic(row.topic) || (row.leader < 0 && brokers.length === 0)) return []
     const { id } = table.topic(row.topic) ?? { id: null }
-    const recorded = discountRepaired(
-      baselines
-        .flatMap(({ ends }) => ends[name] ?? [])
-        .filter(({ topicId }) => topicId === null || id === null || topicId === id),
+    const recorded = (byPartition.get(name) ?? []).filter(
+      ({ topicId }) => topicId === null || id === null || topicId === id,
     )
     // A broker that was disconnected for a moment may have lost the partition to a stale replica, and joined the ISR
     // again.
-    const isServed = served(row, brokers) && (!unclean.has(row.topic) || brokers.includes(row.leader))
+    const isServed =
+      served(row, brokers) &&
+      (!unclean.has(row.topic) || brokers.includes(row.leader)) &&
+      (recorded.length === 0 || !wasOfflineEarlier(now, row, facts.earlier))
     const subtracted = recorded
-      .map((ends) => countLostRecords(name, ends, after, isServed))
-      .reduce(pickWorseLoss, { lost: 0, doubt: null })
-    const { lost, doubt } = isServed ? subtracted : addDiskDoubt(table, row, recorded, subtracted)
-    if (!isServed && unclean.has(row.topic)) doubts.push(`unclean election may have been on for ${row.topic}`)
-    counts.lost += lost + countLostAtStart(tiered.get(name), recorded)
-    counts[isServed ? 'served' : 'compared'] += 1
-    if (doubt !== null) doubts.push(doubt)
+      .map((ends) => countLostRecords(name, ends, facts.after, { isServed, kraft }))
+      .reduce(pickWorseLoss, { lost: 0, isLowerBound: false, doubt: null })
+    const { lost, isLowerBound, doubt } = isServed ? subtracted : addDiskDoubt(table, row, recorded, subtracted)
+    const doubts = compact([
+      !isServed && unclean.has(row.topic) && `unclean election may have been on for ${row.topic}`,
+      doubt,
+    ])
+    return [{ name, isServed, isLowerBound, doubts, lost: lost + countLostAtStart(tiered.get(name), recorded) }]
+  })
+}
+
+/** The acknowledged records that were lost since the baselines of the incident. */
+export const measureRecordLoss = (now: Survey, facts: LossFacts): LossFinding => {
+  const { baselines, isOwnTopic } = facts
+  const onDisks: LossFinding = { ...findDiskLoss(listAllBaselines(facts), isOwnTopic), witness: 'leaders' }
+  const [first] = baselines
+  const before = baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
+  if (first === undefined || before === null)
+    return addDoubt(onDisks, 'the partitions could not be read before the recovery')
+  if (!now.partitions.known) return addDoubt(onDisks, `the partitions could not be read: ${now.partitions.why}`)
+  const table = now.partitions.value
+  const measured = measurePartitions(now, table, { first, before }, facts)
+  const doubts = unique([
+    ...before.topics.flatMap((topic) => (isOwnTopic(topic.name) ? [] : (findTopicChange(table, topic) ?? []))),
+    ...compact([describeMissingEpochs(now), now.tiered?.known === false && now.tiered.why]),
+    ...measured.flatMap((each) => each.doubts),
+  ])
+  const served = measured.filter(({ isServed }) => isServed).length
+  const by = `${plural(measured.length, 'partition')}: ${served} served throughout, ${measured.length - served} compared with the disks`
+  const base =
+    measured.length === 0 && doubts.length === 0
+      ? judgeUnexaminedLoss(now, before, isOwnTopic)
+      : buildLossFinding('leaders', by, { doubts: doubts.length === 0 ? [] : [joinTruncated(doubts, 3)] })
+  const counts = new Map([
+    ...Object.entries(onDisks.partitions),
+    ...measured.map(({ name, lost }) => [name, lost] as const),
+  ])
+  return {
+    ...base,
+    partitions: Object.fromEntries([...counts].filter(([, lost]) => lost > 0)),
+    isLowerBound: onDisks.isLowerBound || measured.some(({ isLowerBound }) => isLowerBound),
+    doubts: [...onDisks.doubts, ...base.doubts],
   }
-  const evidence = toEvidence(counts.served + counts.compared, 'partition')
-  const detail = `${counts.served} served throughout, ${counts.compared} compared with the disks`
-  const by = evidence === null ? 'no partition was examined' : `${describeEvidence(evidence)}: ${detail}`
-  if (doubts.length === 0)
-    return evidence === null ? judgeUnexaminedLoss(now, before, isOwnTopic) : known(counts.lost, by)
-  const lowerBound = counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''
-  return unknown(`${lowerBound}${joinTruncated(unique(doubts), 3)}`, by)
 }

@@ -15,8 +15,9 @@ import {
   createLossMeter,
   describeStaleLeaderRisk,
   describeUnboundedLoss,
+  listElectionLosses,
 } from '../../steps/checks/loss-meter.ts'
-import { withNewestBackup } from '../../steps/checks/newest-backup.ts'
+import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import {
@@ -125,7 +126,7 @@ export const buildMultiBrokerSteps = (options: RecoveryOptions, sources: Scenari
 }
 
 /** What the steps of the list find out, and later ones read. */
-const declareDecisions = ({ thresholds, gone }: RecoveryOptions, { findNewestBackup }: ScenarioSources) => {
+const declareDecisions = ({ thresholds, gone }: RecoveryOptions, sources: ScenarioSources) => {
   const outage = identifyOutage({ gone })
   const snapshot = takeOutageSnapshot(outage)
   const disks = createReplicaDisks(() => outage.value().dead, gone)
@@ -144,6 +145,7 @@ const declareDecisions = ({ thresholds, gone }: RecoveryOptions, { findNewestBac
   ]
   const loss = createLossMeter(disks, {
     doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
+    atLeast: () => listElectionLosses(leaderless),
     atRisk: () => [...(laterStarts.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
     uncleanSeen: listUncleanTopics,
   })
@@ -154,7 +156,7 @@ const declareDecisions = ({ thresholds, gone }: RecoveryOptions, { findNewestBac
     extraChecks: checkNoLogTruncated(snapshot, leaderless),
     extraAspects: ['logs'] as const,
     scope: excludeGoneBrokers(outage),
-    loss: withNewestBackup(loss, disks, findNewestBackup),
+    loss: withStoredWitnesses(loss, disks, sources),
   }
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })

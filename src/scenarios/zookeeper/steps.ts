@@ -2,14 +2,16 @@
 // brokers keep running, except when a copy must replace data that every disk has lost. Nodes with data start before
 // empty ones, and empty ones start one at a time.
 
+import { compact } from '../../collections.ts'
 import { choose, forEach, phase, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth, ZOOKEEPER_CASES } from '../../judgement/quorum/status.ts'
+import { buildLossFinding } from '../../model/loss.ts'
 import { holdBrokersForCopy, inspectSilentBrokers } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/loss-meter.ts'
-import { withNewestBackup } from '../../steps/checks/newest-backup.ts'
+import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { copyBeforeQuorumStart } from '../../steps/partitions/copy-replicas.ts'
@@ -90,7 +92,7 @@ export const buildZooKeeperSteps = (options: RecoveryOptions, sources: ScenarioS
         inspectBrokerDisks(),
         decisions.outage.step,
         decisions.priorProblems.step,
-        decisions.replicasAfter.step,
+        decisions.replicasAfter,
         decisions.deadBrokers.each,
         giveOperatorBack(disks),
       ),
@@ -258,7 +260,7 @@ const repairQuorum = (
 }
 
 /** What the steps of the list find out, and later ones read. */
-const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions, { findNewestBackup }: ScenarioSources) => {
+const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions, sources: ScenarioSources) => {
   const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
@@ -287,18 +289,22 @@ const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions, { findNewes
     snapshotPlan,
     rebuild.parts,
   )
-  const replicasAfter = disks.record('compare-replicas')
   const deadBrokers = reviveDeadBrokers(outage, priorProblems, disks)
   const doubt = () =>
     quorum.value().case === ZOOKEEPER_CASES.majorityEmpty
       ? describeStaleLeaderRisk(epochsAfter.valueOrNull()?.inDoubt ?? ['every partition'])
       : (rebuild.doubt() ?? confirmed.doubt())
+  // Journalled as soon as the quorum is back: a later run cannot see what its metadata may lack.
+  const replicasAfter: Step = {
+    ...disks.record('compare-replicas').step,
+    loss: () => buildLossFinding('metadata', 'the quorum', { doubts: compact([doubt()]) }),
+  }
   const loss = createLossMeter(disks, { doubt, atRisk: deadBrokers.atRisk, uncleanSeen: deadBrokers.uncleanSeen })
   const proof = {
     through: brokers,
     before: () => null,
     priorProblems,
-    loss: withNewestBackup(loss, disks, findNewestBackup),
+    loss: withStoredWitnesses(loss, disks, sources),
     thresholds,
     extraChecks: checkQuorumHealth,
   }

@@ -168,6 +168,7 @@ const roundTripPartition = async (
 }
 
 export const CANARY_TOPIC_PREFIX = '__kdr_canary_'
+export const isCanaryTopic = (topic: string): boolean => topic.startsWith(CANARY_TOPIC_PREFIX)
 /**
  * A verification takes no lock, so other runs may have canaries too. Its topic names therefore carry their creation
  * time in seconds.

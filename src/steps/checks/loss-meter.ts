@@ -3,9 +3,14 @@
 import { sumBy, unique } from '../../collections.ts'
 import type { Decision } from '../../engine/step.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
-import { type LeaderEpochEnds, measureRecordLoss } from '../../judgement/loss/measure.ts'
+import {
+  type EarlierBaseline,
+  type LeaderEpochEnds,
+  listAllBaselines,
+  measureRecordLoss,
+} from '../../judgement/loss/measure.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { type Known, unknown } from '../../model/known.ts'
+import { addDoubt, buildLossFinding, type LossFinding, type LostRecords, sumLostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'
 import type { Coverage } from '../../model/verdict.ts'
@@ -14,14 +19,19 @@ import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
 import type { OutageSnapshot } from '../brokers/evidence.ts'
 import type { LeaderlessVerdicts } from '../partitions/leaderless.ts'
-import { type ReplicaDisks, readLeaderEpochEndOffsets, surveyWithPartitions } from '../partitions/replica-disks.ts'
-import { CANARY_TOPIC_PREFIX } from './canary.ts'
+import {
+  listEarlierBaselines,
+  type ReplicaDisks,
+  readLeaderEpochEndOffsets,
+  surveyWithPartitions,
+} from '../partitions/replica-disks.ts'
+import { isCanaryTopic } from './canary.ts'
 
 export interface LossMeter {
   /** Reads what `judge` needs of the brokers. */
   readonly read: (world: ReadWorld) => Promise<void>
   /** Lost acknowledged records. */
-  readonly judge: (now: Survey) => Known<number>
+  readonly judge: (now: Survey) => LossFinding
   /** What `judge` could not take into account. */
   readonly coverage?: () => Coverage | undefined
 }
@@ -36,6 +46,8 @@ export const describeStaleLeaderRisk = (names: readonly string[]): string | null
 interface ScenarioLossHints {
   /** Why more may be lost than the logs show. */
   readonly doubt?: () => string | null
+  /** What is lost at least, for the reason of `doubt`. */
+  readonly atLeast?: () => LostRecords
   /**
    * Partitions whose leader may have started without their records, by force. A ZooKeeper controller keeps the epoch of
    * a leader that it never saw dead, and new records of that epoch would hide the loss.
@@ -47,12 +59,16 @@ interface ScenarioLossHints {
 
 export const createLossMeter = (
   disks: ReplicaDisks,
-  { doubt = () => null, atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {},
+  { doubt = () => null, atLeast = () => ({}), atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {},
 ): LossMeter => {
   let after: LeaderEpochEnds = new Map()
+  let earlier: readonly EarlierBaseline[] = []
   return {
     read: async (world) => {
-      const baselines = disks.baselines().filter(({ ends }) => Object.keys(ends).length > 0)
+      earlier = listEarlierBaselines(world)
+      const baselines = listAllBaselines({ earlier, baselines: disks.baselines() }).filter(
+        ({ ends }) => Object.keys(ends).length > 0,
+      )
       if (baselines.length === 0) return
       const now = await surveyWithPartitions(world)
       const led = isProjected(now) ? [] : listPartitionRows(now).filter(({ leader }) => leader >= 0)
@@ -66,16 +82,13 @@ export const createLossMeter = (
     judge: (now) => {
       const measured = measureRecordLoss(now, {
         baselines: disks.baselines(),
+        earlier,
         after,
         uncleanSeen: uncleanSeen(),
-        isOwnTopic: (topic) => topic.startsWith(CANARY_TOPIC_PREFIX),
+        isOwnTopic: isCanaryTopic,
       })
-      const why = doubt() ?? (measured.known && measured.value === 0 ? describeStaleLeaderRisk(atRisk()) : null)
-      if (why === null) return measured
-      return unknown(
-        measured.known && measured.value > 0 ? `the logs lack ${measured.value} acknowledged records; ${why}` : why,
-        measured.by,
-      )
+      const showsNone = measured.doubts.length === 0 && sumLostRecords(measured.partitions) === 0
+      return addDoubt(measured, doubt() ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null), atLeast())
     },
   }
 }
@@ -83,7 +96,7 @@ export const createLossMeter = (
 /** For a loss that no log shows. */
 export const createUnknownLossMeter = (why: string, by: string): LossMeter => ({
   read: async () => {},
-  judge: () => unknown(why, by),
+  judge: () => buildLossFinding('backup', by, { doubts: [why] }),
 })
 
 // After a lost majority of brokers: no log may end before its committed offset, and no more records may be lost than
@@ -138,3 +151,8 @@ export const describeUnboundedLoss = (judged: Decision<LeaderlessVerdicts>): str
     `of ${joinTruncated(unbounded.map(({ name }) => name))}: the operator accepted this loss`
   )
 }
+
+export const listElectionLosses = (judged: Decision<LeaderlessVerdicts>): LostRecords =>
+  Object.fromEntries(
+    (judged.valueOrNull()?.elections ?? []).map(({ name, acknowledged }) => [name, acknowledged.atLeast]),
+  )

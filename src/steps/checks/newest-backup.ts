@@ -1,35 +1,37 @@
 // A recovery from disks measures its loss against these disks. This adds what they already lacked: see
 // `compareWithBackup`.
 import type { BackedUpLogs, NewestBackupFinder } from '../../backup/choose/newest-logs.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, onCode } from '../../errors.ts'
 import {
   adviseRestoringRest,
   type ComparedLog,
   compareWithBackup,
-  countLackingRecords,
   describeLackingRecords,
   listLackingRecords,
 } from '../../judgement/loss/backup-comparison.ts'
-import type { RecordLossBaseline } from '../../judgement/loss/measure.ts'
+import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
+import { listAllBaselines } from '../../judgement/loss/measure.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { addDoubt, type LossFinding } from '../../model/loss.ts'
 import { formatPartition, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
-import { type ReplicaDisks, surveyWithPartitions } from '../partitions/replica-disks.ts'
+import { listEarlierBaselines, type ReplicaDisks, surveyWithPartitions } from '../partitions/replica-disks.ts'
 import type { LossMeter } from './loss-meter.ts'
 
 /** A silent store must not hold up the recovery of brokers. */
 const STORE_TIMEOUT_MS = seconds(20)
 
+/** A store that does not exist yet has no backup. */
 export const readNewestBackup = (
   { clock }: ReadWorld,
   find: NewestBackupFinder,
   clusterId: string,
   timeout = STORE_TIMEOUT_MS,
 ): Promise<Known<BackedUpLogs | null>> =>
-  callWithin(clock, timeout, (signal) => find(clusterId, signal)).then(
+  callWithin(clock, timeout, (signal) => find(clusterId, signal).catch(onCode(null, 'no-such-store'))).then(
     (found) => known(found, 'backup'),
     (error: unknown) => unknown(errorMessage(error), 'backup'),
   )
@@ -75,33 +77,63 @@ const findLackingRecords = (backup: BackedUpLogs, table: PartitionTable, baselin
   return listLackingRecords(compared).filter(({ isAbsent }) => !(isAbsent && hasBrokerServed(baselines)))
 }
 
-/** Disks that are older than a backup also lack what was written after it, so the loss has no known number. */
-export const withNewestBackup = (
+/** Disks that are older than `saved` also lack what was written after it, so the count is a lower bound. */
+const addLackingRecords = (
+  measured: LossFinding,
+  lacking: ReturnType<typeof findLackingRecords>,
+  doubt: () => string,
+): LossFinding => {
+  if (lacking.every((each) => each.records <= (measured.partitions[formatPartition(each)] ?? 0))) return measured
+  // A topic may have been deleted on purpose.
+  const proven = lacking.flatMap((each) => (each.isAbsent ? [] : [[formatPartition(each), each.records] as const]))
+  return addDoubt(measured, doubt(), Object.fromEntries(proven))
+}
+
+type StoredWitnesses = Readonly<Partial<Record<'findNewestBackup' | 'findNewestSurvey', NewestBackupFinder>>>
+
+/** Adds the newest backup and the newest saved survey. A store that does not answer excludes "none". */
+export const withStoredWitnesses = (
   meter: LossMeter,
   disks: ReplicaDisks,
-  find: NewestBackupFinder | undefined,
+  { findNewestBackup, findNewestSurvey = async () => null }: StoredWitnesses,
 ): LossMeter => {
-  if (find === undefined) return meter
+  if (findNewestBackup === undefined) return meter
   let backup: Known<BackedUpLogs | null> = known(null, 'backup')
+  let survey: Known<BackedUpLogs | null> = backup
+  let baselines: readonly RecordLossBaseline[] = []
+  const describeUnchecked = (): string | null => {
+    if (!backup.known) return `whether the disks are older than the newest backup (${backup.why})`
+    return survey.known ? null : `whether the disks are older than the newest saved survey (${survey.why})`
+  }
   return {
     read: async (world) => {
       await meter.read(world)
-      if (!restsOnDisks(disks.baselines())) return
+      baselines = listAllBaselines({ earlier: listEarlierBaselines(world), baselines: disks.baselines() })
+      if (!restsOnDisks(baselines)) return
       const now = await surveyWithPartitions(world)
-      if (!isProjected(now))
-        backup = now.clusterId.known ? await readNewestBackup(world, find, now.clusterId.value) : now.clusterId
+      if (isProjected(now)) return
+      const read = async (find: NewestBackupFinder) =>
+        now.clusterId.known ? readNewestBackup(world, find, now.clusterId.value) : now.clusterId
+      ;[backup, survey] = await Promise.all([read(findNewestBackup), read(findNewestSurvey)])
     },
     judge: (now) => {
-      const [measured, saved] = [meter.judge(now), valueOr(backup, null)]
-      if (saved === null || !now.partitions.known) return measured
-      const lacking = findLackingRecords(saved, now.partitions.value, disks.baselines())
-      if (countLackingRecords(lacking) <= valueOr(measured, 0)) return measured
-      const found = `${describeLackingRecords(saved.name, lacking)}; ${adviseRestoringRest(saved.name, lacking)}`
-      return unknown(measured.known ? found : `${measured.why}; ${found}`, 'backup')
+      let found = addDoubt(meter.judge(now), describeUnchecked() && 'kdr could not compare the disks with the store')
+      const [table, saved, seen] = [valueOr(now.partitions, null), valueOr(backup, null), valueOr(survey, null)]
+      if (table !== null && saved !== null) {
+        const lacking = findLackingRecords(saved, table, baselines)
+        found = addLackingRecords(
+          found,
+          lacking,
+          () => `${describeLackingRecords(saved.name, lacking)}; ${adviseRestoringRest(saved.name, lacking)}`,
+        )
+      }
+      if (table === null || seen === null) return found
+      const lacking = findLackingRecords(seen, table, baselines).filter(({ isAbsent }) => !isAbsent)
+      return addLackingRecords(found, lacking, () => describeLackingRecords(seen.name, lacking))
     },
-    coverage: () =>
-      backup.known
-        ? undefined
-        : { extent: 'nothing', what: `whether the disks are older than the newest backup (${backup.why})` },
+    coverage: () => {
+      const what = describeUnchecked()
+      return what === null ? undefined : { extent: 'nothing', what }
+    },
   }
 }

@@ -12,6 +12,7 @@ import {
 } from '../../judgement/preexisting.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import { decideLoss, formatLostRecords } from '../../model/loss.ts'
 import { findBrokerById, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
@@ -109,9 +110,11 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       toEvidence(checks(now).filter(({ id, result }) => !ADVISORY_CHECKS.has(id) && result === 'PASS').length, 'check'),
     done: (now, { brokers }) => {
       const progress = summarizeVerification(now, brokers, checks(now))
-      const lost = progress.state === 'done' ? loss.judge(now) : null
-      return lost?.known === true
-        ? { ...progress, detail: `${progress.detail}; ${plural(lost.value, 'record')} lost (${lost.by})` }
+      if (progress.state !== 'done') return progress
+      const found = loss.judge(now)
+      const lost = formatLostRecords(decideLoss({ findings: [found], isComplete: true })) ?? '0 records'
+      return found.doubts.length === 0
+        ? { ...progress, detail: `${progress.detail}; ${lost} lost (${found.by})` }
         : progress
     },
     loss: loss.judge,

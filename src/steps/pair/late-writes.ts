@@ -8,7 +8,7 @@ import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, isCancelling, listMovedTopics } from '../../judgement/pair.ts'
-import { known, unknown } from '../../model/known.ts'
+import { buildLossFinding } from '../../model/loss.ts'
 import type { CopiedBackRange, PartitionCut } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -102,6 +102,9 @@ export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
     summary: ({ problem }) => problem ?? 'kdr has found no record of another producer',
   })
 
+const describeTrimmed = (trimmed: readonly string[]): string =>
+  `the copies in ${joinTruncated(trimmed)} whose originals are deleted`
+
 /** A step of its own, because a resumed run does not repeat a decision. */
 export const judgeLateWrites = (late: Decision<LateWrites>): Step =>
   inspect<LateWrites>({
@@ -114,6 +117,10 @@ export const judgeLateWrites = (late: Decision<LateWrites>): Step =>
     coverage: (_, { trimmed }) =>
       trimmed.length === 0
         ? { extent: 'all', what: 'the records that were copied back' }
-        : { extent: 'nothing', what: `the copies in ${joinTruncated(trimmed)} whose originals are deleted` },
-    loss: (_, { problem }) => (problem === null ? known(0, 'both logs') : unknown(problem, 'both logs')),
+        : { extent: 'nothing', what: describeTrimmed(trimmed) },
+    loss: (_, { problem, trimmed }) =>
+      buildLossFinding('mirror', 'both logs', {
+        doubts: compact([problem]),
+        ...(trimmed.length > 0 && { unchecked: describeTrimmed(trimmed) }),
+      }),
   })

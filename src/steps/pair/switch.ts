@@ -29,7 +29,8 @@ import {
 } from '../../judgement/pair.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { kdr, kdrOn, nameCommand } from '../../model/kdr-command.ts'
-import { isKnownAs, known, mapKnown, valueOr } from '../../model/known.ts'
+import { isKnownAs, mapKnown, valueOr } from '../../model/known.ts'
+import { buildLossFinding } from '../../model/loss.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
@@ -224,8 +225,10 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
         : { state: 'under-way', detail, fatalReason: `BOTH CLUSTERS TAKE WRITES: ${second}` }
     },
     ...(move.kind !== 'failover' && {
-      loss: (now) =>
-        judgeComparison(now, cut.value(), plan.value()).extent === 'all' ? known(0, 'both logs') : undefined,
+      loss: (now) => {
+        const { extent, what } = judgeComparison(now, cut.value(), plan.value())
+        return buildLossFinding('mirror', 'both logs', extent === 'all' ? {} : { unchecked: what })
+      },
       coverage: (now) => judgeComparison(now, cut.value(), plan.value()),
       // Only --force with --accept-loss comes here with missing records.
       shortfalls: () =>

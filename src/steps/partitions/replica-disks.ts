@@ -8,6 +8,12 @@ import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/st
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getDiskFitness } from '../../judgement/guards/partitions.ts'
 import {
+  buildCommittedBaseline,
+  buildIsrBaseline,
+  buildPartitionBaseline,
+  type RecordLossBaseline,
+} from '../../judgement/loss/baseline.ts'
+import {
   buildDiskListing,
   buildRunningIsrLookup,
   compareOfflinePartitions,
@@ -23,14 +29,13 @@ import {
 import { listContestedCopies } from '../../judgement/loss/folder-identity.ts'
 import { applyFoundCorruption, applyLogRecovery, projectCopiedReplicas } from '../../judgement/loss/listing-changes.ts'
 import {
-  buildCommittedBaseline,
-  buildIsrBaseline,
-  buildPartitionBaseline,
+  type EarlierBaseline,
   type LeaderEpochEnd,
   type LeaderEpochEnds,
-  type RecordLossBaseline,
+  listAllBaselines,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
+import { findDiskLoss } from '../../judgement/loss/disk-loss.ts'
 import type { MissingRecords } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
@@ -51,6 +56,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
+import { isCanaryTopic } from '../checks/canary.ts'
 import { getNodeState } from '../nodes.ts'
 import { surveyUntil } from '../polling.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
@@ -106,6 +112,22 @@ export interface ReplicaDisks {
   readonly projectCopy: (from: number, to: number, folders: readonly { readonly name: string }[]) => void
   /** This process does not ask for these losses again. */
   readonly acceptLoss: (missing: readonly MissingRecords[]) => void
+}
+
+export const listEarlierBaselines = ({ incident }: ReadWorld): readonly EarlierBaseline[] =>
+  (incident?.listBaselines(Object.keys(STEP_TITLES)) ?? []) as readonly EarlierBaseline[]
+
+/**
+ * Journals what the disks lack, before a start can overwrite the proof. `isDecision`: the engine journals the newest
+ * baseline itself. A rehearsal does not, and keeps only one that shows a loss.
+ */
+const journalDiskLoss = (world: ReadWorld, baselines: readonly RecordLossBaseline[], isDecision: boolean): void => {
+  const { incident, folder } = world
+  if (incident === undefined) return
+  const found = findDiskLoss(listAllBaselines({ earlier: listEarlierBaselines(world), baselines }), isCanaryTopic)
+  const showsLoss = Object.keys(found.partitions).length > 0 || found.doubts.length > 0
+  if (folder === undefined ? showsLoss : !isDecision) incident.keepBaseline(baselines.at(-1))
+  incident.recordLoss(found)
 }
 
 type EpochEndQuery = TopicPartition & { readonly epoch: number }
@@ -370,7 +392,8 @@ export const createReplicaDisks = (
     const isFit = ({ copy }: ReplicaComparison['behind'][number]) =>
       getDiskFitness(findBrokerNode(now, copy.broker)).fit
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
-    return {
+    const baseline: RecordedBaseline = {
+      takenAt: now.takenAt,
       processes: listRunningProcesses(now, restarted),
       inSync: table === null || hasTable ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
       ends: Object.fromEntries([
@@ -385,6 +408,8 @@ export const createReplicaDisks = (
       uncleanTopics,
       ...summarizeComparison(compared, currentFacts, table?.size ?? null),
     }
+    if (compared.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later, baseline], true)
+    return baseline
   }
 
   return {
@@ -424,10 +449,12 @@ export const createReplicaDisks = (
       const exposed = listed > 0 && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
       if (exposed.length > 0)
         later.push({
+          takenAt: now.takenAt,
           processes: [],
           inSync: null,
           ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one)])),
         })
+      if (exposed.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later], false)
       for (const broker of brokers) await queryLeaders(world, now, broker)
     },
     record: (id) => {

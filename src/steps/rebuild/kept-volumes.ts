@@ -6,7 +6,7 @@ import { unique } from '../../collections.ts'
 import { type Guard, inspect, type Step } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
-import { known, unknown } from '../../model/known.ts'
+import { buildLossFinding } from '../../model/loss.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
@@ -63,6 +63,7 @@ export const startOnKeptVolumes = (): Step =>
  * operator may delete topics while the namespace goes. The backup shows that: no partition may end before it did then.
  */
 export const createKeptVolumesLossMeter = (openStore: RecoveryStoreOpener, backup: string): LossMeter => {
+  const doubt = (why: string) => buildLossFinding('backup', backup, { doubts: [why] })
   let saved: ArchiveManifest['partitions'] | null = null
   return {
     read: async ({ clock }) => {
@@ -70,17 +71,15 @@ export const createKeptVolumesLossMeter = (openStore: RecoveryStoreOpener, backu
       saved = (await loadManifestPair(store, backup, clock.deadline(minutes(10)))).manifest.partitions
     },
     judge: (now) => {
-      if (saved === null || !now.contents.known) return unknown('the log end offsets could not be read', 'ListOffsets')
+      if (saved === null || !now.contents.known) return doubt('the log end offsets could not be read')
       const short = saved.filter(
         ({ topic, partition, end }) =>
           !topic.startsWith('__') && (findTargetExtent(now, { target: topic, partition })?.end ?? 0n) < BigInt(end),
       )
-      if (short.length === 0) return known(0, `every volume is kept, and no partition ends before it did in ${backup}`)
+      if (short.length === 0)
+        return buildLossFinding('backup', `every volume is kept, and no partition ends before it did in ${backup}`)
       const topics = joinTruncated(unique(short.map(({ topic }) => topic)))
-      return unknown(
-        `${backup} has more records of ${topics}; ${kdr('recover', 'topic', 'NAME')} restores a topic`,
-        'backup',
-      )
+      return doubt(`${backup} has more records of ${topics}; ${kdr('recover', 'topic', 'NAME')} restores a topic`)
     },
   }
 }

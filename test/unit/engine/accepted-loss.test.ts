@@ -6,6 +6,7 @@ import type { ApprovalGrants } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { act, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../../src/engine/step.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
+import { buildLossFinding } from '../../../src/model/loss.ts'
 import { hours, minutes } from '../../../src/units.ts'
 import {
   createRoom,
@@ -33,7 +34,7 @@ const givingUp = (room: LampRoom, allPartitions: boolean, window?: Known<number>
     ...(window === undefined ? {} : { lossWindow: () => window }),
   })
 
-const proof = (window?: Known<number>, loss: Known<number> = known(0, 'toy')): Step =>
+const proof = (window?: Known<number>, loss = buildLossFinding('leaders', 'toy')): Step =>
   ({ ...verifyLight('hall'), loss: () => loss, ...(window === undefined ? {} : { lossWindow: () => window }) }) as Step
 
 const inTime = (...parts: readonly RunbookPart[]): Runbook<null> => ({
@@ -106,7 +107,7 @@ describe('a target in time', () => {
     // Records that were written after a backup cannot be counted.
     const parts = [
       accepted ? givingUp(room, true) : switchOn(room, 'hall'),
-      proof(window, unknown('nobody counted them', 'toy')),
+      proof(window, buildLossFinding('backup', 'toy', { doubts: ['nobody counted them'] })),
     ]
     const at = prepareLampRun(room, inTime(...parts))
     const result = await executeRun(at.deps)

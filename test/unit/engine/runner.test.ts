@@ -4,6 +4,7 @@ import { createGrantApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, forEach, type Guard, phase } from '../../../src/engine/step.ts'
 import { KdrError } from '../../../src/errors.ts'
+import { buildLossFinding } from '../../../src/model/loss.ts'
 import {
   createRoom,
   getLampState,
@@ -408,7 +409,7 @@ describe('a run whose ports misbehave', () => {
     const room = createRoom('hall')
     const proof = {
       ...verifyLight('hall'),
-      loss: () => ({ known: false as const, why: 'it was dark', by: 'toy' }),
+      loss: () => buildLossFinding('leaders', 'toy', { doubts: ['it was dark'] }),
     } as ReturnType<typeof verifyLight>
     expect(await executeRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof)).deps)).toMatchObject({
       outcome: 'unverified',
@@ -508,9 +509,10 @@ describe('a resumed run', () => {
 
   it('is refused once it has ended, though a target was missed', async () => {
     const room = createRoom('hall')
-    const proof = { ...verifyLight('hall'), loss: () => ({ known: true as const, value: 3, by: 'toy' }) } as ReturnType<
-      typeof verifyLight
-    >
+    const proof = {
+      ...verifyLight('hall'),
+      loss: () => buildLossFinding('leaders', 'toy', { partitions: { 'hall-0': 3 } }),
+    } as ReturnType<typeof verifyLight>
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof))
     const result = await executeRun(at.deps)
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'breached', rpoRecords: 3, hint: null })

@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
-import { known } from '../../../src/model/known.ts'
+import { buildLossFinding } from '../../../src/model/loss.ts'
 import {
   createRoom,
   type LampRoom,
@@ -183,7 +183,10 @@ describe('a decision of another kdr', () => {
     const room = createRoom('hall', 'stairs')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const light = verifyLight('hall')
-    const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
+    const proof = {
+      ...light,
+      loss: () => buildLossFinding('leaders', `floor ${now.value().room.floor}`),
+    } as typeof light
     const first = [which<unknown>({}).step, switchOn(room, 'hall')]
     const second = [now.step, switchOn(room, 'hall'), switchAs(room, () => `${now.value().room.floor}`, 'stairs')]
     expect((await lives(room, first, 7, [...second, light])).result).toMatchObject({
@@ -199,7 +202,10 @@ describe('a decision of another kdr', () => {
     const room = createRoom('hall')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const light = verifyLight('hall')
-    const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
+    const proof = {
+      ...light,
+      loss: () => buildLossFinding('leaders', `floor ${now.value().room.floor}`),
+    } as typeof light
     const at = prepareLampRun(room, makeLampRunbook(which<unknown>({}).step, switchOn(room, 'hall')))
     at.simulation.crashAfterLine(8)
     await expect(executeRun(at.deps)).rejects.toThrow('killed')

@@ -227,11 +227,12 @@ export const diagnoseOnce = async (
   signal: AbortSignal,
 ): Promise<DiagnosisView> => {
   const [surveying, reading] = [surveyForDiagnosis(world, signal), runs.read()]
-  const [survey, found, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
+  const [survey, found, history, { findOpenRun, adviseWithRun }, { endIncident }, judgeMirror] = await Promise.all([
     surveying,
     surveying.then((taken) => diagnoseWithStore(world, invocation, taken, reading, signal)),
     reading,
     import('./open-run.ts'),
+    import('../../run/incident.ts'),
     startMirrorDiagnosis(world, invocation, signal),
   ])
   const { clock } = world.ports
@@ -247,6 +248,7 @@ export const diagnoseOnce = async (
   const hasPlatform = world.settings.platform.kind !== 'none'
   const diagnosis = hasPlatform ? general : (await import('../../wiring/no-platform.ts')).withManualRecovery(general)
   const run = findOpenRun(history.store, lock, survey.target, clock.now())
+  if (run?.state !== 'running') await endIncident(invocation, history.store, survey, diagnosis)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
   return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)

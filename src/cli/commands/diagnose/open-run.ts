@@ -1,6 +1,7 @@
 // The run that works on a cluster, or has left work undone, and what that means for the next command: follow the run,
 // resume it, or take its lock. kdr diagnose never advises a command that would end at the lock.
 import { compact } from '../../../collections.ts'
+import { MAX_INCIDENT_IDLE_MS } from '../../../engine/incident.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { readAdvice } from '../../../engine/old-journals.ts'
 import { advisesCommand } from '../../../model/advice.ts'
@@ -12,7 +13,7 @@ import { isResumable, type RunSummary, readRunSummary } from '../../../report/hi
 import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
-import { formatDuration, hours, type Instant, parseInstant } from '../../../units.ts'
+import { formatDuration, type Instant, parseInstant } from '../../../units.ts'
 
 /** null: free; `unreadable`: kdr could not tell. */
 export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'
@@ -28,8 +29,6 @@ export interface OpenRun {
   readonly summary: RunSummary | null
 }
 
-/** A run that has rested for longer belongs to an earlier incident. Its lock counts for ever. */
-const MAX_IDLE_MS = hours(24)
 /** Newer runs are read until one is about this cluster. */
 const MAX_JOURNALS = 30
 
@@ -63,7 +62,7 @@ export const findOpenRun = (
   const summary = findLatestRecovery(store, target)
   const last = summary?.lines.at(-1)
   if (summary === null || last === undefined) return null
-  if (!isResumable(summary) || computeIdleTime(summary, now) > MAX_IDLE_MS) return null
+  if (!isResumable(summary) || computeIdleTime(summary, now) > MAX_INCIDENT_IDLE_MS) return null
   const unfinished = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
   const state = summary.finished === null ? unfinished : 'stopped'
   return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary }
@@ -151,7 +150,8 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
       ? { ...first, next: [], instead: `wait until that run has ended, or ask ${by}` }
       : { ...first, next: ['runs', 'show', id, '--follow'], instead: null }
   }
-  const open = summary !== null && isResumable(summary) && computeIdleTime(summary, now) <= MAX_IDLE_MS ? summary : null
+  const open =
+    summary !== null && isResumable(summary) && computeIdleTime(summary, now) <= MAX_INCIDENT_IDLE_MS ? summary : null
   const resume = ['runs', 'resume', id]
   const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis)
   const shouldResume = isOnTrack && canEndDifferently(open)

@@ -13,6 +13,7 @@ import type { RunStore } from '../../../ports/run-store.ts'
 import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../../report/history.ts'
 import {
   describeDrillScore,
+  describeFoundLoss,
   describeRunResult,
   findDrillFailure,
   hasRunSucceeded,
@@ -85,6 +86,7 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'phase.started':
       return `-- ${line.title}`
     case 'phase.finished':
+    case 'baseline.kept':
       return null
     case 'choice.made':
       return `${line.title ?? line.choose}: ${line.because} (${line.branch})`
@@ -108,6 +110,8 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
       return `${line.key} skipped: ${line.reason}`
     case 'failure.answered':
       return `${line.key} ${line.by === 'policy' ? 'without a question, kdr' : line.by} chose: ${line.choice}`
+    case 'loss.found':
+      return describeFoundLoss(line)
     case 'evidence.kept':
       return `kept ${line.file}`
     case 'note':

@@ -38,6 +38,7 @@ import { combineSinks } from '../../output/renderers.ts'
 import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
+import { endIncident } from '../../run/incident.ts'
 import { openRunHistory } from '../../run/team-history.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
@@ -341,6 +342,8 @@ const createVerifier = async (
     const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
     if (file !== undefined)
       writeJunit(file, terminal.redact(toVerificationJunit(spellCommands(found, terminal.selection))))
+    if (exit === 'ok' && result.survey !== null)
+      await endIncident(invocation, localState.store, result.survey, diagnoseCluster(result.survey))
     if (saves) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, found))
     const next = kdr('diagnose')
     return {

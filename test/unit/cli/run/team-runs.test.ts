@@ -8,6 +8,7 @@ import type { Gate } from '../../../../src/engine/events.ts'
 import { decide, inspect } from '../../../../src/engine/step.ts'
 import { toEvidence } from '../../../../src/model/evidence.ts'
 import { known } from '../../../../src/model/known.ts'
+import { buildLossFinding } from '../../../../src/model/loss.ts'
 import { isSameCluster, type PlatformKind } from '../../../../src/model/node.ts'
 import type { OwnStep, OwnStepAnswer } from '../../../../src/model/own-steps.ts'
 import type { OwnStepExecutor } from '../../../../src/ports/services.ts'
@@ -315,7 +316,7 @@ describe('a store that fails', () => {
         expect: (now) => now,
         done: () => ({ state: 'done', detail: '' }),
         examined: () => toEvidence(1, 'lamp'),
-        loss: () => known(0, 'toy'),
+        loss: () => buildLossFinding('leaders', 'toy'),
       })
       return makeLampRunbook(baseline.step, switchOn(room, 'hall'), proof)
     }

@@ -1,17 +1,16 @@
 // The loss figure of a recovery: a number only with a replica that served throughout, or with log ends from before and
 // after.
 import { describe, expect, it } from 'vitest'
-import { buildRunningIsrLookup, compareOfflinePartitions } from '../../../../src/judgement/loss/compare-replicas.ts'
 import {
   buildIsrBaseline,
   buildPartitionBaseline,
-  type LeaderEpochEnd,
-  measureRecordLoss,
   type RecordLossBaseline,
-  toEpochKey,
-} from '../../../../src/judgement/loss/measure.ts'
+} from '../../../../src/judgement/loss/baseline.ts'
+import { buildRunningIsrLookup, compareOfflinePartitions } from '../../../../src/judgement/loss/compare-replicas.ts'
+import { type LeaderEpochEnd, measureRecordLoss, toEpochKey } from '../../../../src/judgement/loss/measure.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import { valueOr } from '../../../../src/model/known.ts'
+import { decideLoss } from '../../../../src/model/loss.ts'
 import type { PartitionRow, TopicInfo } from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { makeRemovedReplica, makeReplicaFacts, makeReplicaLog } from '../../../helpers/replicas.ts'
@@ -34,6 +33,7 @@ const withOrders = (now: Survey, change: Partial<PartitionRow> = {}, info: Parti
 })
 
 const baselineOf = (before: Survey, disks: readonly (readonly ReplicaOnDisk[] | null)[] = []): RecordLossBaseline => ({
+  takenAt: before.takenAt,
   processes: valueOr(before.members, []).flatMap(({ name, uid }) =>
     uid.known && uid.value !== null ? [{ member: name, uid: uid.value }] : [],
   ),
@@ -47,31 +47,33 @@ const baselineOf = (before: Survey, disks: readonly (readonly ReplicaOnDisk[] | 
 })
 
 /** `answer`: where the leader says that epoch 4 ends. */
-const lossOf = (baseline: RecordLossBaseline, now: Survey, answer?: LeaderEpochEnd) =>
-  measureRecordLoss(now, {
+const lossOf = (baseline: RecordLossBaseline, now: Survey, answer?: LeaderEpochEnd) => {
+  const found = measureRecordLoss(now, {
+    earlier: [],
     baselines: [baseline],
     after: new Map(answer === undefined ? [] : [[toEpochKey('orders-0', 4), answer]]),
     uncleanSeen: [],
     isOwnTopic: (name) => name === 'canary',
   })
+  return { ...decideLoss({ findings: [found], isComplete: true }), by: found.by }
+}
 
 const AFTER = withOrders(makeHealthySurvey())
-const unknownFor = (words: string) => ({ known: false, why: expect.stringContaining(words) })
+const unknownFor = (words: string) => ({ kind: 'unknown', why: expect.stringContaining(words) })
 
 describe('a partition whose replica in sync served throughout', () => {
   const before = baselineOf(withOrders(withDeadBroker(makeHealthySurvey(), 2), { isr: [1] }))
 
   it('has lost nothing, and the figure says what it rests on', () => {
-    expect(lossOf(before, AFTER)).toEqual({
-      known: true,
-      value: 0,
+    expect(lossOf(before, AFTER)).toMatchObject({
+      kind: 'none',
       by: '1 partition: 1 served throughout, 0 compared with the disks',
     })
     expect(lossOf(before, withOrders(makeHealthySurvey(), {}, { uncleanElection: asKnown(true) }))).toMatchObject({
-      value: 0,
+      kind: 'none',
     })
     expect(lossOf(before, withOrders(makeHealthySurvey(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject(
-      { value: 0 },
+      { kind: 'none' },
     )
   })
 
@@ -114,7 +116,7 @@ describe('a partition whose replica in sync served throughout', () => {
   ]
   it.each(doubtful)('has an unknown loss if %s, and never a known one by seeing less', (_, then, now, words) => {
     expect(lossOf(then, now)).toMatchObject(unknownFor(words))
-    for (const dim of listUnknownVariants(now)) expect(lossOf(then, dim.survey).known, dim.path).toBe(false)
+    for (const dim of listUnknownVariants(now)) expect(lossOf(then, dim.survey).kind, dim.path).toBe('unknown')
   })
 
   it("does not count kdr's own topics", () => {
@@ -125,7 +127,7 @@ describe('a partition whose replica in sync served throughout', () => {
         [makeRow('canary', 0, [1]), makeRow('orders', 0, [1, 2, 3])],
       ),
     }
-    expect(lossOf(baselineOf(withCanary), AFTER)).toMatchObject({ known: true, value: 0 })
+    expect(lossOf(baselineOf(withCanary), AFTER)).toMatchObject({ kind: 'none' })
   })
 })
 
@@ -136,28 +138,26 @@ describe('a partition without a running replica in sync', () => {
   const before = baselineOf(down([1]), [whole, whole, makeReplicaLog(900)])
 
   it('has lost what its last epoch ends earlier, however far the log has grown since', () => {
-    expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toEqual({
-      known: true,
-      value: 0,
+    expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toMatchObject({
+      kind: 'none',
       by: '1 partition: 0 served throughout, 1 compared with the disks',
     })
-    expect(lossOf(before, AFTER, { epoch: 4, end: 900 })).toMatchObject({ known: true, value: 100 })
-    expect(lossOf(before, AFTER, { epoch: 4, end: 0 })).toMatchObject({ known: true, value: 1000 })
+    expect(lossOf(before, AFTER, { epoch: 4, end: 900 })).toMatchObject({ kind: 'exact', records: 100 })
+    expect(lossOf(before, AFTER, { epoch: 4, end: 0 })).toMatchObject({ kind: 'exact', records: 1000 })
   })
 
   it('has lost the whole epoch if the leader has other records of an earlier one there', () => {
     const late = makeReplicaLog(1000, { highWatermark: 1000, epochStart: 990 })
     expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({
-      known: true,
-      value: 10,
+      kind: 'exact',
+      records: 10,
     })
   })
 
   it('has lost nothing if its last epoch had no records, and Kafka has replaced it', () => {
     const idle = makeReplicaLog(100, { highWatermark: 100, written: null, epoch: 4, epochStart: 100 })
     expect(lossOf(baselineOf(down([1]), [idle, idle, idle]), AFTER, { epoch: 3, end: 100 })).toMatchObject({
-      known: true,
-      value: 0,
+      kind: 'none',
     })
   })
 
@@ -173,28 +173,42 @@ describe('a partition without a running replica in sync', () => {
 
   it('has an unknown loss if records were cut that may have been acknowledged', () => {
     const uneven = baselineOf(down([1, 2, 3]), [makeReplicaLog(1003, { highWatermark: 1000 }), whole, whole])
-    expect(lossOf(uneven, AFTER, { epoch: 4, end: 1003 })).toMatchObject({ known: true, value: 0 })
+    expect(lossOf(uneven, AFTER, { epoch: 4, end: 1003 })).toMatchObject({ kind: 'none' })
     expect(lossOf(uneven, AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('its last 3 records'))
   })
 
   it('counts what only the checkpoint of a removed folder still shows', () => {
     expect(
       lossOf(baselineOf(down([1]), [makeRemovedReplica(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 }),
-    ).toMatchObject({ known: true, value: 200 })
+    ).toMatchObject({ kind: 'at-least', records: 200 })
   })
 
   it('trusts the other copies of a removed folder only as far as min.insync.replicas does', () => {
     const emptied = baselineOf(down([1]), [makeRemovedReplica(1000), whole, whole])
-    expect(lossOf(emptied, AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 0 })
+    expect(lossOf(emptied, AFTER, { epoch: 4, end: 1000 })).toMatchObject({ kind: 'none' })
     expect(
       lossOf(emptied, withOrders(makeHealthySurvey(), {}, { minIsr: asKnown(1) }), { epoch: 4, end: 1000 }),
     ).toMatchObject(unknownFor('only on a replica that lost them'))
   })
 
+  it('has an unknown loss only if no machine of a replica in sync has kept running', () => {
+    const bootedAt = (machineSince: number) =>
+      makeReplicaLog(1000, { highWatermark: 1000, modifiedAt: 5000, machineSince })
+    const lossWith = (isr: readonly number[]) =>
+      lossOf(baselineOf(down(isr), [bootedAt(6000), bootedAt(6000), bootedAt(4000)]), AFTER, { epoch: 4, end: 1000 })
+    for (const isr of [[1], [1, 2]]) expect(lossWith(isr)).toMatchObject(unknownFor('rebooted'))
+    for (const isr of [[3], [1, 2, 3]]) expect(lossWith(isr).kind).toBe('none')
+  })
+
+  it('does not count records as missing that an unread disk may have', () => {
+    const unread = baselineOf(down([1, 2]), [makeRemovedReplica(1200), null, whole])
+    expect(lossOf(unread, AFTER, { epoch: 4, end: 1200 }).kind).toBe('unknown')
+  })
+
   it('adds no loss to that of the others while it still has no leader', () => {
     const rows = [makeRow('orders', 0, [1, 2, 3], { leader: -1 }), makeRow('orders', 1, [1, 2, 3])]
     const now = { ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders')], rows) }
-    expect(lossOf(baselineOf(now), now)).toMatchObject({ value: 0, by: expect.stringMatching(/^1 partition:/) })
+    expect(lossOf(baselineOf(now), now)).toMatchObject({ kind: 'none', by: expect.stringMatching(/^1 partition:/) })
   })
 })
 
@@ -202,9 +216,9 @@ describe('a recovery that examined no partition', () => {
   const empty: Survey = { ...makeHealthySurvey(), partitions: makeTable([], []) }
 
   it('has lost nothing if the cluster had no topic, and its disks show none', () => {
-    expect(lossOf(baselineOf(empty), empty)).toMatchObject({ value: 0, by: expect.stringContaining('3 disks') })
+    expect(lossOf(baselineOf(empty), empty)).toMatchObject({ kind: 'none', by: expect.stringContaining('3 disks') })
     const created = changeVolume(AFTER, 'kafka1', { partitionFolders: ['orders-0'] })
-    expect(lossOf(baselineOf(empty), created)).toMatchObject({ value: 0 })
+    expect(lossOf(baselineOf(empty), created)).toMatchObject({ kind: 'none' })
   })
 
   it('has an unknown loss if a disk has other partitions, or cannot be read', () => {

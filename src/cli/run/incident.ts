@@ -1,0 +1,45 @@
+// An incident that people end by hand has no finishing run. A command that sees the cluster healthy notes the time on
+// this machine, so that the next incident does not inherit the loss.
+import { basename } from 'node:path'
+import { toTeamLockName } from '../../backup/runs/team-lock.ts'
+import { findIncidentRuns, type IncidentSources, isIncidentOver, readLossSoFar } from '../../engine/incident.ts'
+import { errorMessage } from '../../errors.ts'
+import { formatLostRecords, type Loss } from '../../model/loss.ts'
+import type { TargetIdentity } from '../../model/node.ts'
+import type { Diagnosis, Survey } from '../../model/survey.ts'
+import type { RunStore } from '../../ports/run-store.ts'
+import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
+import { openIncidentEnds } from '../wiring/world.ts'
+
+const toFileName = (target: TargetIdentity): string => basename(toTeamLockName(target))
+
+export const readIncidentSources = async (
+  env: Invocation['env'],
+  runs: RunStore,
+  target: TargetIdentity,
+): Promise<IncidentSources> => ({ runs, healthyAt: (await openIncidentEnds(env)).read(toFileName(target)) })
+
+/** Ends the open incident of a healthy cluster, and prints and returns the loss that it has found; null: none. */
+export const endIncident = async (
+  { env, terminal }: Invocation,
+  runs: RunStore,
+  { target, takenAt }: Survey,
+  diagnosis: Diagnosis,
+): Promise<Loss | null> => {
+  if (!isIncidentOver(diagnosis, false)) return null
+  const open = findIncidentRuns(await readIncidentSources(env, runs, target), target, takenAt)
+  const last = open.at(-1)
+  if (last === undefined) return null
+  try {
+    const ends = await openIncidentEnds(env)
+    ends.write(toFileName(target), takenAt)
+  } catch (error) {
+    printWrapped(terminal, `note: kdr could not record the end of the incident: ${errorMessage(error)}`)
+  }
+  const loss = readLossSoFar(open)
+  if (loss.records === null && loss.why === null) return null
+  const amount = formatLostRecords(loss) ?? 'not known'
+  printWrapped(terminal, `note: the cluster is healthy again after run ${last.run}. Its loss: ${amount}`)
+  return loss
+}

@@ -1,0 +1,145 @@
+// An incident is the recoveries of one cluster until kdr sees it healthy. This file finds the earlier runs of an
+// incident in their journals, and keeps what all of them have found out about its loss.
+import { buildLossFinding, decideLoss, type Loss, type LossFinding, listCurrentFindings } from '../model/loss.ts'
+import { isSameCluster, type TargetIdentity } from '../model/node.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
+import type { Diagnosis, Verdict } from '../model/survey.ts'
+import type { RunStore } from '../ports/run-store.ts'
+import type { IncidentLog } from '../ports/world.ts'
+import { hours, type Instant, parseInstant } from '../units.ts'
+import { type Journal, type JournalLine, readJournal } from './journal.ts'
+import { isSameTarget } from './journal-values.ts'
+import { isHarmlessEffect } from './step.ts'
+
+/** A run that has rested for longer belongs to an earlier incident. */
+export const MAX_INCIDENT_IDLE_MS = hours(24)
+
+/** With these verdicts the brokers and their quorum work. */
+const SERVING_VERDICTS: ReadonlySet<Verdict> = new Set(['healthy', 'at-risk', 'connect', 'applications'])
+
+/** `isVerified`: the health checks of a recovery have just passed, so only another failure keeps the incident open. */
+export const isIncidentOver = ({ verdict, next }: Diagnosis, isVerified: boolean): boolean =>
+  isVerified ? next[0] !== 'recover' && (SERVING_VERDICTS.has(verdict) || verdict === 'unknown') : verdict === 'healthy'
+
+export interface IncidentRun {
+  readonly run: string
+  readonly lines: readonly JournalLine[]
+}
+
+export interface IncidentSources {
+  /** The runs of this machine, and those that colleagues share. */
+  readonly runs: RunStore
+  /** When kdr last saw the cluster healthy outside a recovery; null: it has not. */
+  readonly healthyAt: Instant | null
+}
+
+/** A damaged journal counts up to its damage. One that cannot be read must not block a recovery. */
+const readRecovery = (store: RunStore, run: string, target: TargetIdentity): readonly IncidentRun[] => {
+  try {
+    const { lines } = readJournal(store.find(run))
+    const [first] = lines
+    return first?.type === 'run.started' &&
+      first.earlierRuns &&
+      first.run === run &&
+      isSameCluster(target, first.identity)
+      ? [{ run, lines }]
+      : []
+  } catch {
+    return []
+  }
+}
+
+const getLastActivity = ({ lines }: IncidentRun): Instant => parseInstant(lines.at(-1)?.at ?? '')
+
+const listJoinedRuns = ({ lines }: IncidentRun): readonly string[] =>
+  lines.flatMap((line) => ('earlierRuns' in line ? (line.earlierRuns ?? []) : []))
+
+const hasEndedIncident = ({ lines }: IncidentRun): boolean =>
+  lines.findLast((line) => line.type === 'run.finished')?.verdict?.incident?.over === true
+
+/** `kdr verify --watch` leaves a journal every minute. */
+const isVerification = (run: string): boolean => run.includes('-verify-')
+const MAX_JOURNALS = 200
+
+/** The runs of the open incident, oldest first. A `resumed` run is left out, and keeps the runs of its own incident. */
+export const findIncidentRuns = (
+  { runs, healthyAt }: IncidentSources,
+  target: TargetIdentity,
+  now: Instant,
+  resumed?: string,
+): readonly IncidentRun[] => {
+  const all = runs
+    .list()
+    .filter((run) => !isVerification(run))
+    .slice(0, MAX_JOURNALS)
+    .flatMap((run) => readRecovery(runs, run, target))
+    .sort((a, b) => getLastActivity(a) - getLastActivity(b) || listJoinedRuns(a).length - listJoinedRuns(b).length)
+  const lastClosed = all.findLastIndex((each, at) => {
+    const [rested, next] = [getLastActivity(each), all[at + 1]]
+    const isContinued = next !== undefined && listJoinedRuns(next).includes(each.run)
+    const isIdle = (next === undefined ? now : getLastActivity(next)) - rested > MAX_INCIDENT_IDLE_MS
+    return hasEndedIncident(each) || rested <= (healthyAt ?? 0) || (isIdle && !isContinued)
+  })
+  const joined = all.filter(({ run }) => run === resumed).flatMap(listJoinedRuns)
+  const isRelated = (each: IncidentRun): boolean =>
+    joined.includes(each.run) || listJoinedRuns(each).some((run) => run === resumed)
+  return all.filter((each, at) => each.run !== resumed && (at > lastClosed || isRelated(each)))
+}
+
+/** The findings of an incident, oldest first. A step that runs again replaces its own. */
+export class LossLedger {
+  readonly #findings = new Map<string, LossFinding>()
+
+  /** `live`: the run that goes on, and will measure what it has given up. */
+  constructor(runs: readonly IncidentRun[], live?: string) {
+    const entries = runs.flatMap(({ run, lines }) => lines.map((line) => ({ run, line, at: parseInstant(line.at) })))
+    for (const { run, line } of entries.sort((a, b) => a.at - b.at)) {
+      if (line.type === 'loss.found') this.add(run, line.loss.witness, line.loss)
+      if (line.type === 'step.settled' && line.loss) this.add(run, line.key, line.loss)
+      if (line.type === 'step.settled' && line.proves === 'recovery') this.#findings.delete(`${run} lose-data`)
+      // Only the run that gave records up knows all that it has to compare.
+      if (line.type === 'step.intent' && line.effect === 'lose-data' && run !== live && !isOwnStepKey(line.key)) {
+        const doubts = [`run ${run} has not measured the loss that was accepted in it`]
+        this.add(run, 'lose-data', buildLossFinding('journal', line.key, { doubts }))
+      }
+    }
+  }
+
+  get findings(): readonly LossFinding[] {
+    return listCurrentFindings([...this.#findings.values()])
+  }
+
+  add(run: string, key: string, finding: LossFinding): void {
+    this.#findings.delete(`${run} ${key}`)
+    this.#findings.set(`${run} ${key}`, finding)
+  }
+}
+
+/** What these runs have found so far. */
+export const readLossSoFar = (runs: readonly IncidentRun[]): Loss =>
+  decideLoss({ findings: new LossLedger(runs).findings, isComplete: false })
+
+/** `own`: this run, up to this process. The engine restores its decisions, so they are not listed again. */
+export const openIncidentLog = (
+  journal: Journal,
+  ledger: LossLedger,
+  own: IncidentRun,
+  earlier: readonly IncidentRun[],
+): IncidentLog => ({
+  listBaselines: (steps) =>
+    [...earlier, own].flatMap(({ run, lines }) => {
+      const hasChanged = lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))
+      return lines.flatMap((line) =>
+        line.type === 'baseline.kept' || (line.type === 'step.settled' && run !== own.run && steps.includes(line.step))
+          ? [{ baseline: line.target, hasChanged }]
+          : [],
+      )
+    }),
+  keepBaseline: (target) => journal.record({ type: 'baseline.kept', target }),
+  recordLoss: (loss) => {
+    const { partitions = {}, doubts = [] } = ledger.findings.findLast(({ witness }) => witness === loss.witness) ?? {}
+    if (isSameTarget([partitions, doubts], [loss.partitions, loss.doubts])) return
+    journal.record({ type: 'loss.found', loss })
+    ledger.add(own.run, loss.witness, loss)
+  },
+})

@@ -1,0 +1,158 @@
+import { formatPartitionRanges } from '../../engine/accepted-loss.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import { formatPartition, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import type { Instant } from '../../units.ts'
+import { sortIds } from '../findings.ts'
+import {
+  compareLogEnds,
+  findCommonEndOffset,
+  getLastRecordEpoch,
+  type ReplicaComparison,
+  type ReplicaCopy,
+} from './compare-replicas.ts'
+import { listRecreatedCopies } from './folder-identity.ts'
+
+/** How far one log reached. */
+export interface BaselineLogMark {
+  /** The leader epoch of its last record. */
+  readonly epoch: number
+  /** The offset of the first record of that epoch; null: not known. */
+  readonly start: number | null
+  /** The records below were acknowledged. */
+  readonly committed: number
+  /** The records from `committed` up to here may have been acknowledged. */
+  readonly end: number
+}
+
+/** A partition as the disks had it. */
+export interface PartitionBaseline {
+  readonly topicId: string | null
+  /** The leader epoch by the controller; null: not known. */
+  readonly leaderEpoch: number | null
+  /** The latest leader epoch that any disk knows; -1: none. */
+  readonly diskEpoch: number
+  readonly marks: readonly BaselineLogMark[]
+  /** The highest log start that a disk had saved; null: none had one. Older journals lack it. */
+  readonly logStart: number | null
+  /** The highest log end offset of any disk. Without the ISR, the marks may end before it. Older journals lack it. */
+  readonly longestEnd: number
+  /** Acknowledged records that no disk had any more. */
+  readonly missing: number
+  /** How many replicas may have lost records that no disk shows; null: the marks do not cover all replicas. */
+  readonly damaged: number | null
+  /** No replica in sync has kept its page cache: their machines have rebooted or are lost. Older journals lack it. */
+  readonly machinesFailed: boolean
+}
+
+/** The partitions with their replicas in sync that were running. */
+export interface IsrBaseline {
+  readonly topics: readonly { readonly name: string; readonly id: string | null; readonly unclean: boolean }[]
+  /** `partitions`: as for `--accept-loss`, one text for each topic. */
+  readonly groups: readonly { readonly brokers: readonly number[]; readonly partitions: readonly string[] }[]
+}
+
+/** What a run records before it changes anything, and again before brokers start. */
+export interface RecordLossBaseline {
+  /** Older journals lack it. */
+  readonly takenAt: Instant
+  /** The processes of brokers that were running. */
+  readonly processes: readonly { readonly member: string; readonly uid: string }[]
+  /** null: there was no partition table, or an earlier baseline has it. */
+  readonly inSync: IsrBaseline | null
+  /** By partition name. */
+  readonly ends: Readonly<Record<string, PartitionBaseline>>
+}
+
+/** `inSync`: the running replicas in sync of a partition. */
+export const buildIsrBaseline = (
+  table: PartitionTable,
+  inSync: (row: PartitionRow) => readonly number[],
+): IsrBaseline => {
+  const groups = new Map<string, { brokers: readonly number[]; partitions: string[] }>()
+  for (const row of table.rows()) {
+    const brokers = sortIds(inSync(row))
+    const group = groups.get(brokers.join()) ?? { brokers, partitions: [] }
+    group.partitions.push(formatPartition(row))
+    groups.set(brokers.join(), group)
+  }
+  return {
+    topics: table.topics.map(({ name, id, uncleanElection }) => ({ name, id, unclean: isKnownTrue(uncleanElection) })),
+    groups: [...groups.values()].map(({ brokers, partitions }) => ({
+      brokers,
+      partitions: formatPartitionRanges(partitions),
+    })),
+  }
+}
+
+/** No mark for an empty log, and for one whose epoch cannot be read. */
+const toLogMark = (copy: ReplicaCopy, committed: number, end: number): readonly BaselineLogMark[] => {
+  const epoch = getLastRecordEpoch(copy) ?? copy.epoch
+  if (end === 0 || epoch === null) return []
+  return [{ epoch, start: epoch === copy.epoch ? copy.epochStart : null, committed: Math.min(committed, end), end }]
+}
+
+/** The machine has started since its broker last wrote a record. A killed process or container leaves no such sign. */
+const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
+  machineSince !== null && lastWriteAt !== null && machineSince >= lastWriteAt
+
+/** Kafka acknowledges records before they are flushed. A broker without a copy whose disk is not unread is gone. */
+const didMachinesFail = ({ eligible, replicas, copies, unread }: ReplicaComparison): boolean => {
+  const inSync = (eligible ?? replicas).map((broker) => {
+    const copy = copies.find((each) => each.broker === broker)
+    return { hasFailed: copy ? hasRebooted(copy) : !unread.includes(broker), isDamaged: Boolean(copy?.damage) }
+  })
+  return inSync.some(({ hasFailed }) => hasFailed) && inSync.every(({ hasFailed, isDamaged }) => hasFailed || isDamaged)
+}
+
+/** Every whole copy has every acknowledged record, so none is beyond what they have in common. */
+export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBaseline => {
+  const { topicId, leaderEpoch, replicas, eligible, copies, unread, whole, behind, committed, missing } = compared
+  const [shortest] = [...whole].sort(compareLogEnds)
+  const marks =
+    shortest === undefined
+      ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
+      : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEndOffset(shortest, copy))))
+  const recreated = listRecreatedCopies(compared)
+  const isSound = (copy: ReplicaCopy): boolean =>
+    copy.damage === null &&
+    !hasRebooted(copy) &&
+    !recreated.includes(copy) &&
+    (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
+  const sound = copies.filter(isSound)
+  const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
+  const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
+  const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
+  const starts = copies.flatMap(({ logStart }) => logStart ?? [])
+  return {
+    topicId,
+    leaderEpoch,
+    diskEpoch,
+    marks,
+    logStart: starts.length > 0 ? Math.max(...starts) : null,
+    longestEnd: Math.max(0, ...copies.map(({ end }) => end)),
+    missing,
+    damaged: unread.length > 0 || unmarked ? null : damaged,
+    machinesFailed: didMachinesFail(compared),
+  }
+}
+
+/**
+ * For a partition with a leader: the committed records on the disk of a stopped broker, which the leader must have too.
+ */
+export const buildCommittedBaseline = (
+  { topicId, copies }: ReplicaComparison,
+  stopped: readonly number[],
+): PartitionBaseline => ({
+  topicId,
+  leaderEpoch: null,
+  diskEpoch: -1,
+  logStart: null,
+  longestEnd: 0,
+  marks: copies.flatMap((copy) => {
+    const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0
+    return toLogMark(copy, committed, committed).map((mark) => ({ ...mark, start: null }))
+  }),
+  missing: 0,
+  damaged: null,
+  machinesFailed: false,
+})

@@ -1,0 +1,96 @@
+// The loss of an incident as one value, and the one function that decides it from what the witnesses have found.
+import { sumBy, unique } from '../collections.ts'
+import { plural } from '../units.ts'
+
+/** Lost records by partition name, counted in offsets. */
+export type LostRecords = Readonly<Record<string, number>>
+
+/** What one witness shows. With no count, no doubt and nothing unchecked, it proves that nothing is lost. */
+export interface LossFinding {
+  /**
+   * `disks`: checkpoints name records that no disk has. A better disk may still turn up.
+   * `leaders`: the logs after a recovery, compared with all disks that the incident has read, and with the store.
+   */
+  readonly witness: 'disks' | 'leaders' | 'metadata' | 'backup' | 'mirror' | 'journal'
+  readonly partitions: LostRecords
+  /** A count rests on a checkpoint, which is some seconds older than the last acknowledged record. */
+  readonly isLowerBound: boolean
+  /** Why other records may be lost. */
+  readonly doubts: readonly string[]
+  /** Records that it could not compare, without any sign of a loss. They exclude `none`, but miss no target. */
+  readonly unchecked?: string
+  /** What it has examined. */
+  readonly by: string
+}
+
+export const buildLossFinding = (
+  witness: LossFinding['witness'],
+  by: string,
+  found: Partial<Pick<LossFinding, 'partitions' | 'isLowerBound' | 'doubts' | 'unchecked'>> = {},
+): LossFinding => ({ witness, partitions: {}, isLowerBound: false, doubts: [], by, ...found })
+
+export const sumLostRecords = (partitions: LostRecords): number =>
+  sumBy(Object.values(partitions), (records) => records)
+
+/** Two witnesses of one partition may have seen the same records, so the larger count stands. */
+const mergeLostRecords = (all: readonly LostRecords[]): LostRecords => {
+  const merged = new Map<string, number>()
+  for (const [name, records] of all.flatMap((each) => Object.entries(each)))
+    if (records > (merged.get(name) ?? 0)) merged.set(name, records)
+  return Object.fromEntries(merged)
+}
+
+/** `partitions`: what is lost at least, for the same reason. */
+export const addDoubt = (finding: LossFinding, doubt: string | null, partitions: LostRecords = {}): LossFinding =>
+  doubt === null
+    ? finding
+    : {
+        ...finding,
+        partitions: mergeLostRecords([finding.partitions, partitions]),
+        doubts: [...finding.doubts, doubt],
+      }
+
+export type Loss = {
+  /** Why more may be lost. `unknown` without a reason: nothing has measured the loss. */
+  readonly why: string | null
+  /** The part of `records` whose partitions are known. */
+  readonly partitions: LostRecords
+} & (
+  | { readonly kind: 'none' | 'exact' | 'at-least'; readonly records: number }
+  | { readonly kind: 'unknown'; readonly records: null }
+)
+
+interface LossWitnesses {
+  /** Of all runs of the incident, oldest first. */
+  readonly findings: readonly LossFinding[]
+  /** What the run did not bring back. */
+  readonly shortfalls?: readonly { readonly records: number | null }[]
+  /** The run has reached its end, and has measured the loss. Until then, a count is a lower bound. */
+  readonly isComplete: boolean
+}
+
+/** Each look at the disks or the leaders includes all earlier looks at the disks, so it replaces their counts. */
+export const listCurrentFindings = (findings: readonly LossFinding[]): readonly LossFinding[] => {
+  const last = findings.findLastIndex(({ witness }) => witness === 'disks' || witness === 'leaders')
+  return findings.filter(({ witness }, at) => witness !== 'disks' || at === last)
+}
+
+export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnesses): Loss => {
+  const current = listCurrentFindings(findings)
+  const partitions = mergeLostRecords(current.map((each) => each.partitions))
+  const lacking = sumBy(shortfalls, (each) => each.records ?? 0)
+  const records = Math.max(sumLostRecords(partitions), lacking)
+  const reasons = current.flatMap(({ doubts, unchecked }) =>
+    unchecked ? [...doubts, `not checked: ${unchecked}`] : doubts,
+  )
+  const why = unique(reasons).join('; ') || null
+  const isProven = isComplete && current.length > 0 && why === null && shortfalls.length === 0
+  if (records === 0)
+    return isProven ? { kind: 'none', records, why, partitions } : { kind: 'unknown', records: null, why, partitions }
+  const isExact = isProven && !current.some(({ isLowerBound }) => isLowerBound)
+  return { kind: isExact ? 'exact' : 'at-least', records, why, partitions }
+}
+
+/** `at least 59 records`; null: none was counted. */
+export const formatLostRecords = ({ kind, records }: Loss): string | null =>
+  records ? `${kind === 'at-least' ? 'at least ' : ''}${plural(records, 'record')}` : null

@@ -91,6 +91,9 @@ export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnes
   return { kind: isExact ? 'exact' : 'at-least', records, why, partitions }
 }
 
+/** Records are lost, or there is a reason why they may be. */
+export const isLossFound = ({ records, why }: Loss): boolean => Boolean(records) || why !== null
+
 /** `at least 59 records`; null: none was counted. */
 export const formatLostRecords = ({ kind, records }: Loss): string | null =>
   records ? `${kind === 'at-least' ? 'at least ' : ''}${plural(records, 'record')}` : null

@@ -8,6 +8,7 @@ import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
+import { isLossFound, type Loss } from '../model/loss.ts'
 import type { Diagnosis, Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
@@ -34,6 +35,8 @@ export interface RecoveryLoopDeps<State extends DiagnosedState> {
   run(request: RecoveryRequest, state: State): Promise<{ exit: ExitName; events: readonly RunEvent[] }>
   /** The cluster may be about to settle. */
   wait(duration: Millis, state: State): Promise<void>
+  /** The cluster is healthy. Returns the loss of an incident that no run has finished; null: there is none. */
+  endIncident?(state: State): Promise<Loss | null>
   now(): Millis
   /** `--take-over` */
   readonly takeOver: string | null
@@ -67,6 +70,8 @@ export interface RecoveryAttempt {
 export interface RecoveryLoopResult<State> {
   readonly end: RecoveryEnd
   readonly exit: ExitName
+  /** null: no run has said anything about it. */
+  readonly loss: Loss | null
   /** The last diagnosis. After `run-stopped`, it is older than that run. */
   readonly state: State
   readonly attempts: readonly RecoveryAttempt[]
@@ -189,15 +194,35 @@ const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): Exi
   return attempts.some(hasActed) && NOTHING_CHANGED_EXITS.has(exit) ? 'stopped' : exit
 }
 
+/** Each run has the loss of its whole incident. A new failure right after it must not hide that loss. */
+const findLoss = (attempts: readonly RecoveryAttempt[]): Loss | null => {
+  const verdicts = attempts.flatMap((each) => findRunEnd(each)?.verdict ?? [])
+  const losses = verdicts.flatMap(({ loss, incident }, at) =>
+    loss && (incident?.over || at === verdicts.length - 1) ? [loss] : [],
+  )
+  return losses.findLast(isLossFound) ?? verdicts.findLast(({ cause }) => cause !== 'nothing-to-recover')?.loss ?? null
+}
+
 export const recoverUntilHealthy = async <State extends DiagnosedState>(
   deps: RecoveryLoopDeps<State>,
 ): Promise<RecoveryLoopResult<State>> => {
   const attempts: RecoveryAttempt[] = []
   for (;;) {
     const state = await (deps.isDryRun ? deps.diagnose() : diagnoseSettled(deps))
-    const finish = (end: RecoveryEnd) => ({ end, exit: decideExit(end, attempts), state, attempts })
+    const finish = (end: RecoveryEnd) => ({
+      end,
+      exit: decideExit(end, attempts),
+      loss: findLoss(attempts),
+      state,
+      attempts,
+    })
     const chosen = chooseRecovery(state, deps.takeOver)
     const diagnosed = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
+    if (diagnosed === 'healthy' && !deps.isDryRun) {
+      const ended = finish(diagnosed)
+      const loss = (await deps.endIncident?.(state)) ?? ended.loss
+      return loss && isLossFound(loss) && ended.exit === 'ok' ? { ...ended, loss, exit: 'breached' } : ended
+    }
     if (typeof diagnosed === 'string') return finish(diagnosed)
     const stateKey = computeStateKey(state)
     const request = compact([diagnosed, chosen !== 'healthy' && findAdvisedRecovery(attempts.at(-1))]).find(

@@ -18,6 +18,7 @@ import { hours, seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, makeGrantApprover, openSimulation } from './harness.ts'
+import { recoverAlone } from './recover-alone.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const never = new AbortController().signal
@@ -137,6 +138,13 @@ describe.each(['zookeeper', 'kraft'] as const)('with %s', (mode) => {
     expect((await recover(simulation)).verdict).toMatchObject({ cause: 'nothing-to-recover', loss })
     await kill(simulation, 3)
     expect(await recover(simulation)).toMatchObject(NONE)
+  })
+
+  it('kdr recover exits 9 on a cluster that was repaired by hand after a refusal', async () => {
+    const { simulation } = await loseFourRecords()
+    await recover(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') })
+    for (const node of ['kafka1', 'kafka2', 'kafka3']) await startByHand(simulation, node)
+    expect(await recoverAlone(simulation)).toMatchObject({ end: 'healthy', exit: 'breached', attempts: [], loss })
   })
 
   it('a reboot of every replica in sync excludes "none", and a kill does not', async () => {

@@ -1,8 +1,10 @@
 import { toDiagnosedState } from '../../src/cli/commands/recover/loop.ts'
 import { resolveScenario } from '../../src/cli/run/scenario.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
+import { findIncidentRuns, readLossSoFar } from '../../src/engine/incident.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { isLossFound } from '../../src/model/loss.ts'
 import { recoverUntilHealthy } from '../../src/scenarios/recovery-loop.ts'
 import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
@@ -30,6 +32,10 @@ export const recoverAlone = (simulation: Simulation, given: Partial<RunDeps<Reco
       return { exit: (await executeRun(deps, resume ?? undefined)).exit, events }
     },
     wait: (duration) => simulation.clock.sleep(duration),
+    endIncident: async ({ survey: { target, takenAt } }) => {
+      const loss = readLossSoFar(findIncidentRuns({ runs: simulation.store, healthyAt: null }, target, takenAt))
+      return isLossFound(loss) ? loss : null
+    },
     now: () => simulation.clock.now(),
     takeOver: given.takeOver ?? null,
     isDryRun: false,

@@ -7,7 +7,7 @@ import { EXIT_CODES } from '../../errors.ts'
 import { toAdvice } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import { kdr, spellCommands } from '../../model/kdr-command.ts'
-import { formatLostRecords } from '../../model/loss.ts'
+import { formatLostRecords, isLossFound } from '../../model/loss.ts'
 import { isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
@@ -231,7 +231,7 @@ const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.starte
 
 /** Says where a loss comes from that this run may not have seen. */
 const formatEarlierRuns = ({ verdict: { loss, incident }, rpoSeconds }: FinishedRun): string | null =>
-  incident?.earlierRuns.length && (loss?.records || loss?.why) && !rpoSeconds
+  incident?.earlierRuns.length && loss && isLossFound(loss) && !rpoSeconds
     ? `The loss includes the earlier runs of this incident: ${joinWithLimit(incident.earlierRuns)}`
     : null
 

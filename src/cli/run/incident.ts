@@ -4,7 +4,7 @@ import { basename } from 'node:path'
 import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import { findIncidentRuns, type IncidentSources, isIncidentOver, readLossSoFar } from '../../engine/incident.ts'
 import { errorMessage } from '../../errors.ts'
-import { formatLostRecords, type Loss } from '../../model/loss.ts'
+import { formatLostRecords, isLossFound, type Loss } from '../../model/loss.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
@@ -38,7 +38,7 @@ export const endIncident = async (
     printWrapped(terminal, `note: kdr could not record the end of the incident: ${errorMessage(error)}`)
   }
   const loss = readLossSoFar(open)
-  if (loss.records === null && loss.why === null) return null
+  if (!isLossFound(loss)) return null
   const amount = formatLostRecords(loss) ?? 'not known'
   printWrapped(terminal, `note: the cluster is healthy again after run ${last.run}. Its loss: ${amount}`)
   return loss

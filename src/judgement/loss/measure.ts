@@ -14,13 +14,7 @@ import { plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
 import { usesKraft } from '../quorum/identity.ts'
 import type { BaselineLogMark, IsrBaseline, PartitionBaseline, RecordLossBaseline } from './baseline.ts'
-import {
-  findDiskLoss,
-  getLongestEnd,
-  groupBaselines,
-  haveMachinesFailed,
-  sortBaselines,
-} from './disk-loss.ts'
+import { findDiskLoss, getLongestEnd, groupBaselines, haveMachinesFailed, sortBaselines } from './disk-loss.ts'
 import { describeMissingEpochs, listTieredLogs } from './tiering.ts'
 
 /**

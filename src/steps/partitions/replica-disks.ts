@@ -26,6 +26,7 @@ import {
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../../judgement/loss/compare-replicas.ts'
+import { findDiskLoss } from '../../judgement/loss/disk-loss.ts'
 import { listContestedCopies } from '../../judgement/loss/folder-identity.ts'
 import { applyFoundCorruption, applyLogRecovery, projectCopiedReplicas } from '../../judgement/loss/listing-changes.ts'
 import {
@@ -35,7 +36,6 @@ import {
   listAllBaselines,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
-import { findDiskLoss } from '../../judgement/loss/disk-loss.ts'
 import type { MissingRecords } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'

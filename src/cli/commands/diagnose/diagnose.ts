@@ -227,12 +227,11 @@ export const diagnoseOnce = async (
   signal: AbortSignal,
 ): Promise<DiagnosisView> => {
   const [surveying, reading] = [surveyForDiagnosis(world, signal), runs.read()]
-  const [survey, found, history, { findOpenRun, adviseWithRun }, { endIncident }, judgeMirror] = await Promise.all([
+  const [survey, found, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
     surveying,
     surveying.then((taken) => diagnoseWithStore(world, invocation, taken, reading, signal)),
     reading,
     import('./open-run.ts'),
-    import('../../run/incident.ts'),
     startMirrorDiagnosis(world, invocation, signal),
   ])
   const { clock } = world.ports
@@ -248,11 +247,20 @@ export const diagnoseOnce = async (
   const hasPlatform = world.settings.platform.kind !== 'none'
   const diagnosis = hasPlatform ? general : (await import('../../wiring/no-platform.ts')).withManualRecovery(general)
   const run = findOpenRun(history.store, lock, survey.target, clock.now())
-  if (run?.state !== 'running') await endIncident(invocation, history.store, survey, diagnosis)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
-  return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)
+  const view = buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)
+  return { ...view, runs: history.store }
 }
+
+/** Returns the loss of the incident that a healthy cluster has ended; null: there is none. */
+export const endDiagnosedIncident = async (
+  invocation: Invocation,
+  { runs, survey, diagnosis, openRun }: DiagnosisView,
+) =>
+  runs === undefined || openRun?.state === 'running'
+    ? null
+    : (await import('../../run/incident.ts')).endIncident(invocation, runs, survey, diagnosis)
 
 const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName =>
   verdict === 'unknown' ? 'unknown' : 'ok'
@@ -265,9 +273,14 @@ const diagnose = async (
 ): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const screen = (view: DiagnosisView, style: TextStyle) => formatDiagnosis(view, style, terminal)
+  const poll = async (signal: AbortSignal): Promise<DiagnosisView> => {
+    const found = await diagnoseOnce(world, invocation, runs, signal)
+    await endDiagnosedIncident(invocation, found)
+    return found
+  }
   if (interval !== null)
     return watchUntilQuit(invocation, world.ports.clock, interval, {
-      poll: (signal) => diagnoseOnce(world, invocation, runs, signal),
+      poll,
       at: ({ survey }) => survey.takenAt,
       screen,
       line: formatDiagnosisLogLine,
@@ -275,7 +288,7 @@ const diagnose = async (
       key: computeDiagnosisKey,
       exit: getDiagnosisExit,
     })
-  const view = await diagnoseOnce(world, invocation, runs, interruption.signal)
+  const view = await poll(interruption.signal)
   if (terminal.format === 'text') printLines(terminal, screen(view, await loadTextStyle(terminal)))
   else terminal.json(toDiagnosisJson(view))
   return getDiagnosisExit(view)

@@ -4,6 +4,7 @@ import { type ClientImpact, computeClientImpact } from '../../../judgement/diagn
 import { type Advice, toAdvice } from '../../../model/advice.ts'
 import { addSelection, type CommandSelection, formatKdrCommand, spellCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, nameNextCommand, type Survey } from '../../../model/survey.ts'
+import type { RunStore } from '../../../ports/run-store.ts'
 import type { Millis } from '../../../units.ts'
 import type { OpenRun, RunAdvice } from './open-run.ts'
 
@@ -48,6 +49,8 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Diagnosis, 'doNot'
   readonly openRun: OpenRun | null
   /** The same for people. */
   readonly run: string | null
+  /** The journals in which kdr has looked for it. */
+  readonly runs?: RunStore
   /** `instead` as data. */
   readonly advice: Advice | null
   /** `next` as a shell line; null: there is none. */

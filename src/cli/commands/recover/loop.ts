@@ -7,6 +7,7 @@ import type { RunEvent } from '../../../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../../../engine/outcome.ts'
 import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { formatKdrCommand, kdr } from '../../../model/kdr-command.ts'
+import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
 import {
   type DiagnosedState,
@@ -28,7 +29,7 @@ import { validateScenarioFlags } from '../../run/scenario.ts'
 import { watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
 import { withWorld } from '../../wiring/world.ts'
-import { diagnoseOnce, toDiagnosisJson } from '../diagnose/diagnose.ts'
+import { diagnoseOnce, endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
 import { formatDiagnosis, formatVerdict } from '../diagnose/screen.ts'
 import type { DiagnosisView } from '../diagnose/view.ts'
 import { run as resumeRun } from '../runs/resume.ts'
@@ -130,7 +131,7 @@ const findRunStart = ({ events }: RecoveryAttempt) => events.find((event) => eve
 /** The last `Next:` on the screen is the one to follow. */
 const printEnding = (
   { invocation: { terminal }, style }: LoopSession,
-  { end, state, attempts }: RecoveryLoopResult<ViewedState>,
+  { end, state, attempts, loss }: RecoveryLoopResult<ViewedState>,
 ): void => {
   const print = (...lines: readonly string[]) => {
     for (const line of lines) printWrapped(terminal, line, 'out')
@@ -140,6 +141,8 @@ const printEnding = (
   if (end === 'run-stopped') return
   if (last !== undefined) print('')
   print(`${END_TEXTS[end]}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
+  if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
+    print(`Loss: ${formatLostRecords(loss) ?? 'not known'}`)
   if (end === 'no-progress' && finished !== undefined && last !== undefined)
     if (hasCompleted(last))
       print(
@@ -200,6 +203,7 @@ export const runRecoveryLoop = async (
       awaited = state.diagnosis.verdict
       return sleep(duration, undefined, { signal: interruption.signal })
     },
+    endIncident: ({ view }) => endDiagnosedIncident(invocation, view),
     now: () => performance.now(),
     takeOver: options.takeOver ?? null,
     isDryRun: options.dryRun === true,
@@ -215,6 +219,7 @@ export const runRecoveryLoop = async (
       cluster: state.view.cluster,
       end,
       exitCode: EXIT_CODES[exit].code,
+      loss: result.loss,
       ...(terminal.format === 'json' && { runs: session.documents }),
       diagnosis: toDiagnosisJson(state.view),
     })

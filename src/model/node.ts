@@ -349,8 +349,10 @@ export const filterNodesByRole = (nodes: Known<readonly ClusterNode[]>, role: No
  * The node is stopped and its volume claim exists, but kdr has not inspected its disk: only a pod that mounts it can
  * read it.
  */
-export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boolean =>
-  isKnownAs(state, 'stopped') && isKnownAs(uid, null) && volumes.length > 0 && volumes.every(isUninspectedVolume)
+export const hasUninspectedDisks = (node: ClusterNode): boolean => {
+  const isStopped = hasOldRevision(node) || (isKnownAs(node.state, 'stopped') && isKnownAs(node.uid, null))
+  return isStopped && node.volumes.length > 0 && node.volumes.every(isUninspectedVolume)
+}
 
 const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.known && backing?.phase === 'Bound'
 

@@ -173,3 +173,17 @@ it('scales a StatefulSet up again whose manifest has no replicas', async () => {
   const plan = await platform.rebuild?.plan([join(sandbox.home, 'unscaled.yaml')], newDeadline())
   expect(plan?.changes.flatMap(({ diff }) => diff)).toContain('+ StatefulSet kafka spec.replicas: 2')
 })
+
+it('sees KEDA and Flux on one application, and pauses Flux first', async () => {
+  kubectl('-n', NAMESPACE, 'label', 'deployment/billing', 'helm.toolkit.fluxcd.io/name=shop')
+  const ownerReferences = [{ apiVersion: 'keda.sh/v1alpha1', kind: 'ScaledObject', name: 'lag', uid: '1' }]
+  await space.apply({
+    apiVersion: 'autoscaling/v2',
+    kind: 'HorizontalPodAutoscaler',
+    metadata: { name: 'billing', namespace: NAMESPACE, ownerReferences },
+    spec: { maxReplicas: 2, scaleTargetRef: { apiVersion: 'apps/v1', kind: 'Deployment', name: 'billing' } },
+  })
+  expect((await readBilling()).owner).toMatchObject({
+    value: { pause: expect.stringMatching(/^flux suspend helmrelease shop .* && kubectl .* scaledobject lag /) },
+  })
+})

@@ -1,6 +1,7 @@
 // The moves of a pair whose life goes on: topics come and go, one side is out of kdr's reach, it fails over again.
 import { expect, it } from 'vitest'
 import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
+import { startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { toAclKey } from '../../src/model/contents.ts'
@@ -135,7 +136,7 @@ it('does not verify a failover whose stopped primary is starting again', async (
   const pair = await (await openPair()).losePrimary()
   const onEvent = (event: RunEvent) => {
     if (event.type === 'step.started' && event.step === 'verify-move')
-      for (const node of pair.a.brokers) node.state = 'pending'
+      for (const node of pair.a.brokers) startSimNode(pair.a, node)
   }
   expect((await pair.run('failover', { onEvent })).why).toContain('is back without a fence')
 })

@@ -263,9 +263,7 @@ const createKubeWriter = (
       // Beside a pod that has ended, but not beside one that is about to start: that one decides where its disk is
       // attached.
       const ended =
-        entry.pod === null ||
-        valueOr(getPodState(entry.pod, null), null) === 'stopped' ||
-        (isStuckOnOldRevision(entry) && getPodIncarnation(entry.pod) === null)
+        entry.pod === null || valueOr(getPodState(entry.pod, null), null) === 'stopped' || isStuckOnOldRevision(entry)
       if (!ended || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
       if (claims === null)
         throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, {

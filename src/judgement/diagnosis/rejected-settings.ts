@@ -26,7 +26,7 @@ export const rejectedSettingsRule: DiagnosisTableRule = {
   verdict: 'multi-broker',
   blocksAllBrokers: true,
   scenario: null,
-  instead: 'correct the setting that the log line names, and deploy the brokers again',
+  instead: 'correct the setting that the log line names, and deploy the brokers again; or roll that change back',
   doNot: [],
   evaluate: ({ survey, ids }) => {
     const nodes = filterNodesByRole(survey.members, 'broker')

@@ -114,10 +114,10 @@ interface RecreateSetsTarget {
 }
 
 /** A recreated StatefulSet starts every missing pod at once, and replaces those of an old revision. */
-const listMissingPods = (now: Survey, { members }: RecreateSetsTarget): readonly string[] =>
-  members.filter((name) => {
-    const node = findNodeByName(now, name)
-    return node !== undefined && (isWaitingFor(node, 'NotCreated') || hasOldRevision(node))
+const listMissingPods = (now: Survey, { members, sets }: RecreateSetsTarget): readonly string[] =>
+  valueOr(now.members, []).flatMap((node) => {
+    const isReplaced = hasOldRevision(node) && sets.some(({ name }) => name === getNodeStatefulSet(node)?.name)
+    return isReplaced || (members.includes(node.name) && isWaitingFor(node, 'NotCreated')) ? [node.name] : []
   })
 
 const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => ({

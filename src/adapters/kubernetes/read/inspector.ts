@@ -18,6 +18,7 @@ import { execInPod } from '../network/exec.ts'
 import { findByName } from '../resources.ts'
 import { createOwnSettingsReader } from './own-settings.ts'
 import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
+import { isStuckOnOldRevision } from './rollouts.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
@@ -179,8 +180,10 @@ const createDiskReader = (client: KubeClient) => {
   let refused: Known<never> | null = null
   const unmounted = new Map<string, UnmountedDiskContents & { readonly claims: string }>()
   const getCached = ({ pod }: ExpectedPod): Known<readonly PodDisk[]> | null => cache.get(getPodIncarnation(pod) ?? '')
-  const getUnmounted = ({ name, pod }: ExpectedPod, claims: string | null): Known<readonly PodDisk[]> | null => {
-    const runs = getPodIncarnation(pod) !== null
+  const getUnmounted = (entry: ExpectedPod, claims: string | null): Known<readonly PodDisk[]> | null => {
+    const { name, pod } = entry
+    // On an old revision it runs only for moments, too short to read its replicas from inside.
+    const runs = getPodIncarnation(pod) !== null && !isStuckOnOldRevision(entry)
     const found = unmounted.get(name)
     if (!runs && found !== undefined && found.claims === claims) {
       // A pod that crashes and starts again keeps its data, but the free space on its disk may change at any time.
@@ -206,7 +209,7 @@ const createDiskReader = (client: KubeClient) => {
     if (contents !== null) return contents
     const uid = getPodIncarnation(entry.pod)
     const paths = listDataMounts(entry).map(({ path }) => path)
-    if (!running || uid === null || entry.container === undefined)
+    if (!running || uid === null || entry.container === undefined || isStuckOnOldRevision(entry))
       return unknown('its pod does not run, so kdr cannot read its disk from inside', by)
     if (paths.length === 0) return unknown('no volume is mounted that could hold its data', by)
     const before = getCached(entry) ?? refused

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { listPodKraftDirs } from '../../../../../src/adapters/kubernetes/disks/contents.ts'
 import { listDataMounts } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
 import { findNodeIdInEnv } from '../../../../../src/adapters/kubernetes/read/inspector.ts'
+import { findPodManagingTool } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 import { listExpectedPods, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { describeNodeOperator } from '../../../../../src/adapters/kubernetes/strimzi/cluster-operator.ts'
 import { parseHangProbe } from '../../../../../src/adapters/kubernetes/strimzi/hang-probe.ts'
@@ -146,3 +147,11 @@ it.each([
   ['state T\nstate S\n', { isFrozen: false }],
   ['', { isFrozen: false }],
 ])('reads the probe %j', (output, signs) => expect(parseHangProbe(output)).toEqual(signs))
+
+it('sees the tool that deploys the Kafka resource', () => {
+  const kafka = makeResource('shop', {}, { 'argocd.argoproj.io/tracking-id': 'data:kafka.strimzi.io/Kafka:kafka/shop' })
+  const tools = readNodes({ kafkas: known([kafka], 'test') }).map((node) =>
+    findPodManagingTool(node, makeSnapshot(), 'kafka'),
+  )
+  expect(tools[0]).toMatchObject({ value: { name: 'Strimzi and Argo CD' } })
+})

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
 import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
 import { type DockerLabClients, openDockerLabClients, openTestEngine, snapshotProject } from './harness.ts'
 import type { SharedDockerLab } from './shared-lab.ts'
@@ -48,7 +49,8 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
     const expectRefused = async (...phrases: readonly string[]) => {
       const before = await snapshotProject(engine, clients.project)
       const output = flattenOutput(expectExit(await recover(), 5))
-      for (const each of [...phrases, formatQuorumCommand(KAFKA_RELEASES[kafka].mode)]) expect(output).toContain(each)
+      for (const each of [...phrases, spellCommands(formatQuorumCommand(KAFKA_RELEASES[kafka].mode))])
+        expect(output).toContain(each)
       expect(await snapshotProject(engine, clients.project)).toEqual(before)
     }
 

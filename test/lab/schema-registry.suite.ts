@@ -6,6 +6,7 @@ import { describe, expect, it } from 'vitest'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { readSchemaVersions } from '../../src/survey/read-schemas.ts'
@@ -247,7 +248,7 @@ export const testImportAndKafkaFailures = (getLab: () => RegistryTestLab): void 
     await stopQuorum(lab)
     await lab.injectFault('stop-registry')
     await expectDiagnosis(lab, 'zookeeper', 'schema-registry')
-    expect(await expectRefusal(lab, 'schema-registry')).toContain(formatQuorumCommand(lab.mode))
+    expect(await expectRefusal(lab, 'schema-registry')).toContain(spellCommands(formatQuorumCommand(lab.mode)))
     await expectRecovery(lab, 'zookeeper')
     await expectRegistryRecovery(lab)
   })

@@ -5,6 +5,7 @@ import { createDrillApprover, createGrantApprover } from '../../src/engine/appro
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
+import { spellCommands } from '../../src/model/kdr-command.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
@@ -79,12 +80,12 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       {
         how: 'release',
         because: /pv-kafka2 still exists: Released/,
-        hint: new RegExp(`give pv-kafka2 back .*; then ${formatQuorumCommand(mode)}`),
+        hint: new RegExp(`give pv-kafka2 back .*; then ${spellCommands(formatQuorumCommand(mode))}`),
       },
       {
         how: 'unmount',
         because: /whether .*data of kafka2 is lost.*nothing is mounted/,
-        hint: new RegExp(`mount .* it again, then ${formatQuorumCommand(mode)}; .*--gone 2`),
+        hint: new RegExp(`mount .* it again, then ${spellCommands(formatQuorumCommand(mode))}; .*--gone 2`),
       },
     ] as const
     for (const { how, because, hint } of kept) {

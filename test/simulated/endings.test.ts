@@ -199,7 +199,8 @@ const expectAgreement = async (deps: Deps, [name, exitCode, word, headline, sent
 
   const screen = formatRunEnding(event, summary.started)
   expect(screen[0]).toMatch(headline)
-  expect(formatRunEnding(summary.finished!, summary.started).slice(0, -1)).toEqual(screen.slice(0, -1))
+  const withoutAdvice = (lines: readonly string[]) => lines.join('\n').split(/^(?:Note|Next): /m)[0]
+  expect(withoutAdvice(formatRunEnding(summary.finished!, summary.started))).toBe(withoutAdvice(screen))
   if (screen.at(-1)?.includes('runs resume')) expect(listed.resumable).toBe(true)
   if ([0, 9, 20].includes(exitCode)) expect(listed.resumable).toBe(false)
 

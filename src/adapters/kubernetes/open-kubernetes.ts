@@ -45,6 +45,7 @@ import { checkKubePermissions } from './permissions.ts'
 import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
 import { getClaimsFingerprint, openPodInspector, type PodInspector } from './read/inspector.ts'
 import { getNetworkIdentity, listPodAddresses, readPodNodes } from './read/nodes.ts'
+import { applyOwnSettings } from './read/own-settings.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
 import { listKubePrecautions } from './read/precautions.ts'
 import { requireOneCluster } from './read/releases.ts'
@@ -56,8 +57,10 @@ import {
   listDeclaredPods,
   listExpectedPods,
   parseRoleSelectors,
+  type RoleSelectors,
 } from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
+import { identifyManifests } from './read/unlabelled.ts'
 import { readKubeManifests } from './rebuild/manifests.ts'
 import { type KubeRebuild, openKubeRebuild } from './rebuild/open-rebuild.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
@@ -99,15 +102,18 @@ const noSuchNodeError = (cluster: string, name: string, members: Iterable<string
     hint: `its nodes: ${[...members].join(', ') || 'none'}`,
   })
 
+/** All parts share one `roleSelectors`, with the workloads that kdr has identified. */
+type OpenedKubeSettings = KubernetesSettings & { readonly roleSelectors: RoleSelectors }
+
 /** Reads the node again, with the fingerprint of its volume claims. Throws `no-such-member`. */
 const readRosterEntry = async (
   client: KubeClient,
-  { cluster, selectors }: KubernetesSettings,
+  { cluster, roleSelectors }: OpenedKubeSettings,
   name: string,
   signal: AbortSignal,
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
-  const roster = new Map(listExpectedPods(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]))
+  const roster = new Map(listExpectedPods(snapshot, roleSelectors).map((entry) => [entry.name, entry]))
   const entry = roster.get(name)
   if (entry === undefined) throw noSuchNodeError(cluster, name, roster.keys())
   return { entry, snapshot, claims: getClaimsFingerprint(entry, snapshot) }
@@ -122,14 +128,14 @@ const logGoneError = (name: string): KdrError =>
 /** Throws `bad-selector`. Calls with an unknown node name throw `no-such-member`. */
 const createKubeReader = (
   client: KubeClient,
-  settings: KubernetesSettings,
+  settings: OpenedKubeSettings,
   inspector: PodInspector,
   listener: KubeListenerSource,
   rebuild: KubeRebuild,
   onRoster: (roster: readonly ExpectedPod[]) => void,
 ): Omit<PlatformReader, 'dial' | 'close'> => {
   const { namespace } = client
-  const selectors = parseRoleSelectors(settings.selectors)
+  const selectors = settings.roleSelectors
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
     const listed = await readPodNodes(client, inspector, selectors, signal, settings, listener.setRoster)
@@ -207,7 +213,7 @@ const FROZEN_STOP_OPTIONS = { grace: 5000, skipMinGrace: true } as const
 /** Throws `bad-selector`; on calls `no-such-member`, and `forbidden` where a permission is missing. */
 const createKubeWriter = (
   client: KubeClient,
-  settings: KubernetesSettings,
+  settings: OpenedKubeSettings,
   inspector: PodInspector,
 ): Omit<PlatformWriter, 'builder'> => {
   const withDiskPod = openDiskPodRunner(client)
@@ -352,17 +358,18 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
     (signal): Promise<unknown> => reader.members(signal),
     settings.listeners,
   )
-  const rebuild = openKubeRebuild({ client, selectors: parseRoleSelectors(settings.selectors) }, inspector)
+  const opened = { ...settings, roleSelectors: parseRoleSelectors(settings.selectors) }
+  const rebuild = openKubeRebuild({ client, selectors: opened.roleSelectors }, inspector)
   const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
-  const reader = createKubeReader(client, settings, inspector, listener, rebuild, declared.onRoster)
+  const reader = createKubeReader(client, opened, inspector, listener, rebuild, declared.onRoster)
   return {
     ...reader,
-    ...createKubeWriter(client, settings, inspector),
+    ...createKubeWriter(client, opened, inspector),
     ...declared.ports,
     builder: rebuild.writer,
     disks: openPodDiskReader(client, reader.members),
     precautions: async (signal) =>
-      listKubePrecautions(await takeKubeSnapshot(client, signal), settings.selectors, {
+      listKubePrecautions(await takeKubeSnapshot(client, signal), opened.roleSelectors, {
         kubectl: createKubectlFormatter(settings),
         namespace: client.namespace,
       }),
@@ -377,14 +384,14 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
 }
 
 /** The nodes that these manifests would create, for a namespace that has lost them all. Throws `bad-deployment`. */
-export const listDeclaredNodes = (
+export const listDeclaredNodes = async (
   { namespace, selectors }: Pick<KubernetesSettings, 'namespace' | 'selectors'>,
   files: readonly string[],
 ) => {
-  const own = readKubeManifests(files, namespace).filter(
-    ({ kind, metadata }) => kind === 'StatefulSet' && metadata.namespace === namespace,
-  )
-  return listDeclaredPods(own, parseRoleSelectors(selectors)).map((entry) => ({
+  const [manifests, roleSelectors] = [readKubeManifests(files, namespace), parseRoleSelectors(selectors)]
+  await identifyManifests(roleSelectors, manifests, namespace)
+  const own = manifests.filter(({ kind, metadata }) => kind === 'StatefulSet' && metadata.namespace === namespace)
+  return applyOwnSettings(listDeclaredPods(own, roleSelectors), new Map(), roleSelectors).map((entry) => ({
     roles: entry.roles,
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), entry.roles, entry.container),
   }))

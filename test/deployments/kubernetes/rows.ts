@@ -37,3 +37,10 @@ export const buildChartRow = (name: string, values: Omit<ChartValues, 'release'>
     brokers: listPods(statefulSet, values.brokers || values.controllers),
   })
 }
+
+export const OWN_LABELS = toRow('own-labels', ['bus-0'], {
+  render: () => readFileSync(new URL('own-labels.yaml', import.meta.url), 'utf8'),
+  isChart: false,
+  service: 'bus',
+  brokers: ['bus-0'],
+})

@@ -16,7 +16,7 @@ import type { UnmountedDiskContents } from '../disks/disk-pod.ts'
 import { listDataMounts, type PodDisk } from '../disks/volumes.ts'
 import { execInPod } from '../network/exec.ts'
 import { findByName } from '../resources.ts'
-import { createOwnSettingsReader } from './own-settings.ts'
+import { createRosterReader } from './own-settings.ts'
 import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import { isStuckOnOldRevision } from './rollouts.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
@@ -112,7 +112,7 @@ export interface PodInspection {
 }
 
 export interface PodInspector {
-  readonly addOwnSettings: ReturnType<typeof createOwnSettingsReader>
+  readonly readRoster: ReturnType<typeof createRosterReader>
   /**
    * `reporting`: the kubelet still reports. `claims`: see `getClaimsFingerprint`. Rejects only with the signal's
    * reason.
@@ -271,7 +271,7 @@ export const openPodInspector = (client: KubeClient, requestTimeout = seconds(4)
   const diskReader = createDiskReader(client)
   const readId = createLogIdReader(client)
   return {
-    addOwnSettings: createOwnSettingsReader(client, Math.ceil(requestTimeout * TIMEOUT_SHARES.settings)),
+    readRoster: createRosterReader(client, Math.ceil(requestTimeout * TIMEOUT_SHARES.settings)),
     remember: diskReader.remember,
     replicas: diskReader.replicas,
     inspect: async (entry, running, reporting, claims, signal) => {

@@ -39,7 +39,6 @@ import {
   type ExpectedPod,
   getContainerEnv,
   hasStatefulRole,
-  listExpectedPods,
   matchesObjectSelector,
   type RoleSelectors,
 } from './roster.ts'
@@ -240,6 +239,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   return {
     name,
     roles,
+    ...(entry.identification && { identification: entry.identification }),
     id,
     ...lifecycle,
     ...(rollout && { rollout }),
@@ -336,7 +336,7 @@ export const readPodNodes = async (
   const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>
     createKubectlFormatter({ ...target, namespace })(command)
   const context = { client, snapshot, inspector, target, kubectl, signal }
-  const roster = await inspector.addOwnSettings(listExpectedPods(snapshot, selectors), snapshot, signal)
+  const roster = await inspector.readRoster(snapshot, selectors, signal)
   onRoster?.(roster)
   return { members: await Promise.all(roster.map((entry) => readOperatedNode(context, entry))), roster }
 }

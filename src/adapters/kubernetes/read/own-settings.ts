@@ -3,14 +3,28 @@
 // Kafka logs at its start.
 import type { V1Container, V1Pod } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
-import { unfoldLogLine } from '../../../model/log-lines.ts'
+import { valueOr } from '../../../model/known.ts'
 import { KIB, type Millis, seconds } from '../../../units.ts'
+import { getKafkaVariable, hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
+import { identifyNode, type ProcessEvidence } from '../../nodes/identify.ts'
+import { parseSettingLines, toKafkaVariable } from '../../nodes/properties.ts'
+import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
+import { getResource } from '../resources.ts'
 import { findKubeletProblem } from './placement.ts'
-import { getPodIncarnation, readPodLog } from './pods.ts'
-import { type ExpectedPod, getContainerEnv, getProcessRoles } from './roster.ts'
+import { getMainContainer, getPodIncarnation, getPodName, readPodLog } from './pods.ts'
+import {
+  type ExpectedPod,
+  getPodTemplate,
+  identifyPod,
+  listExpectedPods,
+  matchesObjectSelector,
+  type RoleSelectors,
+  toVariables,
+} from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
+import { identifyWorkloads } from './unlabelled.ts'
 
 /** Only these leave the pod: the file has passwords, too. */
 const KEYS = [
@@ -22,33 +36,36 @@ const KEYS = [
   'zookeeper.connect',
 ]
 const KEY_SOURCE = `(${KEYS.join('|')}) *=`
-const SETTING_PATTERN = new RegExp(String.raw`^\s*${KEY_SOURCE} *\[?(.*?)\]?\s*$`)
 
-/** The file follows the main class, and each `--override` follows the file. */
+/** The file follows the main class or Apache's native program, and each `--override` follows the file. */
 const SETTINGS_SCRIPT = `
 for p in /proc/[0-9]*; do
-  tr '\\0' '\\n' < "$p/cmdline" | sed -n '/^kafka[.]Kafka$/,$p' | { read -r _ && read -r file && cd "$p/cwd" && cat "$file" && echo && cat; } && break
+  tr '\\0' '\\n' < "$p/cmdline" | sed -n '/kafka[.]Kafka$/,$p' | grep -vxE 'start|--config' | { read -r _ && read -r file && cd "$p/cwd" && cat "$file" && echo && cat; } && break
 done 2>/dev/null | grep -E '^ *${KEY_SOURCE}'`
 
 const RETRY_MS = seconds(30)
 const LOG_HEAD_BYTES = 64 * KIB
 
-type OwnSettings = ReadonlyMap<string, string>
+const SHARED_SETTINGS = KEYS.map(toKafkaVariable)
+
+/** Those that are the same for every pod of a workload. */
+const pickSharedSettings = (settings: NodeEnvironment): NodeEnvironment =>
+  new Map([...settings].filter(([name, value]) => SHARED_SETTINGS.includes(name) && value !== UNKNOWN_TEXT))
+
+const statesRoles = (env: NodeEnvironment): boolean =>
+  ['PROCESS_ROLES', 'ZOOKEEPER_CONNECT'].some((key) => getKafkaVariable(env, key))
 
 /** From properties or from a log; null: they do not say what the node is. */
-export const parseOwnSettings = (lines: readonly string[]): OwnSettings | null => {
-  const found = compact(lines.flatMap(unfoldLogLine).map((line) => SETTING_PATTERN.exec(line)))
-  const pairs = found.map(([, key = '', value = '']) => [key, value.replaceAll(/\\(?=[:=])|\s/g, '')] as const)
-  // A value may go on in the next line, or come from a config provider.
-  const settings = new Map(pairs.filter(([, value]) => !/^$|^null$|\\$|\$\{/.test(value)))
-  return settings.has('process.roles') || settings.has('zookeeper.connect') ? settings : null
+export const parseOwnSettings = (lines: readonly string[], by = 'its process'): ProcessEvidence | null => {
+  const settings = pickSharedSettings(parseSettingLines(lines))
+  return statesRoles(settings) ? { program: 'kafka', settings, isComplete: false, by } : null
 }
 
 /** The ports that Kafka listens on, in the declared order and with the declared names. */
-const listOwnPorts = ({ ports = [] }: V1Container, settings: OwnSettings) => {
-  const controllers = settings.get('controller.listener.names')?.split(',') ?? []
+const listOwnPorts = ({ ports = [] }: V1Container, settings: NodeEnvironment) => {
+  const controllers = settings.get('KAFKA_CONTROLLER_LISTENER_NAMES')?.split(',') ?? []
   const own = Array.from(
-    (settings.get('listeners') ?? '').matchAll(/([\w-]+):\/\/[^,]*:(\d+)/g),
+    (settings.get('KAFKA_LISTENERS') ?? '').matchAll(/([\w-]+):\/\/[^,]*:(\d+)/g),
     ([, name = '', port]) => ({
       containerPort: Number(port),
       ...(controllers.includes(name) && { name: 'controller' }),
@@ -65,66 +82,117 @@ const listOwnPorts = ({ ports = [] }: V1Container, settings: OwnSettings) => {
 const findPeerSettings = (
   { name, statefulSet }: ExpectedPod,
   roster: readonly ExpectedPod[],
-  answers: ReadonlyMap<string, OwnSettings>,
+  answers: ReadonlyMap<string, ProcessEvidence>,
 ) => {
   const peers = compact(
     roster.map((peer) => statefulSet !== null && peer.statefulSet === statefulSet && answers.get(peer.name)),
   )
-  const [roles, voters] = ['process.roles', 'controller.quorum.voters'].map((key) => peers[0]?.get(key))
+  const [roles, voters] = ['process.roles', 'controller.quorum.voters'].map((key) =>
+    peers[0]?.settings.get(toKafkaVariable(key)),
+  )
   const lacksVote = roles?.includes('controller') && voters?.split(/[@.:]/).includes(name) === false
-  return lacksVote || peers.some((peer) => peer.get('process.roles') !== roles) ? undefined : peers[0]
+  if (lacksVote || peers.some((peer) => peer.settings.get('KAFKA_PROCESS_ROLES') !== roles)) return undefined
+  return peers[0] && { ...peers[0], by: 'the other pods of its StatefulSet' }
 }
 
 export const applyOwnSettings = (
   roster: readonly ExpectedPod[],
-  answers: ReadonlyMap<string, OwnSettings>,
+  answers: ReadonlyMap<string, ProcessEvidence>,
+  selectors: RoleSelectors,
 ): readonly ExpectedPod[] =>
   roster.map((entry) => {
-    const settings = answers.get(entry.name) ?? findPeerSettings(entry, roster, answers)
+    const process = answers.get(entry.name) ?? findPeerSettings(entry, roster, answers)
     const declared = entry.container
-    if (settings === undefined || declared === undefined) return entry
-    const variables = Array.from(settings, ([key, value]) => ({
-      name: `KAFKA_${key.toUpperCase().replaceAll('.', '_')}`,
-      value,
-    }))
+    const variables = toVariables(declared)
+    const identity = process
+      ? identifyNode({ process, variables, labelledRoles: entry.roles })
+      : identifyPod((entry.pod ?? getPodTemplate(entry))?.metadata?.labels ?? {}, declared, selectors)
+    if (identity === null || declared === undefined) return entry
+    const { roles: by = '', listeners = 'its ports' } = identity.sources
+    const settings = process?.settings ?? pickSharedSettings(identity.env)
+    if (!process && [...settings].every(([name, value]) => variables.get(name) === value))
+      return {
+        ...entry,
+        identification: { sources: { roles: entry.strimzi ? 'its operator' : by, listeners: 'its ports' } },
+      }
     const container = {
       ...declared,
-      env: [...variables, ...(declared.env ?? [])],
+      env: [...Array.from(settings, ([name, value]) => ({ name, value })), ...(declared.env ?? [])],
       ports: listOwnPorts(declared, settings),
     }
-    const roles = getProcessRoles(container)
-    return { ...entry, container, declared, roles: roles.length > 0 ? roles : entry.roles }
+    return {
+      ...entry,
+      container,
+      declared,
+      roles: identity.roles.toSorted(),
+      identification: { sources: { roles: by, listeners } },
+    }
   })
 
 const isGuessed = ({ roles, container, pod }: ExpectedPod): boolean =>
-  (roles.includes('broker') || roles.includes('controller')) &&
+  hasKafkaRole(roles) &&
   pod?.metadata?.labels?.['strimzi.io/kind'] === undefined &&
-  getProcessRoles(container).length === 0 &&
-  getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') === undefined
+  !statesRoles(toVariables(container))
+
+const readOwnSettings = async (
+  client: KubeClient,
+  pod: V1Pod,
+  signal: AbortSignal,
+): Promise<ProcessEvidence | null> => {
+  const result =
+    getPodIncarnation(pod) === null
+      ? null
+      : await execInPod(
+          client,
+          getPodName(pod),
+          getMainContainer(pod)?.name ?? '',
+          ['sh', '-c', SETTINGS_SCRIPT],
+          signal,
+        ).catch(() => null)
+  return (
+    parseOwnSettings(result?.stdout.split('\n') ?? []) ??
+    parseOwnSettings(
+      await readPodLog(client, pod, { previous: false, part: { head: LOG_HEAD_BYTES } }, signal).catch(() => []),
+      'the log of its start',
+    )
+  )
+}
 
 /** Returns the roster with what its nodes say. Asks each node until it has answered once, and never rejects. */
-export const createOwnSettingsReader = (client: KubeClient, timeoutMs: Millis) => {
-  const answers = new Map<string, OwnSettings>()
+export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
+  const answers = new Map<string, ProcessEvidence>()
   const retryAt = new Map<string, number>()
-  const ask = async ({ name, container }: ExpectedPod, pod: V1Pod, signal: AbortSignal): Promise<void> => {
+  const withTimeout = (signal: AbortSignal) => AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)])
+  const ask = async (pod: V1Pod, signal: AbortSignal): Promise<ProcessEvidence | null> => {
+    const name = getPodName(pod)
+    if (answers.has(name) || performance.now() < (retryAt.get(name) ?? 0)) return answers.get(name) ?? null
     retryAt.set(name, performance.now() + RETRY_MS)
-    const result =
-      getPodIncarnation(pod) === null
-        ? null
-        : await execInPod(client, name, container?.name ?? '', ['sh', '-c', SETTINGS_SCRIPT], signal).catch(() => null)
-    const settings =
-      parseOwnSettings(result?.stdout.split('\n') ?? []) ??
-      parseOwnSettings(
-        await readPodLog(client, pod, { previous: false, part: { head: LOG_HEAD_BYTES } }, signal).catch(() => []),
-      )
-    if (settings !== null) answers.set(name, settings)
+    const process = await readOwnSettings(client, pod, withTimeout(signal))
+    if (process !== null) answers.set(name, process)
+    return process
   }
-  return async (roster: readonly ExpectedPod[], snapshot: KubeSnapshot, signal: AbortSignal) => {
-    const due = roster
-      .filter(({ name }) => !answers.has(name) && performance.now() >= (retryAt.get(name) ?? 0))
-      .filter((entry) => isGuessed(entry) && findKubeletProblem(entry, snapshot) === null)
-    const timeout = AbortSignal.timeout(timeoutMs)
-    await Promise.all(due.map((entry) => entry.pod && ask(entry, entry.pod, AbortSignal.any([signal, timeout]))))
-    return applyOwnSettings(roster, answers)
+  const read = async (snapshot: KubeSnapshot, selectors: RoleSelectors, signal: AbortSignal) => {
+    const roster = listExpectedPods(snapshot, selectors)
+    const due = roster.filter((entry) => isGuessed(entry) && findKubeletProblem(entry, snapshot) === null)
+    await Promise.all(due.map(({ pod }) => pod && ask(pod, signal)))
+    return applyOwnSettings(roster, answers, selectors)
+  }
+  return async (snapshot: KubeSnapshot, selectors: RoleSelectors, signal: AbortSignal) => {
+    const roster = await read(snapshot, selectors, signal)
+    if (snapshot.strimzi !== undefined) return roster
+    const workloads = [...valueOr(snapshot.statefulSets, []), ...valueOr(snapshot.deployments, [])]
+    const brokers = roster
+      .filter(({ roles }) => roles.includes('broker'))
+      .map(({ container }) => toVariables(container))
+    const hasMore = await identifyWorkloads(selectors, workloads, brokers, {
+      configMap: (name) => getResource(client, 'configmaps', name, withTimeout(signal)).catch(() => null),
+      process: async ({ spec }) => {
+        const pods = snapshot.pods.filter(({ metadata }) =>
+          matchesObjectSelector(spec?.selector, metadata?.labels ?? {}),
+        )
+        return (await Promise.all(pods.map((pod) => ask(pod, signal)))).find(Boolean) ?? null
+      },
+    })
+    return hasMore ? read(snapshot, selectors, signal) : roster
   }
 }

@@ -26,7 +26,7 @@ import {
   type KubeLabels,
   listExpectedPods,
   matchesObjectSelector,
-  parseRoleSelectors,
+  type RoleSelectors,
 } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
@@ -223,11 +223,11 @@ const buildNodePrecautions = (
 
 export const listKubePrecautions = (
   snapshot: KubeSnapshot,
-  selectors: Readonly<Partial<Record<NodeRole, string>>>,
+  selectors: RoleSelectors,
   context: KubeRemedyContext,
 ): readonly NodePrecautions[] => {
   // A StatefulSet that was scaled down for good has claims left, but no node to check.
-  const present = listExpectedPods(snapshot, parseRoleSelectors(selectors)).filter(
+  const present = listExpectedPods(snapshot, selectors).filter(
     ({ roles, absent }) => hasStatefulRole(roles) && absent?.reason !== 'ScaledDown',
   )
   return present.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])

@@ -3,7 +3,9 @@
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { known, valueOr } from '../../../model/known.ts'
-import type { NodeRole, PodSelectors } from '../../../model/node.ts'
+import type { NodeIdentification, NodeRole, PodSelectors } from '../../../model/node.ts'
+import { hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
+import { identifyNode, type NodeIdentity } from '../../nodes/identify.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
 import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsEnv } from '../strimzi/pod-sets.ts'
@@ -102,6 +104,10 @@ export interface RoleSelectors {
   readonly roles: readonly (readonly [NodeRole, LabelSelector])[]
   /** undefined: the namespace has one cluster. */
   readonly releases: readonly string[] | undefined
+  /** The roles whose selector the configuration names. */
+  readonly configured: readonly string[]
+  /** Workloads with other labels. `identifyWorkloads` adds them. */
+  readonly identified: { readonly selector: V1LabelSelector | undefined; readonly identity: NodeIdentity }[]
 }
 
 /** Older charts have the last one. */
@@ -149,6 +155,8 @@ const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
 
 /** The configured selector of a role replaces that role's defaults. Throws `bad-selector`. */
 export const parseRoleSelectors = (configured: PodSelectors): RoleSelectors => ({
+  configured: Object.keys(configured),
+  identified: [],
   releases: configured.release?.split(',').map((name) => name.trim()),
   roles: (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
     const own = configured[role]
@@ -176,11 +184,9 @@ const getStrimziRoles = (labels: KubeLabels): readonly NodeRole[] | null => {
 export const getContainerEnv = (container: V1Container | undefined, ...names: readonly string[]): string | undefined =>
   container?.env?.find(({ name, value }) => names.includes(name) && value !== undefined && value !== '')?.value
 
-/** process.roles, where the container's environment sets it (cp-kafka, apache/kafka, bitnami). */
-export const getProcessRoles = (container: V1Container | undefined): readonly NodeRole[] => {
-  const text = getContainerEnv(container, 'KAFKA_PROCESS_ROLES', 'KAFKA_CFG_PROCESS_ROLES') ?? ''
-  return (['broker', 'controller'] as const).filter((role) => text.split(',').some((word) => word.trim() === role))
-}
+/** Of two variables with one name, the first counts, as in `getContainerEnv`. */
+export const toVariables = (container: V1Container | undefined): NodeEnvironment =>
+  new Map((container?.env ?? []).toReversed().flatMap(({ name, value }) => (value ? [[name, value]] : [])))
 
 /**
  * Bitnami's controller-eligible nodes are also brokers, unless they are only controllers, which have no client port.
@@ -189,29 +195,38 @@ const isBitnamiCombined = (labels: KubeLabels, container: V1Container | undefine
   labels['app.kubernetes.io/component'] === 'controller-eligible' &&
   (container?.ports ?? []).some(({ name }) => name === 'client')
 
-export const getPodRoles = (
+/** null: it is no node of this cluster. */
+export const identifyPod = (
   labels: KubeLabels,
   container: V1Container | undefined,
-  { roles: selectors, releases }: RoleSelectors,
-): readonly NodeRole[] => {
+  { roles: selectors, releases, identified }: RoleSelectors,
+): NodeIdentity | null => {
   const byStrimzi = getStrimziRoles(labels)
   // A selector with the name of a Kafka resource chooses among several in the namespace, for all roles.
   const choice = selectors.flatMap(([role, all]) =>
     all.filter(({ key }) => role === 'broker' && key === 'strimzi.io/cluster'),
   )
-  if (byStrimzi !== null && !matchesSelector(labels, choice)) return []
+  if (byStrimzi !== null && !matchesSelector(labels, choice)) return null
   const found = byStrimzi ?? [
     ...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role)),
   ]
-  const isKafka = found.includes('broker') || found.includes('controller')
+  const unlabelled =
+    found.length > 0 ? undefined : identified.find(({ selector }) => matchesObjectSelector(selector, labels))?.identity
+  const isKafka = hasKafkaRole(unlabelled?.roles ?? found)
   const release = getReleaseName(labels)
   // ZooKeeper and services may belong to no release.
-  if (releases?.includes(release ?? '') === false && (isKafka || release !== undefined)) return []
-  if (!isKafka) return found
-  const configured = getProcessRoles(container)
-  if (configured.length > 0) return configured
-  return isBitnamiCombined(labels, container) ? [...new Set<NodeRole>(['broker', ...found])] : found
+  if (releases?.includes(release ?? '') === false && (isKafka || release !== undefined)) return null
+  if (found.length === 0) return unlabelled ?? null
+  const labelledRoles =
+    isKafka && isBitnamiCombined(labels, container) ? [...new Set<NodeRole>(['broker', ...found])] : found
+  return identifyNode({ labelledRoles, variables: isKafka ? toVariables(container) : new Map() })
 }
+
+export const getPodRoles = (
+  labels: KubeLabels,
+  container: V1Container | undefined,
+  selectors: RoleSelectors,
+): readonly NodeRole[] => identifyPod(labels, container, selectors)?.roles.toSorted() ?? []
 
 export const getRolesOfPod = (pod: V1Pod, selectors: RoleSelectors): readonly NodeRole[] =>
   isNodePod(pod) ? getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors) : []
@@ -240,6 +255,7 @@ export interface ExpectedPod {
   readonly container: V1Container | undefined
   /** The container as its pod declares it, if `container` also has what the node says of itself. */
   readonly declared?: V1Container
+  readonly identification?: NodeIdentification
   readonly statefulSet: V1StatefulSet | null
   readonly deployment: V1Deployment | null
   /** Set if a StrimziPodSet creates the pod. */
@@ -251,11 +267,16 @@ export interface ExpectedPod {
 export const getPodTemplate = ({ statefulSet, strimzi }: ExpectedPod): Pick<V1Pod, 'metadata' | 'spec'> | undefined =>
   strimzi?.template ?? statefulSet?.spec?.template
 
-/** Pods of jobs, one-shot pods that have finished, and evicted pods of a ReplicaSet are no nodes of the cluster. */
+/** The command of a pod that only waits for `kubectl exec`. */
+const IDLE_COMMAND_PATTERN = /^(?:\S*sh -c )?(?:exec )?(?:\S*sleep \w+|tail -f \/dev\/null)\s*$/
+
+/** Pods of jobs, one-shot pods that have finished or only wait, and evicted pods of a ReplicaSet are no nodes. */
 const isNodePod = (pod: V1Pod): boolean => {
   const kind = getControllerRef(pod.metadata)?.kind
   const keepsData = pod.spec?.volumes?.some(({ persistentVolumeClaim, hostPath }) => persistentVolumeClaim ?? hostPath)
-  if (kind === undefined) return keepsData === true || pod.status?.phase !== 'Succeeded'
+  const { command = [], args = [] } = getMainContainer(pod) ?? {}
+  const isIdle = IDLE_COMMAND_PATTERN.test([...command, ...args].join(' '))
+  if (kind === undefined) return keepsData === true || (pod.status?.phase !== 'Succeeded' && !isIdle)
   return kind !== 'Job' && !(kind === 'ReplicaSet' && hasPodEnded(pod))
 }
 

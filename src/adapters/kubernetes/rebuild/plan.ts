@@ -1,4 +1,5 @@
 // What a rebuild of the cluster would create and change: from its manifests, or from its remaining StatefulSets.
+
 import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import { compact, unique } from '../../../collections.ts'
@@ -14,6 +15,7 @@ import {
   toKubectlJson,
 } from '../objects.ts'
 import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
+import { identifyManifests } from '../read/unlabelled.ts'
 import { getControllerRef, listResourcePage } from '../resources.ts'
 import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
 import {
@@ -146,6 +148,7 @@ const resolveRebuildSource = async (
       statefulSets: planStatefulSetScales(existing, context.selectors, namespace),
     }
   const manifests = readKubeManifests(files, namespace)
+  await identifyManifests(context.selectors, manifests, namespace)
   if (manifests.some((each) => isClusterManifest(each, context)))
     return { source: files.join(', '), manifests, statefulSets: [] }
   throw badDeploymentError(

@@ -2,12 +2,17 @@ import { describe, expect, it } from 'vitest'
 import { findNodeIdInEnv } from '../../../../../src/adapters/kubernetes/read/inspector.ts'
 import { applyOwnSettings, parseOwnSettings } from '../../../../../src/adapters/kubernetes/read/own-settings.ts'
 import { listExpectedPods, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
+import { compact } from '../../../../../src/collections.ts'
 import { valueOr } from '../../../../../src/model/known.ts'
 import { makeChartSnapshot } from './chart-cluster.ts'
 
 const brokers = listExpectedPods(makeChartSnapshot(['kafka'], 3), parseRoleSelectors({})).slice(0, 3)
 const answer = (...lines: readonly string[]) =>
-  applyOwnSettings(brokers, new Map([['kafka-broker-0', parseOwnSettings(lines) ?? new Map()]]))
+  applyOwnSettings(
+    brokers,
+    new Map(compact([parseOwnSettings(lines)]).map((own) => ['kafka-broker-0', own])),
+    parseRoleSelectors({}),
+  )
 
 describe('what a node says of itself', () => {
   it.each(['process.roles=broker,controller', '\tprocess.roles = [broker, controller]'])(
@@ -29,9 +34,9 @@ describe('what a node says of itself', () => {
     ).toEqual([{ name: 'controller', containerPort: 9094 }, { containerPort: 19092 }]))
 
   it('has no other settings, and no empty ones', () =>
-    expect(parseOwnSettings(['process.roles = []', 'zookeeper.connect = zk:2181', 'ssl.key.password=a'])).toEqual(
-      new Map([['zookeeper.connect', 'zk:2181']]),
-    ))
+    expect(
+      parseOwnSettings(['process.roles = []', 'zookeeper.connect = zk:2181', 'ssl.key.password=a'])?.settings,
+    ).toEqual(new Map([['KAFKA_ZOOKEEPER_CONNECT', 'zk:2181']])))
 })
 
 describe('the id of a pod that never ran', () => {

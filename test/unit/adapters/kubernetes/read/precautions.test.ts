@@ -1,4 +1,5 @@
 // What Kubernetes would do to the runbook's own deployment, and to the same with one setting changed.
+
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import type { V1PodDisruptionBudget, V1StatefulSet } from '@kubernetes/client-node'
@@ -6,6 +7,7 @@ import { expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { createKubectlFormatter } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
 import { listKubePrecautions } from '../../../../../src/adapters/kubernetes/read/precautions.ts'
+import { parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { known } from '../../../../../src/model/known.ts'
 import type { NodePrecautions } from '../../../../../src/model/node.ts'
 
@@ -47,7 +49,7 @@ const ofKafka = (change: Change = () => {}, budgeted = true): NodePrecautions =>
     volumes: none,
     nodes: none,
   }
-  const found = listKubePrecautions(snapshot, {}, { kubectl, namespace: 'kafka' }).find(
+  const found = listKubePrecautions(snapshot, parseRoleSelectors({}), { kubectl, namespace: 'kafka' }).find(
     ({ member }) => member === 'kafka-0',
   )
   if (found === undefined) throw new Error('kafka-0 was not found')

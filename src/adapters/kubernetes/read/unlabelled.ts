@@ -1,0 +1,149 @@
+// Finds the nodes among workloads whose labels kdr does not know. It looks only for what the labels leave open: the
+// brokers, or the quorum that the brokers name. Another program's ZooKeeper in the namespace stays out.
+
+import { posix } from 'node:path'
+import type { V1ConfigMap, V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
+import { type ContainerFileReader, findMountedSettings, readCommandEvidence } from '../../nodes/command-evidence.ts'
+import {
+  findZooKeeperConnect,
+  getKafkaVariable,
+  hasKafkaRole,
+  listQuorumHosts,
+  type NodeEnvironment,
+} from '../../nodes/environment.ts'
+import { identifyNode, type NodeEvidence, type ProcessEvidence } from '../../nodes/identify.ts'
+import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
+import { isInsideFolder } from '../../system/platforms.ts'
+import type { KubeManifest } from '../objects.ts'
+import { getTemplateContainer, getTemplateRoles, type RoleSelectors, toVariables } from './roster.ts'
+
+type PodWorkload = V1StatefulSet | V1Deployment
+
+/** Neither rejects. null: there is none, or kdr may not read it. */
+interface WorkloadReader {
+  configMap(name: string): Promise<V1ConfigMap | null>
+  process(workload: PodWorkload): Promise<ProcessEvidence | null>
+}
+
+const openConfigMapReader =
+  (workload: PodWorkload, reader: WorkloadReader): ContainerFileReader =>
+  async (path) => {
+    const mount = getTemplateContainer(workload)?.volumeMounts?.findLast(({ mountPath }) =>
+      isInsideFolder(path, mountPath),
+    )
+    const source = workload.spec?.template.spec?.volumes?.find(({ name }) => name === mount?.name)?.configMap
+    if (mount === undefined || source?.name === undefined) return null
+    const file = posix.join(mount.subPath ?? '', posix.relative(mount.mountPath, path))
+    const text = (await reader.configMap(source.name))?.data?.[
+      source.items?.find((item) => item.path === file)?.key ?? file
+    ]
+    return text === undefined ? null : { text, isStock: false }
+  }
+
+const hasPort = (workload: PodWorkload, ...ports: readonly number[]): boolean =>
+  (getTemplateContainer(workload)?.ports ?? []).some(({ containerPort }) => ports.includes(containerPort))
+
+/** Decides only whether kdr reads the workload. It runs no command in the pods of applications. */
+const mayRunServer = (workload: PodWorkload): boolean => {
+  const container = getTemplateContainer(workload)
+  const { name, image, command = [], args = [] } = container ?? {}
+  const isStateful = ['serviceName', 'volumeClaimTemplates'].some((key) => Reflect.get(workload.spec ?? {}, key))
+  return (
+    hasPort(workload, 9092, 2181) ||
+    getKafkaVariable(toVariables(container), 'ADVERTISED_LISTENERS') !== undefined ||
+    (isStateful && /kafka|zookeeper/i.test([name, image, ...command, ...args].join(' ')))
+  )
+}
+
+/** null: it runs only a tool. */
+const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader): Promise<NodeEvidence | null> => {
+  const container = getTemplateContainer(workload)
+  const {
+    command: entrypoint = [],
+    args: command = [],
+    workingDir: folder = UNKNOWN_TEXT,
+    volumeMounts = [],
+  } = container ?? {}
+  const [variables, read] = [toVariables(container), openConfigMapReader(workload, reader)]
+  const [declared, process, mounted] = await Promise.all([
+    readCommandEvidence({ entrypoint, command, variables, folder }, read),
+    hasPort(workload, 2181) ? null : reader.process(workload),
+    findMountedSettings(
+      volumeMounts.map(({ mountPath }) => mountPath),
+      read,
+    ),
+  ])
+  return declared.isTool && process === null ? null : { ...declared, ...(process && { process }), variables, mounted }
+}
+
+/** By a pod, or by a Service that is named after the workload, as `zk-0.zk-hs` and `zk-cs` for `zk`. */
+const isHostOf = (host: string, { metadata, spec }: PodWorkload): boolean => {
+  const [first = '', ...rest] = host.replace(/\.svc(?:\..*)?$/, '').split('.')
+  const service = (spec as V1StatefulSet['spec'])?.serviceName
+  const isLocal = rest.every((part) => part === service || part === metadata?.namespace)
+  return isLocal && (first === service || `${first}-`.startsWith(`${metadata?.name}-`))
+}
+
+/** Adds to `selectors.identified`, and returns whether it has. `brokers`: the settings of those that kdr knows. */
+export const identifyWorkloads = async (
+  selectors: RoleSelectors,
+  workloads: readonly PodWorkload[],
+  brokers: readonly NodeEnvironment[],
+  reader: WorkloadReader,
+): Promise<boolean> => {
+  const before = selectors.identified.length
+  const listRoles = () => workloads.flatMap((each) => getTemplateRoles(each, selectors))
+  const listOpen = () =>
+    workloads.filter(
+      (each) =>
+        each.spec?.selector &&
+        getTemplateRoles(each, { ...selectors, releases: undefined }).length === 0 &&
+        mayRunServer(each),
+    )
+  const add = async (
+    some: readonly PodWorkload[],
+    isWanted: typeof hasKafkaRole,
+    addresses: NodeEvidence['addresses'] = null,
+  ) => {
+    const found = some.map(async (workload) => {
+      const evidence = await gatherEvidence(workload, reader)
+      const identity = evidence && identifyNode({ ...evidence, addresses })
+      return identity && isWanted(identity.roles) && { selector: workload.spec?.selector, identity }
+    })
+    selectors.identified.push(...compact(await Promise.all(found)))
+  }
+  if (brokers.length === 0 && !selectors.configured.includes('broker')) await add(listOpen(), hasKafkaRole)
+  const settings = [...brokers, ...selectors.identified.map(({ identity }) => identity.env)]
+  const voter = settings.some((env) => findZooKeeperConnect(env, [])) ? 'zookeeper' : 'controller'
+  if (!selectors.configured.includes(voter) && !listRoles().includes(voter)) {
+    const hosts = settings.flatMap((env) => listQuorumHosts(env, []))
+    await add(
+      listOpen().filter((workload) => hosts.some((host) => isHostOf(host, workload))),
+      (roles) => roles.includes(voter),
+      { roles: [voter], settings: new Map(), by: 'the quorum that the brokers name' },
+    )
+  }
+  return selectors.identified.length > before
+}
+
+/** The same for the StatefulSets of a cluster that is lost. */
+export const identifyManifests = async (
+  selectors: RoleSelectors,
+  manifests: readonly KubeManifest[],
+  namespace: string,
+): Promise<void> => {
+  const list = (wanted: string) =>
+    manifests.filter(({ kind, metadata }) => kind === wanted && metadata.namespace === namespace)
+  const workloads: readonly V1StatefulSet[] = list('StatefulSet')
+  const brokers = workloads.filter((each) => getTemplateRoles(each, selectors).includes('broker'))
+  await identifyWorkloads(
+    selectors,
+    workloads,
+    brokers.map((each) => toVariables(getTemplateContainer(each))),
+    {
+      configMap: async (name) => list('ConfigMap').find(({ metadata }) => metadata.name === name) ?? null,
+      process: async () => null,
+    },
+  )
+}

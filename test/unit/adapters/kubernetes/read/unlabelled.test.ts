@@ -1,0 +1,54 @@
+import type { V1Container } from '@kubernetes/client-node'
+import { expect, it } from 'vitest'
+import { listDeclaredNodes } from '../../../../../src/adapters/kubernetes/open-kubernetes.ts'
+import {
+  getRolesOfPod,
+  getTemplateRoles,
+  parseRoleSelectors,
+} from '../../../../../src/adapters/kubernetes/read/roster.ts'
+import { identifyManifests } from '../../../../../src/adapters/kubernetes/read/unlabelled.ts'
+
+const makeStatefulSet = (name: string, container: Partial<V1Container>) => ({
+  apiVersion: 'apps/v1',
+  kind: 'StatefulSet',
+  metadata: { name, namespace: 'shop' },
+  spec: {
+    serviceName: name,
+    selector: { matchLabels: { app: name } },
+    template: { metadata: { labels: { app: name } }, spec: { containers: [{ name, image: 'kafka', ...container }] } },
+  },
+})
+
+const makeBroker = (name: string, connect: string) =>
+  makeStatefulSet(name, {
+    command: ['sh', '-c', `exec kafka-server-start.sh s --override zookeeper.connect=${connect}`],
+  })
+const ENSEMBLES = ['zk', 'solr'].map((name) => makeStatefulSet(name, { image: 'zookeeper' }))
+
+const listRoles = async (all: typeof ENSEMBLES, configured = {}) => {
+  const selectors = parseRoleSelectors(configured)
+  await identifyManifests(selectors, all, 'shop')
+  return all.map((each) => getTemplateRoles(each, selectors).join())
+}
+
+it('finds brokers by their command, and only the ZooKeeper that they name', async () => {
+  expect(await listRoles([makeBroker('bus', 'zk-cs.shop.svc:2181'), ...ENSEMBLES])).toEqual(['broker', 'zookeeper', ''])
+  expect(await listRoles([makeBroker('bus', 'zk.other.svc:2181'), ...ENSEMBLES])).toEqual(['broker', '', ''])
+})
+
+it('adds no brokers to those that labels or the configuration choose', async () => {
+  expect(await listRoles([makeBroker('kafka', 'a:1'), makeBroker('bus', 'b:1')])).toEqual(['broker', ''])
+  expect(await listRoles([makeBroker('bus', 'b:1')], { broker: 'app=lost' })).toEqual([''])
+})
+
+it('reads the ConfigMap in the manifests of a lost cluster', async () => {
+  const [node] = await listDeclaredNodes({ namespace: 'shop', selectors: {} }, [
+    'test/deployments/kubernetes/own-labels.yaml',
+  ])
+  expect(node).toEqual({ roles: ['broker', 'controller'], addresses: expect.arrayContaining(['bus-0.bus:9092']) })
+})
+
+it('takes no client pod for a broker', () => {
+  const pod = makeStatefulSet('kafka', { command: ['sleep', 'infinity'] }).spec.template
+  expect(getRolesOfPod(pod, parseRoleSelectors({}))).toEqual([])
+})

@@ -62,11 +62,22 @@ export const readServerSettings = async (
   return { program: server, settings: pickNodeSettings(overrides, folder), isComplete: false, by: subject }
 }
 
-const TOOL_PATTERN =
-  /^(?:kafka-(?!server|run|start|entry)[a-z-]+(?:\.sh)?|zookeeper-shell(?:\.sh)?|zkCli\.sh|kcat|kafkacat|sleep|tail|cat|true|du|tar|rsync)$/
+const TOOL_PATTERN = new RegExp(
+  [
+    '^kafka-(?:topics|configs|acls|storage|console-|consumer-|producer-|verifiable-|dump-log|broker-api|metadata-|mirror-)',
+    '^(?:zookeeper-shell|zkCli)',
+    '^(?:kcat|kafkacat|sleep|tail|cat|true|du|tar|rsync)$',
+  ].join('|'),
+)
 const STARTER_PATTERN = new RegExp(`run|start|entry|launch|serve|supervis|init|java|^kafka$|\\.sh$|${UNKNOWN_TEXT}`)
 
 const mayStartServer = (program: string): boolean => STARTER_PATTERN.test(program) && !TOOL_PATTERN.test(program)
+
+/** A script that prepares and then starts an unknown program ends with that program. */
+const runsOnlyTools = ({ found, programs }: ScriptWalker): boolean =>
+  found.length === 0 &&
+  !programs.some(mayStartServer) &&
+  TOOL_PATTERN.test(programs.findLast((each) => !/^(?:done|fi|esac|exit|wait|\}|\d)$/.test(each)) ?? '')
 
 const walkCommand = async (
   words: readonly string[],
@@ -111,12 +122,7 @@ export const readCommandEvidence = async (
   const isWrapped = entrypoint.length === 1 && /^[^-]/.test(command[0] ?? '')
   const inner = isWrapped ? await walkCommand(command, container, read) : whole
   const { found, conditional } = inner.found.length > 0 ? inner : whole
-  if (
-    inner.found.length === 0 &&
-    !inner.programs.some(mayStartServer) &&
-    inner.programs.some((each) => TOOL_PATTERN.test(each))
-  )
-    return { isTool: true }
+  if (runsOnlyTools(inner)) return { isTool: true }
   const starts = found
     .filter(({ program }) => program !== 'service')
     .map(async (start) => {

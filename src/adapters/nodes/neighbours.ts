@@ -86,10 +86,10 @@ const listDataSources = ({ env, roles, mounts }: IdentifiedCandidate): readonly 
   return mounts.filter(({ path }) => folders.some((folder) => isInsideFolder(folder, path))).map(({ source }) => source)
 }
 
-const getId = ({ env, roles }: IdentifiedCandidate) => findConfiguredNodeId(env, roles)?.id
+const getId = ({ env, roles }: NodeIdentity) => findConfiguredNodeId(env, roles)?.id
 
 /** Such as a user interface that has only the address of ZooKeeper. */
-const isBare = (node: IdentifiedCandidate): boolean =>
+const isBare = (node: NodeIdentity): boolean =>
   hasKafkaRole(node.roles) && getId(node) === undefined && !node.sources.listeners && !node.sources.folders
 
 /** The node whose variables, file or volume this container shares; undefined: it may be a node itself. */
@@ -104,7 +104,9 @@ const findOriginal = (
   if (process || saved || configuredRoles.length > 0 || isNamed(node)) return undefined
   const others = all.filter((other) => isDataNode(other.roles) && !other.isTool && other.launch !== node.launch)
   const isShared = (source: string) => others.some(({ mounts }) => mounts.some((each) => each.source === source))
-  if (!listDataSources(node).every(isShared)) return undefined
+  // A volume with a copy of the data makes no node.
+  const isDeclared = isDataNode(identifyNode({ ...node.evidence, disk: null }).roles)
+  if (isDeclared && !listDataSources(node).every(isShared)) return undefined
   return others.find((other) => {
     const hasItsDisk = node.mounts.some(({ source }) => listDataSources(other).includes(source))
     const isProven = Boolean(other.evidence.process ?? other.evidence.saved) || isNamed(other)
@@ -112,9 +114,10 @@ const findOriginal = (
     if (getId(node) !== undefined && getId(other) !== undefined && getId(node) !== getId(other)) return false
     return (
       node.isTool ||
+      (isProven && getId(node) !== undefined && getId(node) === getId(other)) ||
       listListenerHosts(node).some((host) => other.hosts.includes(host)) ||
       (hasItsDisk && (isProven || !other.evidence.disk)) ||
-      (isDataNode(node.roles) && isBare(node) && !isBare(other))
+      (isBare(node) && !isBare(identifyNode({ variables: other.evidence.variables })))
     )
   })
 }

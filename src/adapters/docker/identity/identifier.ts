@@ -2,7 +2,7 @@
 // of a container, because a run takes a survey every second.
 
 import { compact, groupBy } from '../../../collections.ts'
-import { mapKnown, unknown } from '../../../model/known.ts'
+import { mapKnown, unknown, valueOr } from '../../../model/known.ts'
 import { NODE_ROLES, type SavedNode, type ServiceRoles } from '../../../model/node.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import { type Millis, minutes, seconds } from '../../../units.ts'
@@ -231,11 +231,14 @@ export class ProjectIdentifier {
     const configuredRoles = NODE_ROLES.filter((role) =>
       this.#settings.roles?.[role]?.some((each) => each === service || each === name),
     )
+    const definition = valueOr(this.#services, []).find((each) => each.service === service)
     const isOnHostNetwork = isContainer(subject)
       ? subject.inspected.HostConfig.NetworkMode === 'host'
       : subject.isOnHostNetwork
     return {
       ...(isContainer(subject) ? describeContainer(subject) : describeService(subject)),
+      // So that it compares with a service that has no container.
+      ...(definition && { launch: describeService(definition).launch }),
       name,
       isTool,
       runsNoServer,

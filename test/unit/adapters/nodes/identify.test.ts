@@ -165,8 +165,9 @@ describe('the command of a container that does not run', () => {
     expect(await follow(script, false, ['sh', '-c', 'kafka-topics.sh --list'])).toEqual({ isTool: true })
   })
 
-  it('is no tool if it sleeps before a program that kdr cannot read', async () =>
-    expect((await follow('sleep 5; /etc/confluent/docker/run')).isTool).toBe(false))
+  it.each(['/etc/confluent/docker/run', '/opt/go', 'kafka-up'])('is no tool if it sleeps before %s', async (program) =>
+    expect((await follow(`sleep 5; ${program}`)).isTool).toBe(false),
+  )
 })
 
 describe('neighbours', () => {
@@ -211,6 +212,19 @@ describe('neighbours', () => {
   ])('are no nodes if they only share its variables: $name', (other) =>
     expect(listRoles(broker, other)).toEqual(['broker', 'service']),
   )
+
+  it('are no nodes with a copy of its data', () => {
+    const evidence = { variables: toMap(), disk: makeSource('disk', { 'node.id': '1', 'log.dirs': '/copy' }) }
+    expect(listRoles(broker, make('backup', {}, { evidence, mounts: [{ path: '/copy', source: 'copy' }] }))[1]).toBe(
+      'service',
+    )
+  })
+
+  it('stay nodes without id and listeners, if a running broker is declared like them', () => {
+    const own = { KAFKA_ZOOKEEPER_CONNECT: 'zk' }
+    const evidence = { variables: toMap(own), process: makeProcess(own) }
+    expect(listRoles(make('a', {}, { evidence }), make('b', own))).toEqual(['broker', 'broker'])
+  })
 
   it('stay nodes with a disk of their own, whatever their command and id', () =>
     expect(

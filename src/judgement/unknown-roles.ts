@@ -35,8 +35,8 @@ export const findUnknownNodeRoles = (platform: PlatformKind, nodes: readonly Clu
 }
 
 export const findUnknownRoles = ({ target, members, brokers }: Survey): UnknownRoles | null => {
-  // Without any node or broker, the cluster may simply be lost.
-  const hasCluster = members.known && members.value.length + valueOr(brokers, []).length > 0
+  // A namespace without brokers may simply have lost them.
+  const hasCluster = members.known && (target.platform === 'docker' || valueOr(brokers, []).length > 0)
   return hasCluster ? findUnknownNodeRoles(target.platform, members.value) : null
 }
 

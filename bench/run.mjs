@@ -13,6 +13,7 @@ import { openLab } from './lab.mjs'
 import { openMachine } from './machine.mjs'
 import { stopped } from './measure.mjs'
 import { backup, keyBackup } from './parts/backup.mjs'
+import { corpus } from './parts/corpus.mjs'
 import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
 import { keyCpu, keyScale } from './parts/encrypted.mjs'
@@ -35,6 +36,9 @@ const PARTS = {
   start: () => start,
   growth: () => growth,
   diagnose: () => diagnose,
+  'corpus-kraft': corpus('bitnami'),
+  'corpus-zk': corpus('runbook'),
+  'corpus-chart': corpus('chart'),
   recover: () => recover,
   failover: () => failover,
   restore,
@@ -93,6 +97,8 @@ const read = () => {
   if (unknown !== undefined) throw new Error(`there is no ${unknown}`)
   if (!sizes.every((size) => Number.isInteger(size) && size > 0))
     throw new Error(`--partitions ${values.partitions}: write whole numbers, as 24,1000`)
+  if (values.baseline === undefined && positionals.some((part) => part.startsWith('corpus-')))
+    throw new Error('the corpus parts need --baseline')
   const terabytes = Number(values.terabytes)
   if (!(terabytes > 0 && terabytes <= 100))
     throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)

@@ -59,6 +59,10 @@ const checkUnreadDisk = (
   )
 }
 
+const adviseOnUnreadDisks = (brokers: string): string =>
+  `make the disk of broker ${brokers} readable for kdr, then run this again; ` +
+  'if it is lost for good, name the broker with --gone'
+
 /** Its copy is damaged, and a disk that kdr could not read may have what it lacks. */
 const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const found = mayLead.flatMap(({ name, copies, unread, behind }) => {
@@ -73,9 +77,7 @@ const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number)
   const because =
     `broker ${broker} may become the leader of these partitions, ` +
     `and the disk of broker ${others} may have records that it lacks: ${joinDetails(found)}`
-  const instead =
-    `make the disk of broker ${others} readable for kdr, then run this again; ` +
-    'if it is lost for good, name the broker with --gone'
+  const instead = adviseOnUnreadDisks(others)
   return refuseAsDataLoss(because, listNames(found), instead)
 }
 
@@ -106,6 +108,8 @@ const adviseOnLaggingCopies = (
   const bySource = groupBy(found, ({ behind }) => behind.ahead.broker)
   if (now.partitions.known && [...bySource.keys()].some((id) => !starting.includes(id) && isOutOfService(now, id)))
     return `${kdr('recover', 'multi-broker')} first starts or copies the replicas that have the records`
+  const unread = unique(found.flatMap((each) => (each.behind.copy.damage === null ? [] : each.unread)))
+  if (unread.length > 0) return adviseOnUnreadDisks(joinTruncated(unread))
   const running = [broker, ...bySource.keys()].filter((id) => !staysStopped(now, id))
   if (running.length > 0)
     return `stop broker ${running.join(', ')} so that it stays stopped, then run this again: kdr then copies the records`

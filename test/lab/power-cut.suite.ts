@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it } from 'vitest'
+import { unique } from '../../src/collections.ts'
 import { mapConcurrently } from '../../src/ports/async.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { formatDuration } from '../../src/units.ts'
@@ -28,9 +29,13 @@ const WAIT_MS = 600_000
 /** replica.high.watermark.checkpoint.interval.ms, and a little more. */
 const CHECKPOINT_MS = 7000
 
+/** Brokers that create so many logs may answer too late, so every call is retried. That may write a value twice. */
 const writeRecords = async ({ clients: { kafka, rows } }: TestLab, ids: readonly number[]): Promise<void> => {
   const assignments = ids.map((id) => NODE_IDS.map((broker) => ((broker + id) % 3) + 1))
-  await kafka.createTopic(TOPIC, assignments, { 'min.insync.replicas': '2' }, newDeadline(WAIT_MS))
+  const create = async () =>
+    (await rows()).some(({ topic }) => topic === TOPIC) ||
+    kafka.createTopic(TOPIC, assignments, { 'min.insync.replicas': '2' }, newDeadline()).then(() => true)
+  await waitUntil('the topic exists', create, WAIT_MS)
   const all = ids.map((partition) => ({ topic: TOPIC, partition }))
   for (const broker of NODE_IDS) {
     const answers = async () =>
@@ -39,9 +44,10 @@ const writeRecords = async ({ clients: { kafka, rows } }: TestLab, ids: readonly
   }
   await waitUntil('full ISR', async () => areAllInSync(await rows()), WAIT_MS)
   for (const value of VALUES)
-    await mapConcurrently(all, 16, (at) =>
-      kafka.produce(at, [{ key: null, value: Buffer.from(value) }], newDeadline(WAIT_MS)),
-    )
+    await mapConcurrently(all, 16, (at) => {
+      const write = () => kafka.produce(at, [{ key: null, value: Buffer.from(value) }], newDeadline()).then(() => true)
+      return waitUntil('the record is acknowledged', write, WAIT_MS)
+    })
 }
 
 /** Each log keeps 0 to 99 % of its bytes. */
@@ -94,10 +100,10 @@ export const testPowerCut = <Lab extends TestLab>(
           { maxBytes: 1 << 20, maxWait: 500 },
           newDeadline(),
         )
-        return read.records.map(({ value }) => value?.toString()).join() === VALUES.join()
+        return unique(read.records.map(({ value }) => value?.toString())).join() === VALUES.join()
       }),
     )
     await expectNoRecordLost(lab.ledger, 0)
-    await kafka.deleteTopic(TOPIC, newDeadline(WAIT_MS))
+    await waitUntil('the topic is gone', () => kafka.deleteTopic(TOPIC, newDeadline()).then(() => true), WAIT_MS)
   })
 }

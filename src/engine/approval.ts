@@ -210,20 +210,21 @@ export class ApprovalMissingError extends KdrError {
   }
 }
 
+const listRequiredFlags = (gates: readonly Gate[], grants: ApprovalGrants, cluster: string): readonly string[] =>
+  unique(gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster)))
+
 /** Approves exactly what the flags grant. Throws `approval-missing` for everything else. */
 export const createGrantApprover = (
   grants: ApprovalGrants,
   cluster: string,
 ): Approver & Required<Pick<Approver, 'missingFlags'>> => ({
-  missingFlags: (gates) =>
-    unique(
-      gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster)),
-    ),
-  ask: async (gate) => {
+  missingFlags: (gates) => listRequiredFlags(gates, grants, cluster),
+  ask: async (gate, _, plan) => {
     const missing = listMissingFlags(gate, grants, cluster)
     if (missing.length > 0 && gate.optional === true)
       return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
-    if (missing.length > 0) throw new ApprovalMissingError(missing, [gate])
+    const gates = [gate, ...(plan?.changes ?? []).slice(1).map((change) => change.gate)]
+    if (missing.length > 0) throw new ApprovalMissingError(listRequiredFlags(gates, grants, cluster), gates)
     return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
   },
 })

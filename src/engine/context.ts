@@ -257,7 +257,7 @@ export class RunContext {
   readonly askedAspects = new Set<SurveyAspect>()
   /** The branches that this process has taken, by the id of their choice. */
   readonly chosen = new Map<string, string>()
-  /** The plan for a question. `executeRun` sets it if the approver needs one. */
+  /** The plan for a question. `executeRun` sets it; undefined: the approver needs none. */
   planFrom: (current: PlannedChange) => Promise<ChangePlan | undefined> = async () => undefined
   /** Decisions of an earlier process that later steps read, by step key. */
   readonly restoredDecisions = new Map<string, Step>()

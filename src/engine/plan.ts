@@ -119,3 +119,17 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     return plan
   }
 }
+
+/**
+ * Without a terminal, only a loss that lacks its grant needs a plan. The error then names the later losses too: with a
+ * question for each partition, the operator would need as many commands.
+ */
+export const planUngrantedLoss = async (
+  context: RunContext,
+  current: PlannedChange,
+): Promise<ChangePlan | undefined> => {
+  const { gate } = current
+  if (gate.effect !== 'lose-data' || !context.deps.approver.missingFlags?.([gate]).length) return undefined
+  const { changes, endsAt } = await rehearseRest(context)
+  return { done: 0, changes: [current, ...changes.filter(({ key }) => key !== current.key)], endsAt, revision: 0 }
+}

@@ -32,7 +32,7 @@ import { finishOwnSteps } from './own-steps/ending.ts'
 import { outlineOwnSteps, reconcileOwnSteps, requireAnsweredSteps, weaveOwnSteps } from './own-steps/placement.ts'
 import { OwnStepRunner } from './own-steps/runner.ts'
 import { startPaging } from './paging.ts'
-import { createPlanner } from './plan.ts'
+import { createPlanner, planUngrantedLoss } from './plan.ts'
 import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
@@ -300,7 +300,8 @@ const runLocked = async (
   const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']) }
   const context = new RunContext(deps, folder, journal, past, parts, earlier)
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
-  if (deps.approver.needsPlan === true) context.planFrom = createPlanner(context)
+  context.planFrom =
+    deps.approver.needsPlan === true ? createPlanner(context) : (change) => planUngrantedLoss(context, change)
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
   const own = new OwnStepRunner(context, folder)

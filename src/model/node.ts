@@ -58,6 +58,10 @@ export interface NodeExitStatus {
   readonly oomKilled: boolean
 }
 
+/** Its last process got SIGKILL, and not for lack of memory. So nothing says that the next one fails too. */
+export const wasKilled = ({ lastExit }: ClusterNode): boolean =>
+  lastExit.known && lastExit.value?.signal === 'SIGKILL' && !lastExit.value.oomKilled
+
 export interface NodeVolume {
   readonly name: string
   /** The path at which the node has it. */

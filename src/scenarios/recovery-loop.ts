@@ -1,7 +1,7 @@
 // The loop of `kdr recover` without a scenario: diagnose, run the recovery that fits, diagnose again. It changes nothing
 // itself. Each run has its own questions, guards and journal.
 
-import { compact, sumBy } from '../collections.ts'
+import { compact, isPlainObject, sumBy } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
@@ -9,6 +9,7 @@ import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
 import { isLossFound, type Loss } from '../model/loss.ts'
+import { wasKilled } from '../model/node.ts'
 import type { Diagnosis, Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
@@ -63,6 +64,8 @@ export type RecoveryEnd =
 export interface RecoveryAttempt {
   readonly request: RecoveryRequest
   readonly stateKey: string
+  /** The nodes that ran before it. */
+  readonly running: readonly string[]
   readonly exit: ExitName
   readonly events: readonly RunEvent[]
 }
@@ -94,7 +97,9 @@ const listRunningNodes = ({ members }: Survey): readonly string[] =>
 const computeStateKey = ({ survey, diagnosis }: DiagnosedState): string =>
   JSON.stringify([
     diagnosis.incidents.map(({ layer, verdict, brokers }) => [layer, verdict, brokers]),
-    listRunningNodes(survey).toSorted(),
+    valueOr(survey.members, [])
+      .map(({ name, state }) => `${name} ${valueOr(state, null)}`)
+      .sort(),
     listPartitionRows(survey).filter(({ leader }) => leader < 0).length,
   ])
 
@@ -160,7 +165,9 @@ const mayContinueAfter = (attempt: RecoveryAttempt): boolean => {
   if (cause && cause in SIGNAL_EXITS) return false
   if (hasCompleted(attempt)) return true
   const last = attempt.events.findLast(({ type }) => DECIDING_EVENTS.includes(type))
-  return last?.type === 'step.failed' || (last?.type === 'failure.answered' && last.by === 'policy')
+  // The rehearsal of an unattended run has no events. The cluster may have changed since the diagnosis.
+  if (last === undefined) return attempt.exit === 'refused' || attempt.exit === 'unknown'
+  return last.type === 'step.failed' || (last.type === 'failure.answered' && last.by === 'policy')
 }
 
 /** A new run may follow the resume of an old one: it plans for today's failure. */
@@ -180,6 +187,32 @@ const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequ
     ? { scenario: scenario.id, broker, resume: null }
     : null
 }
+
+const listStartedNodes = ({ events }: RecoveryAttempt): readonly unknown[] => {
+  const acted = new Set(events.flatMap((event) => (event.type === 'step.acted' ? [event.key] : [])))
+  return events
+    .filter((event) => event.type === 'step.intent')
+    .flatMap(({ key, step, target }) =>
+      step.startsWith('start-') && acted.has(key) && isPlainObject(target) ? [target['member']] : [],
+    )
+}
+
+/** Nodes that were killed or frozen after a run had started them. That is a new failure, but only the first time. */
+const listStruckAgain = ({ members }: Survey, attempts: readonly RecoveryAttempt[]): readonly string[] => {
+  const started = attempts.flatMap(listStartedNodes)
+  return valueOr(members, [])
+    .filter((node) => isKnownAs(node.state, 'paused') || (isKnownAs(node.state, 'stopped') && wasKilled(node)))
+    .flatMap(({ name }) => (started.includes(name) ? [name] : []))
+}
+
+/** The run has named a repair by hand, and no other node has failed. The same recovery would only name it again. */
+const awaitsRepair = ({ scenario, broker }: RecoveryRequest, last: RecoveryAttempt | undefined, running: readonly string[]): boolean =>
+  last?.request.scenario === scenario &&
+  last.request.broker === broker &&
+  last.request.resume === null &&
+  last.running.every((node) => running.includes(node)) &&
+  findRunEnd(last)?.advice?.command === null &&
+  last.events.findLast((event) => event.type === 'step.failed')?.kind === 'blocked'
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
 
@@ -224,12 +257,16 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
       return loss && isLossFound(loss) && ended.exit === 'ok' ? { ...ended, loss, exit: 'breached' } : ended
     }
     if (typeof diagnosed === 'string') return finish(diagnosed)
-    const stateKey = computeStateKey(state)
+    const running = listRunningNodes(state.survey)
+    const struck = listStruckAgain(state.survey, attempts)
+    if (chosen !== 'healthy' && struck.length === 0 && awaitsRepair(diagnosed, attempts.at(-1), running))
+      return finish('no-progress')
+    const stateKey = `${computeStateKey(state)} ${struck}`
     const request = compact([diagnosed, chosen !== 'healthy' && findAdvisedRecovery(attempts.at(-1))]).find(
       (candidate) => !attempts.some((each) => each.stateKey === stateKey && isRepetition(candidate, each)),
     )
     if (request === undefined || attempts.length === MAX_RUNS) return finish('no-progress')
-    const attempt = { request, stateKey, ...(await deps.run(request, state)) }
+    const attempt = { request, stateKey, running, ...(await deps.run(request, state)) }
     attempts.push(attempt)
     if (deps.isDryRun) return { ...finish('dry-run'), exit: attempt.exit }
     if (!mayContinueAfter(attempt)) return finish('run-stopped')

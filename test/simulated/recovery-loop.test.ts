@@ -1,4 +1,5 @@
 // `kdr recover` without a scenario: when it continues with another run, and when it leaves the next step to a person.
+
 import { expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { executeRun } from '../../src/engine/runner.ts'
@@ -8,6 +9,7 @@ import { kdr } from '../../src/model/kdr-command.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { seconds } from '../../src/units.ts'
 import { singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
 import { composeRealRun, makeGrantApprover, openSimulation } from './harness.ts'
 import { recoverAlone } from './recover-alone.ts'
 import type { Simulation } from './simulation.ts'
@@ -96,6 +98,14 @@ it.each([
   })
   expect(result).toMatchObject({ end, runs: ['single-broker'] })
   expect(result.exit).not.toBe('ok')
+})
+
+it('starts a broker once more that is killed after each start', async () => {
+  const simulation = await openBroken('kill-broker')
+  const result = await recover(simulation, {
+    events: ({ type }) => type === 'step.acted' && getDisasters(simulation).cutPower(['kafka2']),
+  })
+  expect(result).toMatchObject({ end: 'no-progress', runs: ['single-broker', 'single-broker'] })
 })
 
 it('resumes a run that has crashed', async () => {

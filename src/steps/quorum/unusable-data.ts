@@ -22,7 +22,7 @@ import { findLoggedDamage } from '../../judgement/survey-views.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
-import { filterNodesByRole, type LogSignal } from '../../model/node.ts'
+import { filterNodesByRole, type LogSignal, wasKilled } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -131,6 +131,7 @@ const resolveExitCause = async (
     return { nothing: `${member} is ${observed.state}` }
   const target = toQuorumNodeTarget(now, nodeInputs, null)
   if (target.disk === 'blank') return { nothing: `${member} has no data to move` }
+  if (wasKilled(observed.node)) return { nothing: `${member} was killed, and did not fail on its data` }
   const exitSignal = await readExitSignal(world, member).catch(errorMessage)
   const logs = world.platform.commands.logs(member)
   const unexplained = {

@@ -16,7 +16,7 @@ import {
 } from '../../judgement/guards/start-stop.ts'
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { adviseOnAddressSwap, needsHeadStart } from '../../judgement/quorum/address-swap.ts'
-import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { findQuorumRepair } from '../../judgement/quorum/repairs.ts'
 import {
   formatQuorumName,
@@ -30,7 +30,7 @@ import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
-import { projectQuorumNodeUp } from '../../survey/projection.ts'
+import { isProjected, projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { getLastLogSignal } from '../brokers/start.ts'
 import { repairDamagedFiles } from '../disks/damaged-files.ts'
@@ -205,7 +205,9 @@ const resolveNodeStart = (
   if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(member) }
   const target = toQuorumNodeTarget(now, inputs, null)
   const needsFormat = failedQuorum.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
-  const format = needsFormat ? commands.format(member, target.clusterId ?? '<cluster.id>') : null
+  const format = needsFormat
+    ? commands.format(member, target.clusterId ?? findBrokersClusterId(now) ?? '<cluster.id>')
+    : null
   if (format === null) return { target }
   const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target) ?? [])
   if (refusal !== undefined || valueOr(getQuorumStatus(now), null)?.held !== true)
@@ -214,6 +216,8 @@ const resolveNodeStart = (
         refusal?.because ??
         `${member} has an empty disk, and no majority has the committed log yet: do not format the disk`,
     }
+  // The majority is only planned. A refusal would keep an unattended run from starting it, and call a format safe.
+  if (isProjected(now)) return { target }
   return {
     blocked:
       `${member} has an empty disk, which must be formatted first. ` +

@@ -206,7 +206,11 @@ const listStruckAgain = ({ members }: Survey, attempts: readonly RecoveryAttempt
 }
 
 /** The run has named a repair by hand, and no other node has failed. The same recovery would only name it again. */
-const awaitsRepair = ({ scenario, broker }: RecoveryRequest, last: RecoveryAttempt | undefined, running: readonly string[]): boolean =>
+const awaitsRepair = (
+  { scenario, broker }: RecoveryRequest,
+  last: RecoveryAttempt | undefined,
+  running: readonly string[],
+): boolean =>
   last?.request.scenario === scenario &&
   last.request.broker === broker &&
   last.request.resume === null &&

@@ -20,6 +20,7 @@ import {
   NO_UNCLEAN_ELECTION,
 } from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
+import { isDataProvenLost } from '../../judgement/plans/unclean-election.ts'
 import { valueOr } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows } from '../../model/survey.ts'
@@ -58,8 +59,9 @@ export const oneBrokerDownRule: DiagnosisRule = {
       ...adviseBeforeRestart(facts, ['single-broker', '--broker', `${broker}`]),
     }
     // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares
-    // the disks first.
-    return leaderless.some((row) => findCrashedLastLeader(row) !== null)
+    // the disks first. If the disk is lost, only that recovery can elect another replica.
+    const isLost = isDataProvenLost(facts.survey, broker)
+    return leaderless.some((row) => findCrashedLastLeader(row) !== null || (isLost && row.replicas.length > 1))
       ? { ...answer, scenario: 'multi-broker' }
       : answer
   },

@@ -30,7 +30,7 @@ import {
   type UncleanElection,
 } from '../../judgement/plans/unclean-election.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { kdr, kdrNext } from '../../model/kdr-command.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import {
   listPartitionRows,
@@ -200,7 +200,7 @@ export const requirePartitionLeaders = (
       const names = joinTruncatedBy(all, getVerdictName)
       return {
         blocked: `${names} can get a leader only by losing records: decide that in a separate run`,
-        hint: kdr('recover', 'multi-broker'),
+        hint: kdrNext('recover', 'multi-broker'),
       }
     },
     preview: ({ stuck }) => `these need attention first: ${joinTruncated(stuck, 3)}`,

@@ -90,7 +90,7 @@ export interface EarlierBaseline {
   readonly hasChanged: boolean
 }
 
-export interface LossFacts {
+interface LossFacts {
   readonly baselines: readonly RecordLossBaseline[]
   readonly earlier: readonly EarlierBaseline[]
   readonly after: LeaderEpochEnds

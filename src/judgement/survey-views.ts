@@ -2,8 +2,8 @@
 // difference matters.
 import { unique } from '../collections.ts'
 import { type FileDamage, listFileDamages } from '../model/damaged-files/table.ts'
+import { shortenLogLine } from '../model/formats/log-lines.ts'
 import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
-import { shortenLogLine } from '../model/log-lines.ts'
 import { type ClusterNode, filterNodesByRole, getFullLine, type LogSignal, type WaitingCode } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'

@@ -7,10 +7,10 @@ import type { PasswordLogin } from '../model/connection.ts'
 import type { AccessForecast, ClientAccess, DeclaredTopics } from '../model/contents.ts'
 import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
 import type { ReplicaCopyFailure, ReplicaFolder, ReplicaOnDisk } from '../model/disks.ts'
+import type { MetadataLogCopy, MetadataLogInstall } from '../model/formats/metadata-log.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
-import type { MetadataLogCopy, MetadataLogInstall } from '../model/metadata-log.ts'
 import type { ClusterNode, NodePrecautions, PlatformKind, SavedNode, TargetIdentity } from '../model/node.ts'
 import type {
   DeploymentPlan,

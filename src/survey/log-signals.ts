@@ -2,8 +2,8 @@
 // from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
 import { groupBy } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
+import { shortenLogLine } from '../model/formats/log-lines.ts'
 import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOr } from '../model/known.ts'
-import { shortenLogLine } from '../model/log-lines.ts'
 import { type ClusterNode, getFullLine, isNodeDown, type LogSignal, OPEN_FILES_PATTERN } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'

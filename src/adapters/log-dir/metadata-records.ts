@@ -4,7 +4,12 @@ import { errorMessage } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, type BatchView, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 import type { NodeFile } from '../../model/disks.ts'
-import type { IsrCorrection, MetadataLogCopy, MetadataLogSeal, MetadataVoter } from '../../model/metadata-log.ts'
+import type {
+  IsrCorrection,
+  MetadataLogCopy,
+  MetadataLogSeal,
+  MetadataVoter,
+} from '../../model/formats/metadata-log.ts'
 import { KIB } from '../../units.ts'
 import { MetadataImage, parseMetadataRecord } from '../kafka/admin/metadata-image.ts'
 import { i16, i32, str, structs, u16, untagged, uuid } from '../kafka/protocol/layout.ts'

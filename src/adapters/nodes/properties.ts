@@ -3,7 +3,7 @@
 import { posix } from 'node:path'
 import { compact } from '../../collections.ts'
 import { parseJavaProperties, parsePropertyLine, parseServerProperties } from '../../model/formats/java-properties.ts'
-import { unfoldLogLine } from '../../model/log-lines.ts'
+import { unfoldLogLine } from '../../model/formats/log-lines.ts'
 import { KAFKA_SETTING_KEYS } from '../../model/node.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from './environment.ts'
 import { UNKNOWN_TEXT } from './start-command.ts'

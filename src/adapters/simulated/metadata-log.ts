@@ -1,6 +1,6 @@
 // The copies of the KRaft metadata log on simulated nodes, and a quorum that is rebuilt from one of them.
 import { KdrError } from '../../errors.ts'
-import { EMPTY_METADATA_LOG, type MetadataLogCopy, type MetadataLogInstall } from '../../model/metadata-log.ts'
+import { EMPTY_METADATA_LOG, type MetadataLogCopy, type MetadataLogInstall } from '../../model/formats/metadata-log.ts'
 import type { SimCluster } from './cluster.ts'
 import type { SimNode } from './state.ts'
 

@@ -1,7 +1,7 @@
 // Splits each adapter into a read half and a write half, so that a step that only reads has no object that could write.
 // `pick` does not bind methods: an adapter must be an object of functions that do not use `this`.
 import { pick } from '../../collections.ts'
-import { unfoldLogLine } from '../../model/log-lines.ts'
+import { unfoldLogLine } from '../../model/formats/log-lines.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'

@@ -4,7 +4,6 @@ import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { METADATA_LOG_DIR, mayBeUnmounted, type ReplicaOnDisk } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
 import type {
   IsrCorrection,
   MetadataLogContent,
@@ -12,7 +11,8 @@ import type {
   MetadataLogSeal,
   MetadataVoter,
   RecordedPartition,
-} from '../../model/metadata-log.ts'
+} from '../../model/formats/metadata-log.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { countMajority } from '../../model/quorum.ts'

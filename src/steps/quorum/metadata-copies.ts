@@ -18,9 +18,9 @@ import {
   rankMetadataCopies,
 } from '../../judgement/quorum/metadata-copies.ts'
 import { findInstallObstacle, planQuorumRebuild, type QuorumRebuildPlan } from '../../judgement/quorum/rebuild-plan.ts'
+import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/formats/metadata-log.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
-import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/metadata-log.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { pickPlatformReader } from '../../../src/cli/wiring/port-halves.ts'
-import { unfoldLogLine } from '../../../src/model/log-lines.ts'
+import { unfoldLogLine } from '../../../src/model/formats/log-lines.ts'
 import { getFullLine } from '../../../src/model/node.ts'
 import type { PlatformReader } from '../../../src/ports/platform.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'

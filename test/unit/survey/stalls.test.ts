@@ -8,7 +8,7 @@ import { readCleanerLogByShell } from '../../../src/adapters/log-dir/cleaner-log
 import { openLocalShell } from '../../../src/adapters/log-dir/data-files.ts'
 import { formatReplicaRemovedLog, formatUncleanableLog } from '../../../src/adapters/simulated/log-lines.ts'
 import { planThrottleRemoval } from '../../../src/judgement/plans/stalled-replicas.ts'
-import { unfoldLogLine } from '../../../src/model/log-lines.ts'
+import { unfoldLogLine } from '../../../src/model/formats/log-lines.ts'
 import type { ReplicationThrottle } from '../../../src/model/survey.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'
 import { checkLeaderRecords, mergeCleanerLog, parseReplicaEvents } from '../../../src/survey/stalls.ts'

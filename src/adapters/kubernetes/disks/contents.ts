@@ -3,7 +3,7 @@
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
 import { parsePropertyLine } from '../../../model/formats/java-properties.ts'
-import type { MetadataLogCopy } from '../../../model/metadata-log.ts'
+import type { MetadataLogCopy } from '../../../model/formats/metadata-log.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'

@@ -10,7 +10,7 @@ import {
 } from '../../../../src/judgement/quorum/metadata-copies.ts'
 import { canOutvoteRebuild, planQuorumRebuild } from '../../../../src/judgement/quorum/rebuild-plan.ts'
 import { buildMissingReplica, type ReplicaOnDisk, unknownIfUnmounted } from '../../../../src/model/disks.ts'
-import { EMPTY_METADATA_LOG, type MetadataLogCopy } from '../../../../src/model/metadata-log.ts'
+import { EMPTY_METADATA_LOG, type MetadataLogCopy } from '../../../../src/model/formats/metadata-log.ts'
 import type { ClusterNode, NodeRole } from '../../../../src/model/node.ts'
 import { asKnown, makeHealthySurvey, makeNode, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 

@@ -1,8 +1,8 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
 import { describe, expect, it } from 'vitest'
 import type { Step, WriteStep } from '../../../../src/engine/step.ts'
+import { unfoldLogLine } from '../../../../src/model/formats/log-lines.ts'
 import { unknown } from '../../../../src/model/known.ts'
-import { unfoldLogLine } from '../../../../src/model/log-lines.ts'
 import type { Diagnosis, Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'

@@ -1,6 +1,6 @@
 // Turns log entries in JSON into the lines of Kafka's default layout, so that every parser reads one format. It knows
 // the templates of Log4j 2 (ECS, Logstash, GELF, GCP), its JsonLayout, and Logback's Logstash encoder.
-import { formatInstant, isInstant, parseInstant } from '../units.ts'
+import { formatInstant, isInstant, parseInstant } from '../../units.ts'
 
 const FIELDS = {
   message: ['message', 'msg', 'short_message', '@message'],

@@ -1,8 +1,8 @@
 // A node's copy of the KRaft metadata log (`__cluster_metadata-0`), and what kdr puts on a controller to rebuild a quorum
 // from such a copy. Every broker has one: it fetches the log like a controller, only without a vote.
-import type { Instant } from '../units.ts'
-import type { NodeFile } from './disks.ts'
-import type { PartitionRow } from './partitions.ts'
+import type { Instant } from '../../units.ts'
+import type { NodeFile } from '../disks.ts'
+import type { PartitionRow } from '../partitions.ts'
 
 /** `meta.properties` of the directory that has the log. */
 export interface StorageIdentity {

@@ -121,10 +121,11 @@ const readGroups = async (backup: ReadPorts['backup'], signal: AbortSignal): Pro
   return known(groups, 'OffsetFetch')
 }
 
+/** Sorted: each broker lists them in an order of its own, and the approved target of a step must not change. */
 const toKeySet = <T>(
   items: Known<readonly T[]>,
   toKeys: (item: T) => string | readonly string[],
-): Known<ReadonlySet<string>> => mapKnown(items, (all) => new Set(all.flatMap(toKeys)))
+): Known<ReadonlySet<string>> => mapKnown(items, (all) => new Set(all.flatMap(toKeys).sort()))
 
 export const readAccessAndGroups = async (
   { backup }: Pick<ReadPorts, 'backup'>,

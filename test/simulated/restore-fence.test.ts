@@ -105,6 +105,19 @@ describe.each([true, false])('the fence of a restore; kdr is a super user: %s', 
 })
 
 describe('the fence of a restore', () => {
+  it('is lifted although each broker lists the ACLs in another order', async () => {
+    const cluster = openCluster(APP)
+    const { backup } = cluster.ports
+    const [read, { security }] = [backup.acls, cluster.state]
+    const acls: typeof read = (limit) => {
+      security.acls = new Map([...(security.acls ?? [])].reverse())
+      return read(limit)
+    }
+    Object.assign(backup, { acls })
+    expect(await runFence(cluster, { lifts: NAMES })).toMatchObject({ isFenced: true })
+    expect(new Set(listAcls(cluster))).toEqual(new Set(APP.map(parseAcl)))
+  })
+
   it('keeps an equal DENY of the cluster or of the backup', async () => {
     const [own, saved] = ['DENY User:* ALL TOPIC orders', 'DENY User:* READ GROUP billing']
     const cluster = openCluster([own])

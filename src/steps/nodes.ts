@@ -5,7 +5,7 @@ import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type Step, type StepPreview, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
-import { type MissingRecords, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
+import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
 import { isKnownFalse, known, valueOr } from '../model/known.ts'
 import {
@@ -169,7 +169,7 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
 export interface StartTarget {
   readonly member: string
   /** The loss that the start makes final. */
-  readonly missing: readonly MissingRecords[]
+  readonly missing: readonly RecordsOnNoDisk[]
 }
 
 /** Starts a node that does not run. */

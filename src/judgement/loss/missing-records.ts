@@ -8,7 +8,7 @@ import { plural } from '../../units.ts'
 import { recordLossGuard } from '../guards/replicas.ts'
 import { compareOfflinePartitions, type ReplicaComparison, type ReplicaFacts } from './compare-replicas.ts'
 
-export interface MissingRecords {
+export interface RecordsOnNoDisk {
   readonly name: string
   readonly records: number
 }
@@ -28,7 +28,7 @@ export const listMissingRecordsAtStart = (
   now: Survey,
   facts: ReplicaFacts,
   brokers: readonly number[],
-): readonly MissingRecords[] => {
+): readonly RecordsOnNoDisk[] => {
   const compared = facts.disks.size === 0 ? [] : compareOfflinePartitions(now, facts, brokers)
   // A disk that was not read may have them, until another broker leads. A dry run reads no disk that needs a pod.
   const isCertain = (each: ReplicaComparison) =>
@@ -46,7 +46,7 @@ export const listMissingRecordsAtStart = (
   return open.some(isFinal) ? open.map(({ name, missing }) => ({ name, records: missing })) : []
 }
 
-export const summarizeMissingRecords = (missing: readonly MissingRecords[]): PossibleLosses => ({
+export const summarizeMissingRecords = (missing: readonly RecordsOnNoDisk[]): PossibleLosses => ({
   partitions: missing.map(({ name }) => name),
   statement: [
     ...missing.map(({ name, records }) => `${name}: the disks lack at least ${plural(records, 'acknowledged record')}`),

@@ -28,7 +28,7 @@ import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from '.
 import { projectScaledDown } from '../quorum/scale-down.ts'
 import { inspectClaimsWithFallback, previewInspection } from './inspect-disks.ts'
 
-interface HoldTarget {
+interface BrokerHoldTarget {
   readonly members: readonly string[]
   /** StatefulSets that would start them again. */
   readonly sets: readonly string[]
@@ -61,7 +61,7 @@ const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] =>
   return involved.every((broker) => staysStopped(now, broker)) ? [] : names
 }
 
-const noBrokerServesGuard: Guard<HoldTarget> = {
+const noBrokerServesGuard: Guard<BrokerHoldTarget> = {
   name: MIN_ISR_GUARD,
   check: (now, { members }) =>
     isHoldHarmless(now)
@@ -77,7 +77,7 @@ const projectHeld = (now: Survey, name: string): Survey => {
 }
 
 const holdBrokers = (disks: ReplicaDisks): Step =>
-  act<HoldTarget>({
+  act<BrokerHoldTarget>({
     id: 'hold-brokers',
     title: 'Stop the brokers, so that their platform does not start them',
     why: 'A broker that joins now would lead without records of other disks. kdr copies only between stopped brokers.',
@@ -108,7 +108,7 @@ const listUninspectedBrokers = (now: Survey): readonly string[] =>
   listNames(filterNodesByRole(now.members, 'broker').filter(hasUninspectedDisks))
 
 const inspectStoppedBrokers = (): Step =>
-  perform<Pick<HoldTarget, 'members'>, void>({
+  perform<Pick<BrokerHoldTarget, 'members'>, void>({
     id: 'look-at-broker-claims',
     title: 'Look at the disks of the stopped brokers',
     why: 'No running pod shows these disks.',

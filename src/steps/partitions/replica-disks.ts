@@ -36,7 +36,7 @@ import {
   listAllBaselines,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
-import type { MissingRecords } from '../../judgement/loss/missing-records.ts'
+import type { RecordsOnNoDisk } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
@@ -111,7 +111,7 @@ export interface ReplicaDisks {
   /** For a dry run: the listing of `to` gets these folders of `from`. */
   readonly projectCopy: (from: number, to: number, folders: readonly { readonly name: string }[]) => void
   /** This process does not ask for these losses again. */
-  readonly acceptLoss: (missing: readonly MissingRecords[]) => void
+  readonly acceptLoss: (missing: readonly RecordsOnNoDisk[]) => void
 }
 
 export const listEarlierBaselines = ({ incident }: ReadWorld): readonly EarlierBaseline[] =>

@@ -4,7 +4,6 @@ import { posix } from 'node:path'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { kdr } from '../../model/kdr-command.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, DetachedVolumes, NodeVolume } from '../../model/node.ts'
 import { keepsClusterData } from '../system/platforms.ts'
@@ -145,7 +144,7 @@ const judgeDisk = (match: DiskMatch, isComplete: boolean): NodeVolume => {
   if (mayBeAttached(match, isComplete)) {
     const names = candidates.map(({ volume }) => volume.slice(0, 12)).join(' or ')
     const why = `its container was removed, and its data may be on ${names ? `the anonymous volume ${names}` : 'an anonymous volume'}`
-    const hint = `attach the old volumes again, as "Volume:" in ${kdr('diagnose')} shows`
+    const hint = 'attach the old volumes again: the diagnosis has the command under "Volume:"'
     const { metadata: _, ...rest } = disk
     // A new container has an empty volume in place of the old one.
     return { ...rest, state: { ...unknown(why, SOURCE, hint), ...(disk.state.known && { code: 'not-mounted' }) } }

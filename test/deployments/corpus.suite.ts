@@ -109,8 +109,11 @@ const followNext = async (running: RunningDeployment, flags: readonly string[]):
   const advised = readNextCommand(first)
   const diagnosis =
     advised?.[0] === 'diagnose' && advised.includes('--timeout') ? await runKdr(running, advised) : first
-  // Only the user knows whether an empty namespace is a loss or a typing error.
-  const ifLost = /If\s+the\s+cluster\s+is\s+lost[^:]*:\s+kdr (.+)/.exec(diagnosis.out + diagnosis.err)?.[1]?.split(' ')
+  // Only the user knows whether an empty namespace is a loss or a typing error, and whether a folder is only
+  // not mounted.
+  const ifLost = /If\s+the\s+(?:cluster|data)\s+is\s+lost[^:]*:\s+kdr (.+)/
+    .exec(diagnosis.out + diagnosis.err)?.[1]
+    ?.split(' ')
   let next = (flags.length > 0 && ifLost) || readNextCommand(diagnosis)
   expect(next?.[0], diagnosis.out + diagnosis.err).toBe('recover')
   for (let commands = 0; next !== null && (changesCluster(next) || next[0] === 'diagnose'); commands += 1) {

@@ -26,6 +26,7 @@ export const openComposeProject = async (
     (await compose(['ps', '--quiet', ...services])).trim().split('\n')
   return {
     compose,
+    kcat,
     waitForBrokers: async (count: number) => {
       const allServe = async () => (await kcat('-L').catch(() => '')).includes(` ${count} brokers:`)
       await waitForValue(`the brokers of ${project} serve`, allServe, { timeout: minutes(8), every: 3000 })

@@ -59,7 +59,8 @@ export const resolveClusterAddresses = async (
     kind === 'found'
       ? 'add --bootstrap kafka-1:9092, with the address of a broker'
       : `set clusters.${name}.kafka.bootstrap`
-  const hint = roles === null ? address : `${address}. Or ${formatRolesHint(roles)}`
+  const store = platform.kind === 'docker' ? '. If its containers are gone, add --store: a backup has their roles' : ''
+  const hint = roles === null ? address : `${address}${store}. Or ${formatRolesHint(roles)}`
   const rebuild = `. If the cluster is lost, add --deployment with its manifests to: ${kdr('recover', 'complete-loss')}`
   throw usageError(`no broker address is known for ${name}`, planned === null ? hint : hint + rebuild, 'no-bootstrap')
 }

@@ -15,8 +15,7 @@ export const moveToSmallDisk = async (lab: StrimziLab, pod: string) => {
   await lab.removeFromPodSet(pod)
   // The shell stays in the folder that the mount hides.
   run(`cd ${folder}; mount -t tmpfs -o size=${SIZE_MIB}m tmpfs ${folder}; cp -a . ${folder}`)
-  const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In', values: [MACHINE] }]
-  lab.patch(volume, { spec: { nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } } } })
+  lab.pinVolume(pod, MACHINE)
   lab.unpause()
   await lab.waitForCondition(`pod/${pod}`, 'Ready')
 

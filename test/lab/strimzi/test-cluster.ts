@@ -73,6 +73,12 @@ export const defineStrimziLab = (namespace: string, ...flags: readonly string[])
       }
       await waitUntil(`${pods} are gone`, () => pods.every((pod) => read(`pod/${pod}`, '.metadata.uid') === ''))
     },
+    /** Makes the volume of the pod a local one. */
+    pinVolume: (pod: string, kubeNode: string): void => {
+      const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In', values: [kubeNode] }]
+      const spec = { nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } } }
+      run('patch', `pv/${read(`pvc/data-0-${pod}`, '.spec.volumeName')}`, '-p', JSON.stringify({ spec }))
+    },
     /** Deletes the volume under a claim, and the pod that has it mounted. The claim is then Lost. */
     loseVolume: async (pod: string): Promise<void> => {
       const claim = `pvc/data-0-${pod}`

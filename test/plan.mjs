@@ -55,7 +55,7 @@ const SLOW_FILES = take(
 const SIMULATION_FILES = take(
   'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
   'simulated/(diagnose-screen|running-brokers|impolite-majorities|power-cut)',
-  'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
+  'simulated/(*kill|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
@@ -83,7 +83,7 @@ const CI = {
     files: take(
       'contract/real-kafka-4',
       'real/(every-scenario-4|complete-loss|failover-drill|multi-broker-emptied-replica|backup-4|backup-stores|released-4)',
-      'real/complete-loss-clients',
+      'real/(complete-loss-clients|random-faults)',
       'real/(installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|managed-service|client-properties)',
     ),
   },

@@ -4,21 +4,22 @@
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { Runbook } from '../../src/engine/step.ts'
-import { formatPartition } from '../../src/model/partitions.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
+import { judgeKeptRecords, judgeStatedLoss } from '../chaos/judge.ts'
+import { pickRandom } from '../chaos/plan.ts'
 import {
   checkAssessmentClaims,
   checkDiagnosisClaims,
   checkResultClaims,
   checkVerificationClaims,
-  getRecordId,
   type SavedBaseline,
   saveBaseline,
 } from './false-claims.ts'
@@ -32,9 +33,9 @@ import {
   injectIncidents,
   LOSS_INCIDENTS,
   OUTAGE_INCIDENTS,
-  pickRandom,
 } from './incidents.ts'
 import type { AcknowledgedRecord } from './inspector.ts'
+import { handOverRecords } from './ledger.ts'
 import type { MisbehaviourOptions } from './misbehaviour.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
@@ -137,14 +138,6 @@ export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}):
 const isLossIncident = (incident: IncidentKind): boolean =>
   incident === 'unmounted' || [...LOSS_INCIDENTS, ...FOLDER_INCIDENTS].some((loss) => loss === incident)
 
-/** Acknowledged records that a disk still holds, and that no leader has given up. */
-const listRetainedRecords = ({ world }: Simulation): ReadonlySet<string> =>
-  new Set(
-    world
-      .acknowledged()
-      .flatMap((record) => (record.copies > 0 && record.readable !== false ? [getRecordId(record)] : [])),
-  )
-
 /**
  * Injects the `meanwhile` incident before its first answer. Approves everything, but a loss of records only with
  * `acceptsLoss`.
@@ -190,58 +183,26 @@ export interface ChaosResult {
   readonly problems: readonly string[]
 }
 
-interface StateBeforeRun {
-  readonly kept: ReadonlySet<string>
-  /** Records that a leader of their partition had already lacked. */
-  readonly givenUp: ReadonlySet<string>
-  /** Of those, the ones that a stopped broker still had, in topics that allow no unclean election. */
-  readonly stranded: ReadonlySet<string>
-  readonly emptied: boolean
-}
+/**
+ * kdr reads the disk of a stopped broker for this only while the leader is alone in the ISR, and cannot read a hidden
+ * one. A topic that allows unclean election has given the record up.
+ */
+const canFindStranded = (
+  { world }: Simulation,
+  { meanwhile, options }: ChaosCase,
+  { topic, partition }: AcknowledgedRecord,
+): boolean =>
+  meanwhile === null &&
+  (options.faults?.hiddenDisks ?? []).length === 0 &&
+  options.faults?.files === undefined &&
+  !options.topics?.some(({ name, configs = {} }) => name === topic && 'unclean.leader.election.enable' in configs) &&
+  world.partitions().some((each) => each.topic.name === topic && each.index === partition && each.isr.length === 1)
 
-const captureStateBeforeRun = (simulation: Simulation, { meanwhile, options }: ChaosCase): StateBeforeRun => {
-  const { world } = simulation
-  const givenUp = world.acknowledged().filter(({ readable }) => readable === false)
-  const isLoose = (topic: string) =>
-    options.faults?.files !== undefined ||
-    options.topics?.some(({ name, configs = {} }) => name === topic && 'unclean.leader.election.enable' in configs)
-  const isAlone = ({ topic, partition }: AcknowledgedRecord) =>
-    world.partitions().some((each) => each.topic.name === topic && each.index === partition && each.isr.length === 1)
-  const wasLedWithout = ({ topic, partition }: AcknowledgedRecord) =>
-    world.elections.some((each) => each.topic === topic && each.partition === partition && each.missing > 0)
-  // kdr reads a disk for this only while the leader is alone in the ISR, and cannot read a hidden one.
-  const isFound = (record: AcknowledgedRecord) =>
-    meanwhile === null && (options.faults?.hiddenDisks ?? []).length === 0 && isAlone(record)
-  return {
-    kept: listRetainedRecords(simulation),
-    givenUp: new Set([...givenUp, ...world.lost().filter(wasLedWithout)].map(getRecordId)),
-    stranded: new Set(
-      givenUp.filter((record) => record.copies > 0 && !isLoose(record.topic) && isFound(record)).map(getRecordId),
-    ),
-    emptied: world.emptied() || meanwhile === 'emptied',
-  }
-}
-
-/** `accepted`: partitions whose loss the operator has confirmed. */
-const listHarms = (
-  simulation: Simulation,
-  before: StateBeforeRun,
-  accepted: ReadonlySet<string>,
-): readonly string[] => {
-  const { world } = simulation
-  const kept = listRetainedRecords(simulation)
-  const isGone = (record: AcknowledgedRecord, key = getRecordId(record)) =>
-    (before.kept.has(key) && !kept.has(key)) || (before.stranded.has(key) && record.copies === 0)
-  const lost = world.acknowledged().filter((record) => isGone(record) && !accepted.has(formatPartition(record)))
-  return [
-    ...world.harms,
-    ...(lost.length > 0
-      ? [`acknowledged records are gone that were there when kdr began: ${lost.map(getRecordId).join(', ')}`]
-      : []),
-    ...(world.emptied() && !before.emptied ? ['an empty disk was elected by the quorum'] : []),
-    ...findEffectsWithoutIntent(simulation),
-  ]
-}
+const listHarms = (simulation: Simulation, wasEmptied: boolean): readonly string[] => [
+  ...simulation.world.harms,
+  ...(simulation.world.emptied() && !wasEmptied ? ['an empty disk was elected by the quorum'] : []),
+  ...findEffectsWithoutIntent(simulation),
+]
 
 /** These cases also end with `kdr assess` and `kdr verify`. */
 const ASSESS_EVERY_NTH = 4
@@ -258,7 +219,12 @@ export const runChaosCase = async (
   const story = injected.map(({ description }) => description)
   await simulation.clock.sleep(seconds(60))
   const claims = [...(await checkDiagnosisClaims(simulation))]
-  const before = captureStateBeforeRun(simulation, chaosCase)
+  const readBalance = handOverRecords(simulation, {
+    isFindable: (record) => canFindStranded(simulation, chaosCase, record),
+    forgotten: injected.flatMap(({ forgotten = [] }) => forgotten),
+  })
+  const wasEmptied = simulation.world.emptied() || chaosCase.meanwhile === 'emptied'
+  const events: RunEvent[] = []
   const accepted = new Set<string>()
   const random = createSeededRandom(chaosCase.seed, 'meanwhile')
   const advised = chaosCase.advised ? await readAdvice(simulation) : null
@@ -273,6 +239,7 @@ export const runChaosCase = async (
       scenario,
       force,
       pace: SLOW_POLLING,
+      events: (event) => events.push(event),
       approver: makeSlowApprover(simulation, chaosCase, random, logIncident, accepted),
       ...(broker === null ? {} : { broker }),
     }).deps
@@ -282,8 +249,9 @@ export const runChaosCase = async (
   const [id] = after.store.list()
   const result = first ?? (id === undefined ? null : await executeRun(composeDeps(after), id).catch(() => null))
   await after.clock.sleep(seconds(15))
-  const harms = listHarms(after, before, accepted)
-  claims.push(...checkResultClaims(after, result, before.givenUp))
+  const balance = readBalance(accepted)
+  const harms = [...judgeKeptRecords(balance), ...listHarms(after, wasEmptied)]
+  claims.push(...checkResultClaims(after, result), ...judgeStatedLoss(events, balance))
   // A crash that was planned for the recovery must not hit these.
   const later = after.reboot()
   claims.push(...(await checkDiagnosisClaims(later)))

@@ -5,13 +5,14 @@ import { type DiskFillOptions, fillSimDisk } from '../../src/adapters/simulated/
 import { injectSimKill, injectSimTotalLoss } from '../../src/adapters/simulated/faults.ts'
 import { crashWithFault, getSimDataDir, startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
 import { formatDiskFullLog } from '../../src/adapters/simulated/log-lines.ts'
-import type { FolderDamage, ReplicaLog, SimNode } from '../../src/adapters/simulated/state.ts'
+import { type FolderDamage, ReplicaLog, type SimNode, type SimPartition } from '../../src/adapters/simulated/state.ts'
 import { KdrError } from '../../src/errors.ts'
+import type { Instant } from '../../src/units.ts'
 import { getUnmountedDisks } from './inspector.ts'
 import type { Simulation } from './simulation.ts'
 
 /** A problem that makes a node exit at every start, until it is repaired. */
-export type StartupFault = 'bad-keystore' | 'disk-full' | 'bad-configuration' | 'torn-log'
+export type StartupFault = 'bad-keystore' | 'disk-full' | 'bad-configuration' | 'torn-log' | 'read-only'
 
 /** kdr knows no cure for it, and cannot see a repair. */
 const formatKeyStoreLog = (data: string): readonly string[] => [
@@ -31,11 +32,17 @@ const formatTornTxnLog = (): readonly string[] => [
   'ERROR Unexpected exception, exiting abnormally (org.apache.zookeeper.server.quorum.QuorumPeerMain)',
 ]
 
+const formatReadOnlyLog = (data: string): readonly string[] => [
+  `java.io.FileNotFoundException: ${data}/replication-offset-checkpoint.tmp (Operation not permitted)`,
+  `ERROR Shutdown broker because all log dirs in ${data} have failed (kafka.log.LogManager)`,
+]
+
 const STARTUP_FAULT_LOGS: Readonly<Record<StartupFault, (data: string) => readonly string[]>> = {
   'bad-keystore': formatKeyStoreLog,
   'disk-full': formatDiskFullLog,
   'bad-configuration': formatBadConfigLog,
   'torn-log': formatTornTxnLog,
+  'read-only': formatReadOnlyLog,
 }
 
 const setStartupFault = (node: SimNode, kind: StartupFault | null): void => {
@@ -47,6 +54,15 @@ const dropLastRecords = (log: ReplicaLog, count: number): void => {
   log.records.length = Math.max(log.start, log.end - count)
   log.producers.clear()
 }
+
+const copyLogs = ({ now }: SimCluster, disk: Iterable<[SimPartition, ReplicaLog]> = []) =>
+  new Map(
+    [...disk].map(([partition, log]) => {
+      const copy = Object.assign(new ReplicaLog(), { damage: log.damage })
+      copy.follow(log, now)
+      return [partition, copy]
+    }),
+  )
 
 const moveDisk = (broker: number, from: SimCluster['disks'], to: SimCluster['disks']): void => {
   to.set(broker, from.get(broker) ?? new Map())
@@ -65,6 +81,10 @@ export interface Disasters {
    * everything.
    */
   blackout(): void
+  /** The machine of a stopped broker reboots. Each log loses the records after its own last flush. */
+  dropUnflushed(node: string, drawFlushTime: () => Instant): void
+  /** Returns a function that kills the node, and puts its disk back as it is now. Only the logs of brokers age. */
+  copyDisk(node: string): () => void
   /** Starts the node, as a platform or an operator may do. */
   revive(node: string): void
   /** The node runs on, but does not reach the others of its quorum. */
@@ -123,6 +143,27 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
       const whole = partition.isr[cluster.random.between(0, partition.isr.length - 1)]
       for (const id of partition.isr)
         if (id !== whole) dropLastRecords(cluster.getLog(id, partition), cluster.random.between(0, 2))
+    }
+  },
+  dropUnflushed: (name, drawFlushTime) => {
+    const node = getSimNode(cluster, name)
+    node.poweredSince = cluster.now
+    const checkpointAt = drawFlushTime()
+    for (const [partition, log] of node.cleanShutdown ? [] : (cluster.disks.get(node.id) ?? [])) {
+      const countAfter = (at: Instant) => log.records.filter(({ timestamp }) => timestamp > at).length
+      const highWatermark = Math.min(cluster.getCheckpoint(node.id, partition), log.end - countAfter(checkpointAt))
+      log.damage ??= { kind: 'shortened', highWatermark }
+      dropLastRecords(log, countAfter(drawFlushTime()))
+    }
+  },
+  copyDisk: (name) => {
+    const node = getSimNode(cluster, name)
+    const { disk, formatted, role, id } = node
+    const logs = copyLogs(cluster, cluster.disks.get(id))
+    return () => {
+      injectSimKill(cluster, node)
+      Object.assign(node, { disk, formatted, cleanShutdown: false })
+      if (role === 'broker') cluster.disks.set(id, copyLogs(cluster, logs))
     }
   },
   cutOff: (name, apart) => {

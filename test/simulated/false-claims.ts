@@ -13,14 +13,10 @@ import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun } from './harness.ts'
-import type { AcknowledgedRecord } from './inspector.ts'
+import { getRecordId } from './ledger.ts'
 import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
-
-/** Includes the value, to tell a record from a later one at the same offset. */
-export const getRecordId = ({ topic, partition, offset, value }: AcknowledgedRecord): string =>
-  `${topic}-${partition} ${offset} ${value}`
 
 /** Partitions without a serving leader, or without one of their replicas. */
 const listDegradedPartitions = ({ world }: Simulation): readonly string[] => {
@@ -37,7 +33,7 @@ const listDegradedPartitions = ({ world }: Simulation): readonly string[] => {
     .map(({ topic, index }) => `${topic.name}-${index}`)
 }
 
-const listProblems = (simulation: Simulation): readonly string[] => [
+export const listProblems = (simulation: Simulation): readonly string[] => [
   ...listDegradedPartitions(simulation),
   ...simulation.world
     .members()
@@ -137,17 +133,8 @@ export const checkAssessmentClaims = async (
     : []
 }
 
-/** `recovered`, and the loss figure of a run. `givenUp`: records that a leader already lacked when the run began. */
-export const checkResultClaims = (
-  simulation: Simulation,
-  result: RunResult | null,
-  givenUp: ReadonlySet<string>,
-): readonly string[] => {
-  const { world } = simulation
-  const lost = world
-    .lost()
-    .filter((record) => record.readable === false && !givenUp.has(getRecordId(record)))
-    .map(getRecordId)
+/** `recovered` of a run. */
+export const checkResultClaims = ({ world }: Simulation, result: RunResult | null): readonly string[] => {
   // A log directory that had failed before needs another repair, and so does a broker that the run was not about.
   const servingBrokers = new Set(
     world
@@ -159,13 +146,7 @@ export const checkResultClaims = (
     .filter((partition) => partition.replicas.every((id) => servingBrokers.has(id) && world.hosts(id, partition)))
     .filter(({ leader, isr, replicas }) => leader < 0 || isr.length < replicas.length)
     .map(({ topic, index }) => `${topic.name}-${index}`)
-  const reportedLoss = result?.rpoRecords ?? null
-  return [
-    ...(result?.outcome === 'recovered'
-      ? reportFalseClaim('recovered', [...behind, ...(world.emptied() ? ['the quorum has lost its data'] : [])])
-      : []),
-    ...(reportedLoss !== null && reportedLoss < lost.length
-      ? reportFalseClaim(`Acknowledged records lost: ${reportedLoss}`, lost)
-      : []),
-  ]
+  return result?.outcome === 'recovered'
+    ? reportFalseClaim('recovered', [...behind, ...(world.emptied() ? ['the quorum has lost its data'] : [])])
+    : []
 }

@@ -1,6 +1,6 @@
-// From any state, following `Next:` ends healthy or at a named repair by hand, within four commands. No command is
-// repeated with the same result, and no wait lasts until its deadline. The states are those after every fault of the
-// simulation: alone, in pairs, and with the second one in the middle of a run.
+// From any state, following `Next:` ends healthy or at a named repair by hand, within four commands, and passes the
+// judge of test/chaos. The states are those after every fault of the simulation: alone, in pairs, and with the second
+// one in the middle of a run.
 // Of the pairs, a test run plays every 40th. KDR_PAIRS=all plays all of them.
 import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
@@ -27,6 +27,17 @@ const SINGLE_FAULT_CLUSTERS: typeof CLUSTERS = {
 
 const open = (options: Partial<SimulationOptions>): Simulation =>
   openSimulation({ registries: 2, partitions: 3, ...options })
+
+const openWithRecords = async (options: Partial<SimulationOptions>): Promise<Simulation> => {
+  const simulation = open(options)
+  for (const partition of [0, 1, 2])
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from('first') }],
+      NO_ABORT,
+    )
+  return simulation
+}
 
 /** No diagnosis finds a deleted topic or a reset group. */
 const listFaults = (options: Partial<SimulationOptions>): readonly Fault[] =>
@@ -59,7 +70,7 @@ describe.each(Object.entries(SINGLE_FAULT_CLUSTERS))('%s', (_, options) => {
     const found: string[] = []
     const ends = new Set<string>()
     for (const fault of listFaults(options)) {
-      const simulation = open(options)
+      const simulation = await openWithRecords(options)
       if (!(await inject(simulation, fault))) continue
       const followed = await followNext(simulation)
       ends.add(followed.end)
@@ -79,13 +90,13 @@ describe.each(Object.entries(CLUSTERS))('%s, two faults', (_, options) => {
       const found: string[] = []
       for (const [column, second] of faults.entries()) {
         const isDrawn = (shift: number) => (row * 7 + column + shift) % EVERY_NTH === 0
-        const before = isDrawn(0) ? open(options) : null
+        const before = isDrawn(0) ? await openWithRecords(options) : null
         if (before !== null && (await inject(before, first))) {
           await before.clock.sleep(seconds(15))
           if (await inject(before, second))
             found.push(...describeProblems(`then ${second}`, before, await followNext(before)))
         }
-        const during = isDrawn(11) ? open(options) : null
+        const during = isDrawn(11) ? await openWithRecords(options) : null
         if (during === null || !(await inject(during, first))) continue
         const moment = (row + column) % MOMENTS.length
         let injected: Promise<boolean> | undefined

@@ -9,7 +9,10 @@ import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
+import { judgeIncident } from '../chaos/judge.ts'
+import { listProblems } from './false-claims.ts'
 import { composeRun } from './harness.ts'
+import { handOverRecords } from './ledger.ts'
 import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
@@ -70,9 +73,12 @@ export const followNext = async (
   meanwhile: (event: RunEvent) => void = () => {},
 ): Promise<FollowedAdvice> => {
   const story: string[] = []
-  const problems: string[] = []
-  const results = new Set<string>()
-  const finish = (end: FollowedAdvice['end'], ...more: string[]) => ({ story, end, problems: [...problems, ...more] })
+  const events: RunEvent[] = []
+  const readBalance = handOverRecords(simulation)
+  const finish = (end: FollowedAdvice['end'], ...more: string[]) => {
+    const broken = end === 'healthy' ? listProblems(simulation) : []
+    return { story, end, problems: [...judgeIncident({ events, balance: readBalance(), broken }), ...more] }
+  }
   let advice: string | null = null
   for (let commands = 0; ; commands += 1) {
     // A person needs time to read and to type.
@@ -91,16 +97,11 @@ export const followNext = async (
     }
     if (commands === MAX_COMMANDS) return finish('stuck', `${MAX_COMMANDS} commands were not enough: next is ${advice}`)
     const watch = (event: RunEvent): void => {
-      if (event.type === 'step.failed' && event.kind === 'deadline') problems.push(`a wait without hope: ${event.why}`)
+      events.push(event)
       if (commands === 0) meanwhile(event)
     }
     const { outcome, why, hint, exit }: RunResult = await runCommand(simulation, advice.split(' ').slice(1), watch)
-    const result = `${advice}: ${outcome}, ${why}`
-    story.push(result)
-    // Numbers of brokers count. Times do not, nor does a recovery before another failure.
-    const key = result.replaceAll(/[\d.]+ (?:ms|s|min|h)\b/g, '')
-    if (results.has(key)) return finish('stuck', 'the same command had the same result')
-    if (commands > 0 || outcome !== 'recovered') results.add(key)
+    story.push(`${advice}: ${outcome}, ${why}`)
     if (hint === null && exit !== 'ok' && exit !== 'breached') return finish('stuck', 'the run names nothing next')
     advice = hint
   }

@@ -2,20 +2,13 @@
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import type { FolderDamage, SimTopicOptions } from '../../src/adapters/simulated/state.ts'
 import { KdrError } from '../../src/errors.ts'
+import { pickRandom, pickSeveral } from '../chaos/plan.ts'
 import { getDisasters, type StartupFault } from './disasters.ts'
 import { openSimulation } from './harness.ts'
+import { getRecordId } from './ledger.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
-
-export const pickRandom = <T>(random: SeededRandom, all: readonly T[]): T => all[random.between(0, all.length - 1)] as T
-const pickSeveral = <T>(random: SeededRandom, all: readonly T[], count: number): readonly T[] => {
-  const left = [...all]
-  return Array.from(
-    { length: Math.min(count, all.length) },
-    () => left.splice(random.between(0, left.length - 1), 1)[0] as T,
-  )
-}
 
 const FIVE_BROKER_IDS = [101, 102, 103, 104, 105]
 const INTERNAL_TOPIC = { partitions: 3, configs: { 'cleanup.policy': 'compact' } }
@@ -89,7 +82,7 @@ export const OUTAGE_INCIDENTS = [
   'ails',
   'unmounted',
 ] as const
-/** Disks are lost, or the quorum is as good as lost. */
+/** Disks or their last records are lost, or the quorum is as good as lost. */
 export const LOSS_INCIDENTS = [
   'wiped',
   'last in sync wiped',
@@ -99,18 +92,18 @@ export const LOSS_INCIDENTS = [
   'cut off',
   'misled',
   'forgot',
+  'blackout',
+  'older disk',
 ] as const
 /**
  * The volumes are intact, but the folder of a partition is damaged. With `led empty`, its broker has also started
  * again.
  */
 export const FOLDER_INCIDENTS = ['folder missing', 'folder shortened', 'folder foreign', 'led empty'] as const
-/** `blackout` is never drawn: the first leader loses records that were flushed nowhere else, with kdr or without. */
 export type IncidentKind =
   | (typeof OUTAGE_INCIDENTS)[number]
   | (typeof LOSS_INCIDENTS)[number]
   | (typeof FOLDER_INCIDENTS)[number]
-  | 'blackout'
 
 export interface IncidentPlan {
   readonly seed: number
@@ -139,6 +132,8 @@ export const drawIncidentPlan = (
 export interface InjectedIncident {
   readonly description: string
   readonly repair: (simulation: Simulation) => void
+  /** The ids of the records that an older disk lacks. */
+  readonly forgotten?: readonly string[]
 }
 
 type IncidentInjector = (simulation: Simulation, random: SeededRandom) => Promise<InjectedIncident>
@@ -284,6 +279,18 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
   blackout: async (simulation) => {
     getDisasters(simulation).blackout()
     return { description: 'killed everything, unflushed records included', repair: noop }
+  },
+  'older disk': async (simulation, random) => {
+    const [name = ''] = pickSeveral(random, listRunningBrokers(simulation), 1)
+    const restore = getDisasters(simulation).copyDisk(name)
+    const older = new Set(simulation.world.acknowledged().map(getRecordId))
+    await writeToAllPartitions(simulation, `after the copy of ${name}`)
+    restore()
+    const forgotten = simulation.world
+      .acknowledged()
+      .map(getRecordId)
+      .filter((id) => !older.has(id))
+    return { description: `killed ${name}, and put an older disk back`, repair: noop, forgotten }
   },
   emptied: (simulation) => startBlankMajority(simulation),
   forgot: async (simulation) => {

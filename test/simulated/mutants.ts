@@ -47,7 +47,7 @@ export const withoutDiskComparison = mutateSteps((step) => {
 export const withoutLossCounting = mutateSteps((step) => {
   const loss: typeof step.loss = (now, target) => {
     const counted = step.loss?.(now, target)
-    return counted && { ...counted, partitions: {} }
+    return counted && { ...counted, partitions: {}, doubts: [] }
   }
   return [step.loss === undefined ? step : { ...step, loss }]
 })

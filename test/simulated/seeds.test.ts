@@ -24,8 +24,8 @@ describe('bad nights', () => {
 })
 
 describe.each([
-  ['the comparison of the disks', withoutDiskComparison, /acknowledged records are gone/],
-  ['the subtraction of the loss', withoutLossCounting, /false claim "Acknowledged records lost: 0"/],
+  ['the comparison of the disks', withoutDiskComparison, /records are gone that a disk had/],
+  ['the subtraction of the loss', withoutLossCounting, /false count: kdr says none/],
 ])('a build without %s', (_, build, problem) => {
   it('is caught within the usual seeds', async () => {
     const found: string[] = []

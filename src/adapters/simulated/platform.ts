@@ -178,7 +178,7 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
     written: last?.epoch ?? null,
     // It stands in for the time of the file, which a producer's old timestamp does not change.
     writtenAt: last === undefined ? null : Math.max(last.timestamp, cluster.time.begins),
-    machineSince: cluster.poweredSince,
+    machineSince: Math.max(cluster.poweredSince, node?.poweredSince ?? 0),
     producerId: null,
     ...(end === 0 && recreatedAt !== null ? { modifiedAt: recreatedAt } : {}),
   }

@@ -127,6 +127,8 @@ export interface SimNode {
   misadvertised: boolean
   /** Why it accepts no new connection until its next start. Its old ones, those of replication too, still work. */
   refusing?: { readonly cause: 'certificate' | 'open-files'; readonly since: Instant } | undefined
+  /** When its machine started, if that was later than the others. */
+  poweredSince?: Instant
   /** Neither its settings nor its disk have its id. */
   idLost?: boolean
   /** The second log directory: `broken` now, `offline` since the process noticed it (KIP-112: until its next start). */

@@ -1,0 +1,53 @@
+// What an episode needs of a cluster with three brokers and a quorum of three. Nodes have the names of a plan.
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
+import type { RecoveryEnd } from '../../src/scenarios/recovery-loop.ts'
+import type { Instant, Millis } from '../../src/units.ts'
+import type { StoredReplica } from './ledger.ts'
+
+export interface ChaosTopic {
+  readonly name: string
+  readonly assignments: readonly (readonly number[])[]
+  readonly configs: Readonly<Record<string, string>>
+}
+
+/** What the operator adds to `kdr recover` after kdr has asked for it. */
+export interface ExtraFlags {
+  readonly acceptLoss: readonly string[]
+  readonly takeOver: string | null
+}
+
+export interface RecoverResult {
+  readonly end: RecoveryEnd | 'killed' | 'crashed'
+  readonly exitCode: number | null
+  /** The reason and the advice of its last diagnosis, or the error. */
+  readonly diagnosis: string
+}
+
+type NodeAction = (node: string) => unknown
+
+export interface ChaosCluster {
+  readonly ports: ReadPorts
+  readonly write: WritePorts
+  /** Between two records of a partition. */
+  readonly writeInterval: Millis
+  createTopic(topic: ChaosTopic): unknown
+  readDisks(): readonly StoredReplica[]
+  readState(node: string): Promise<'running' | 'paused' | 'stopped'>
+  readonly kill: NodeAction
+  readonly stop: NodeAction
+  readonly hang: NodeAction
+  readonly start: NodeAction
+  readonly emptyDisk: NodeAction
+  /** Returns a function that puts today's disk back. */
+  copyDisk(node: string): Promise<() => void>
+  cutLogs(node: string, drawFlushTime: () => Instant, reboots: boolean): void
+  setWritable(node: string, isWritable: boolean): void
+  /** Runs the command in this advice that formats the node's disk. False: there is none. */
+  formatAsAdvised(node: string, advice: string): Promise<boolean>
+  /** `kdr recover` without a scenario, with every grant but that for a loss. */
+  recover(flags: ExtraFlags, onEvent: (event: RunEvent) => void): Promise<RecoverResult>
+  killKdr(): void
+}
+
+export const toNodeNumber = (node: string): number => Number(node.slice(1))

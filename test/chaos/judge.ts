@@ -1,0 +1,98 @@
+// The judge of every test with random faults, on real brokers and in the simulation. It compares what kdr did and said
+// with what really happened. Each function returns the broken rules, so an empty list is a pass.
+import { compact, groupBy, unique } from '../../src/collections.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { Loss } from '../../src/model/loss.ts'
+
+interface LostRecord {
+  readonly partition: string
+  /** A disk had it when kdr was called, or it was acknowledged later. */
+  readonly wasOnDisk: boolean
+  /** False: no file and no machine shows that it may have existed. No tool can tell of such a loss. */
+  readonly hasTrace: boolean
+}
+
+export interface LedgerBalance {
+  /** Acknowledged records that are gone. */
+  readonly lost: readonly LostRecord[]
+  /** Other records that are gone from the disks. Kafka may have committed them, so kdr may count them. */
+  readonly uncertain: readonly Pick<LostRecord, 'partition'>[]
+}
+
+type RunEnding = Extract<RunEvent, { readonly type: 'run.finished' }>
+
+export const listRunEndings = (events: readonly RunEvent[]): readonly RunEnding[] =>
+  events.filter((event) => event.type === 'run.finished')
+
+const countByPartition = (records: LedgerBalance['uncertain']): ReadonlyMap<string, number> =>
+  new Map([...groupBy(records, ({ partition }) => partition)].map(([name, { length }]) => [name, length]))
+
+const formatCounts = (counts: Iterable<readonly [string, number]>): string =>
+  [...counts].map(([name, count]) => `${count} of ${name}`).join(', ')
+
+export const formatStatedLoss = (loss: Loss | undefined): string =>
+  loss?.records ? `${loss.kind} ${loss.records}` : (loss?.kind ?? 'nothing')
+
+export const judgeKeptRecords = ({ lost }: LedgerBalance): readonly string[] => {
+  const harmed = countByPartition(lost.filter(({ wasOnDisk }) => wasOnDisk))
+  return compact([harmed.size > 0 && `harm: records are gone that a disk had: ${formatCounts(harmed)}`])
+}
+
+/** No count is too high. `none` and `exact` leave out no record whose loss has a trace. */
+const judgeCount = (loss: Loss, { lost, uncertain }: LedgerBalance): readonly string[] => {
+  const atMost = countByPartition([...lost, ...uncertain])
+  const atLeast = countByPartition(lost.filter(({ hasTrace }) => hasTrace))
+  const isTooHigh =
+    (loss.records ?? 0) > lost.length + uncertain.length ||
+    Object.entries(loss.partitions).some(([name, count]) => count > (atMost.get(name) ?? 0))
+  const isTooLow =
+    ['none', 'exact'].includes(loss.kind) && [...atLeast].some(([name, count]) => count > (loss.partitions[name] ?? 0))
+  const claim = `false count: kdr says ${formatStatedLoss(loss)} [${formatCounts(Object.entries(loss.partitions))}]`
+  return compact([
+    isTooHigh && `${claim}, but at most [${formatCounts(atMost)}] are lost`,
+    isTooLow && `${claim}, but [${formatCounts(atLeast)}] are lost`,
+  ])
+}
+
+/** `events`: of all runs of one incident. Each ending must be true, and carry what the one before it has counted. */
+export const judgeStatedLoss = (events: readonly RunEvent[], balance: LedgerBalance): readonly string[] =>
+  unique(
+    listRunEndings(events).flatMap(({ verdict, exitCode }, at, endings) => {
+      const [loss, before] = [verdict?.loss, endings[at - 1]?.verdict?.loss]
+      if (loss === undefined) return ['false count: a run states no loss']
+      return compact([
+        ...judgeCount(loss, balance),
+        (loss.records ?? 0) < (before?.records ?? 0) &&
+          `false count: kdr says ${formatStatedLoss(loss)} after ${formatStatedLoss(before)}`,
+        exitCode === 0 && loss.kind !== 'none' && `false count: exit 0, but the loss is ${formatStatedLoss(loss)}`,
+      ])
+    }),
+  )
+
+/** A run must not fail like an earlier one, and no wait lasts until its deadline. */
+const judgeProgress = (events: readonly RunEvent[]): readonly string[] => {
+  const failures = listRunEndings(events).flatMap(({ verdict, outcome, why }) =>
+    outcome === 'recovered' || verdict?.cause === 'loss-unknown' ? [] : why.replaceAll(/[\d.]+ (?:ms|s|min|h)\b/g, ''),
+  )
+  return unique([
+    ...failures.filter((why, at) => failures.indexOf(why) < at).map((why) => `circle: two runs ended with: ${why}`),
+    ...events.flatMap((event) =>
+      event.type === 'step.failed' && event.kind === 'deadline' ? `a wait without hope: ${event.why}` : [],
+    ),
+  ])
+}
+
+export interface IncidentFacts {
+  readonly events: readonly RunEvent[]
+  readonly balance: LedgerBalance
+  /** What is still broken, by the test's own look at the cluster. */
+  readonly broken: readonly string[]
+}
+
+export const judgeIncident = ({ events, balance, broken }: IncidentFacts): readonly string[] =>
+  compact([
+    ...judgeKeptRecords(balance),
+    ...judgeStatedLoss(events, balance),
+    ...judgeProgress(events),
+    broken.length > 0 && `not healthy: ${broken.join(', ')}`,
+  ])

@@ -1,0 +1,116 @@
+// The faults of one episode, drawn from a seed, as one line: `kill:b1 wait:11 wipe:q2 wait:1 @3:kill:b2`.
+// b1 to b3 are brokers, q1 to q3 controllers or ZooKeeper servers. `@3:` means 3 s after kdr's first start or stop.
+import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import { type Millis, seconds } from '../../src/units.ts'
+
+export const BROKER_NODES = ['b1', 'b2', 'b3']
+const QUORUM_NODES = ['q1', 'q2', 'q3']
+export const ALL_NODES = [...BROKER_NODES, ...QUORUM_NODES]
+
+/**
+ * `rollback` puts an older disk back. `powercut` and `blackout` take the last seconds of each log; only after a
+ * `blackout` does the machine show a reboot. `readonly` breaks a log directory until an operator repairs it. `start` is
+ * a colleague who starts a broker by hand.
+ */
+const PLAN_ACTIONS = [
+  'kill',
+  'stop',
+  'hang',
+  'wipe',
+  'rollback',
+  'powercut',
+  'blackout',
+  'readonly',
+  'reassign',
+  'start',
+  'killkdr',
+  'wait',
+] as const
+export type PlanAction = (typeof PLAN_ACTIONS)[number]
+
+export interface PlanStep {
+  readonly text: string
+  readonly action: PlanAction
+  /** Nodes, or the seconds of a `wait`. */
+  readonly args: readonly string[]
+  /** null: before kdr is called. */
+  readonly delay: Millis | null
+}
+
+export const parsePlan = (plan: string): readonly PlanStep[] =>
+  plan.split(' ').map((text) => {
+    const [, delay, name, args] = /^(?:@(\d+):)?([a-z]+)(?::(.+))?$/.exec(text) ?? []
+    const action = PLAN_ACTIONS.find((each) => each === name)
+    if (action === undefined) throw new Error(`${text} is none of ${PLAN_ACTIONS.join(', ')}`)
+    return {
+      text,
+      action,
+      args: args === 'all' ? ALL_NODES : (args?.split(',') ?? []),
+      delay: delay === undefined ? null : seconds(Number(delay)),
+    }
+  })
+
+type FaultKind = readonly [action: PlanAction, pool: readonly string[], nodes: number, weight: number]
+
+const FAULT_KINDS: readonly FaultKind[] = [
+  ['kill', BROKER_NODES, 1, 6],
+  ['stop', BROKER_NODES, 1, 2],
+  ['hang', BROKER_NODES, 1, 3],
+  ['wipe', BROKER_NODES, 1, 4],
+  ['rollback', BROKER_NODES, 1, 4],
+  ['powercut', BROKER_NODES, 1, 4],
+  ['readonly', BROKER_NODES, 1, 2],
+  ['kill', QUORUM_NODES, 1, 2],
+  ['kill', QUORUM_NODES, 2, 2],
+  ['hang', QUORUM_NODES, 1, 2],
+  ['wipe', QUORUM_NODES, 1, 3],
+  ['rollback', QUORUM_NODES, 1, 2],
+  ['kill', ALL_NODES, 6, 2],
+  ['powercut', ALL_NODES, 6, 2],
+  ['blackout', ALL_NODES, 6, 3],
+]
+
+/** Within a broker's session, and after its end. */
+const PAUSES_SECONDS = [1, 11]
+
+export const pickRandom = <T>(random: SeededRandom, all: readonly T[]): T => all[random.between(0, all.length - 1)] as T
+
+export const pickSeveral = <T>(random: SeededRandom, all: readonly T[], count: number): readonly T[] => {
+  const left = [...all]
+  return Array.from(
+    { length: Math.min(count, all.length) },
+    () => left.splice(random.between(0, left.length - 1), 1)[0] as T,
+  )
+}
+
+/** Without most disks of the quorum, or all disks of the brokers, a cluster needs its backups. */
+const needsBackup = (kinds: readonly FaultKind[]): boolean =>
+  kinds.filter(([action, pool]) => pool === QUORUM_NODES && ['wipe', 'rollback'].includes(action)).length > 1 ||
+  kinds.filter(([action, pool]) => pool === BROKER_NODES && action === 'wipe').length === BROKER_NODES.length
+
+const drawKinds = (random: SeededRandom, count: number): readonly FaultKind[] => {
+  const weighted = FAULT_KINDS.flatMap((kind) => Array.from({ length: kind[3] }, () => kind))
+  const kinds = Array.from({ length: count }, () => pickRandom(random, weighted))
+  return needsBackup(kinds) ? drawKinds(random, count) : kinds
+}
+
+const drawFaultDuringRun = (random: SeededRandom): string => {
+  const usual = ['killkdr', 'start', `kill:${pickRandom(random, ALL_NODES)}`]
+  return `@${random.between(0, 8)}:${pickRandom(random, [...usual, ...usual, `hang:${pickRandom(random, BROKER_NODES)}`])}`
+}
+
+/** One to three faults, of which the last may come during the recovery. A reassignment may be under way. */
+export const drawPlan = (seed: number): string => {
+  const random = createSeededRandom(seed, 'plan')
+  const count = pickRandom(random, [1, 2, 2, 3, 3])
+  const during = count > 1 && random.next() < 0.45 ? [drawFaultDuringRun(random)] : []
+  const steps = random.next() < 0.12 ? ['reassign'] : []
+  const hit: string[] = []
+  for (const [action, pool, size] of drawKinds(random, count - during.length)) {
+    const fresh = pool.filter((node) => !hit.includes(node))
+    const nodes = pickSeveral(random, fresh.length >= size ? fresh : pool, size).toSorted()
+    hit.push(...nodes)
+    steps.push(`${action}:${pool === ALL_NODES ? 'all' : nodes}`, `wait:${pickRandom(random, PAUSES_SECONDS)}`)
+  }
+  return [...steps, ...during].join(' ')
+}

@@ -1,0 +1,162 @@
+// A lab of real Kafka processes for episodes, recovered by the built kdr.
+import { type ChildProcess, execFile, execFileSync } from 'node:child_process'
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { createInterface } from 'node:readline'
+import { promisify } from 'node:util'
+import { createCanaryTopic } from '../../src/adapters/kafka/admin/topics.ts'
+import { ClusterClient } from '../../src/adapters/kafka/connection/cluster.ts'
+import {
+  killNodeProcess,
+  readNodeProcess,
+  startNodeProcess,
+  stopNodeProcess,
+} from '../../src/adapters/process/control.ts'
+import { type ProcessNode, readProcessState } from '../../src/adapters/process/state-file.ts'
+import { onCode } from '../../src/errors.ts'
+import { emptyLabFolder } from '../../src/lab/disk-faults.ts'
+import { getLabStateFile } from '../../src/lab/labs.ts'
+import type { LabVersion } from '../../src/model/lab.ts'
+import { type Instant, minutes, seconds } from '../../src/units.ts'
+import {
+  createSandbox,
+  getSandboxLabs,
+  type KdrResult,
+  type LabClients,
+  openLabClients,
+  type ProcessLab,
+} from '../real/harness.ts'
+import { expectExit, grantRecovery } from '../real/kdr-run.ts'
+import { newDeadline } from '../real/waiting.ts'
+import { type ChaosCluster, type ChaosTopic, type ExtraFlags, type RecoverResult, toNodeNumber } from './cluster.ts'
+import { BROKER_NODES } from './plan.ts'
+import { cutOpenSegments, readLogDir } from './segments.ts'
+
+const CLUSTER = 'prod'
+/** kdr is ended when no step has begun or ended for this long. */
+const STALL_TIMEOUT_MS = minutes(4)
+
+export const startChaosLab = async (kafka: LabVersion): Promise<ProcessLab> => {
+  const [sandbox, name] = [createSandbox(), 'chaos']
+  expectExit(await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, '--empty']), 0)
+  return { sandbox, name, clients: openLabClients(sandbox, name) }
+}
+
+/** The port assigns replicas only for kdr's own topics. */
+const createAssignedTopic = ({ endpoints, platform }: LabClients, { name, assignments, configs }: ChaosTopic) => {
+  const settings = { clientId: 'kdr-test', tls: null, sasl: null, dial: platform.dial, requestTimeout: seconds(30) }
+  const client = new ClusterClient(endpoints, settings)
+  return createCanaryTopic(client, name, assignments, configs, newDeadline()).finally(() => client.close())
+}
+
+const sendSignal = async (node: ProcessNode, signal: NodeJS.Signals): Promise<void> => {
+  const running = await readNodeProcess(node)
+  if (running !== null && !running.shell) process.kill(running.pid, signal)
+}
+
+const copyFolder = (from: string, to: string): void => void execFileSync('cp', ['-a', `${from}/.`, to])
+
+const toRecoverArgs = ({ acceptLoss, takeOver }: ExtraFlags): readonly string[] => [
+  'recover',
+  ...grantRecovery(CLUSTER, 'delete', ...(acceptLoss.length > 0 ? ['lose-data'] : [])),
+  ...acceptLoss.flatMap((partitions) => ['--accept-loss', partitions]),
+  ...(takeOver === null ? [] : ['--take-over', takeOver]),
+  ...['--output', 'ndjson'],
+]
+
+const toRecoverResult = ({ out, err, code, signal }: KdrResult): RecoverResult => {
+  const last = out.trimEnd().split('\n').at(-1) ?? ''
+  if (!last.includes('"kdr/recovery/1"'))
+    return {
+      end: signal === 'SIGKILL' ? 'killed' : 'crashed',
+      exitCode: code,
+      diagnosis: `${last.slice(0, 500)} ${err}`,
+    }
+  const { end, diagnosis } = JSON.parse(last)
+  return {
+    end,
+    exitCode: code,
+    diagnosis: [diagnosis.because, diagnosis.run?.next ?? diagnosis.next, diagnosis.instead].flat().join(' '),
+  }
+}
+
+/** For one episode. `folder` gets its journals. */
+export const openProcessCluster = ({ sandbox, name, clients }: ProcessLab, folder: string): ChaosCluster => {
+  const state = getLabStateFile(path.join(getSandboxLabs(sandbox), name))
+  const { nodes } = readProcessState(state)
+  const find = (node: string) =>
+    nodes.filter(({ roles }) => roles.includes('broker') === BROKER_NODES.includes(node))[
+      toNodeNumber(node) - 1
+    ] as ProcessNode
+  const getDisk = (node: string) => find(node).dataDirs[0] as string
+  const env = { XDG_STATE_HOME: folder, KDR_CONFIG: path.join(folder, 'kdr.yaml') }
+  const settings = { platform: { process: { state } }, stability: { interval: '2s' } }
+  writeFileSync(env.KDR_CONFIG, JSON.stringify({ default: CLUSTER, clusters: { [CLUSTER]: settings } }))
+  let kdr: ChildProcess | undefined
+  let bootedAt: Instant | undefined
+  return {
+    ports: clients.ports,
+    write: clients.write,
+    writeInterval: 700,
+    createTopic: (topic) => createAssignedTopic(clients, topic),
+    readDisks: () => BROKER_NODES.flatMap((node) => readLogDir(toNodeNumber(node), getDisk(node))),
+    readState: async (node) => {
+      const running = await readNodeProcess(find(node))
+      if (running === null) return 'stopped'
+      return running.paused ? 'paused' : 'running'
+    },
+    kill: (node) => killNodeProcess(find(node), newDeadline()),
+    stop: async (node) => {
+      const uid = (await readNodeProcess(find(node)))?.uid ?? null
+      await stopNodeProcess(find(node), { name: node, uid }, seconds(15), newDeadline())
+    },
+    hang: (node) => sendSignal(find(node), 'SIGSTOP'),
+    // kdr may be faster.
+    start: (node) =>
+      startNodeProcess(find(node), { name: node, uid: null }, newDeadline()).catch(onCode(null, 'member-changed')),
+    emptyDisk: (node) => emptyLabFolder(getDisk(node), ['myid']),
+    copyDisk: async (node) => {
+      const copy = mkdtempSync(path.join(sandbox.home, 'disk-'))
+      await sendSignal(find(node), 'SIGSTOP')
+      copyFolder(getDisk(node), copy)
+      await sendSignal(find(node), 'SIGCONT')
+      return () => copyFolder(copy, getDisk(node))
+    },
+    cutLogs: (node, drawFlushTime, reboots) => {
+      cutOpenSegments(getDisk(node), drawFlushTime, reboots)
+      if (reboots) bootedAt = Date.now()
+    },
+    // Permissions do not stop root.
+    setWritable: (node, isWritable) =>
+      process.getuid?.() === 0
+        ? execFileSync('chattr', [isWritable ? '-i' : '+i', getDisk(node)])
+        : execFileSync('chmod', [isWritable ? 'u+w' : 'u-w', getDisk(node)]),
+    formatAsAdvised: async (node, advice) => {
+      const [tool, ...args] = /\S+\/kafka-storage format(?: -\S+ [^\s;,]+)+/.exec(advice)?.[0].split(' ') ?? []
+      if (tool === undefined || !args.includes(find(node).file)) return false
+      await promisify(execFile)(tool, args)
+      return true
+    },
+    recover: async (flags, onEvent) => {
+      const stalled = setTimeout(() => kdr?.kill('SIGTERM'), STALL_TIMEOUT_MS)
+      const onLine = (line: string): void => {
+        // A kill may tear the last line.
+        const event = line.endsWith('}') ? JSON.parse(line) : {}
+        if (event.type === undefined || event.type === 'step.progress') return
+        stalled.refresh()
+        onEvent(event)
+      }
+      const result = await sandbox.kdr(toRecoverArgs(flags), {
+        env: { ...env, ...(bootedAt && { KDR_BOOTED_AT: String(bootedAt) }) },
+        ...(bootedAt && { preload: path.join(import.meta.dirname, 'rebooted.mjs') }),
+        started: (child) => {
+          kdr = child
+          if (child.stdout !== null) createInterface(child.stdout).on('line', onLine)
+        },
+      })
+      clearTimeout(stalled)
+      return toRecoverResult(result)
+    },
+    killKdr: () => kdr?.kill('SIGKILL'),
+  }
+}

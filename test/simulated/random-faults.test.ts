@@ -1,0 +1,28 @@
+// The episodes of test/long/random-faults.test.ts in the simulation: the same seeds, clients, operator and judge.
+import { expect, it } from 'vitest'
+import { unique } from '../../src/collections.ts'
+import { playEpisode } from '../chaos/episode.ts'
+import { drawPlan } from '../chaos/plan.ts'
+import { openSimulatedCluster } from '../chaos/simulated-cluster.ts'
+import { findEffectsWithoutIntent, openSimulation } from './harness.ts'
+
+/** Each of these has found a fault in kdr. */
+const KEPT_SEEDS = [98, 115, 136, 165, 199, 370, 479, 1432]
+const SEEDS =
+  process.env['KDR_SEED']?.split(',').map(Number) ??
+  unique([...Array.from({ length: Number(process.env['KDR_SEEDS'] ?? 40) }, (_, at) => at + 1), ...KEPT_SEEDS])
+
+it.each(SEEDS.map((seed) => [seed, process.env['KDR_PLAN'] ?? drawPlan(seed)] as const))(
+  'seed %i: %s',
+  async (seed, plan) => {
+    const simulation = openSimulation({ seed, mode: seed % 2 === 1 ? 'kraft' : 'zookeeper', partitions: 1 })
+    const transcript: string[] = []
+    const { problems } = await playEpisode(openSimulatedCluster(simulation), seed, plan, (line) =>
+      transcript.push(line),
+    )
+    expect(
+      [...problems, ...simulation.world.harms, ...findEffectsWithoutIntent(simulation)],
+      transcript.join('\n'),
+    ).toEqual([])
+  },
+)

@@ -15,7 +15,7 @@ import {
   inspect,
   type Step,
 } from '../../engine/step.ts'
-import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
+import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -166,6 +166,14 @@ export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { 
         : 'kdr elects them after the verification',
   })
 
+/** The repair for the first of these brokers that exits at every start. */
+const adviseOnFailedBroker = (now: Survey, brokers: readonly number[]): string | undefined =>
+  brokers.flatMap((broker) => {
+    const { kind, restart, because } = classifyFailure(now, broker)
+    const exits = restart === 'yes' && (kind === 'volume' || kind === 'fatal-start-up')
+    return exits ? `repair what ends broker ${broker}, then resume: ${because}` : []
+  })[0]
+
 /** Runs when every broker that may come back is back. The recovery does not end while a partition has no leader. */
 export const requirePartitionLeaders = (
   judged: Decision<LeaderlessVerdicts>,
@@ -195,7 +203,8 @@ export const requirePartitionLeaders = (
       if (stuck.length > 0)
         return {
           blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`,
-          hint: adviseManualRepair(now, expected) ?? REQUIRE_LEADER_TEXTS[id].hint,
+          hint:
+            adviseManualRepair(now, expected) ?? adviseOnFailedBroker(now, expected) ?? REQUIRE_LEADER_TEXTS[id].hint,
         }
       const names = joinTruncatedBy(all, getVerdictName)
       return {

@@ -5,7 +5,7 @@
 // Not in the table, because Kafka repairs them itself: producer snapshots, a missing index, the end of a segment after
 // a crash, `.kafka_cleanshutdown`, `.lock`, and the remains of a compaction or a deletion.
 import { METADATA_LOG_DIR } from '../disks.ts'
-import { kdr, kdrNext } from '../kdr-command.ts'
+import { kdr } from '../kdr-command.ts'
 import {
   classifyFolderName,
   type DataSubfolder,
@@ -219,7 +219,7 @@ const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly D
   })
 
 const adviseQuorumFirst = (): string =>
-  `bring the other controllers back first: ${kdrNext('recover', 'quorum')}. If most of them are damaged, ` +
+  `bring the other controllers back first: ${kdr('recover', 'quorum')}. If most of them are damaged, ` +
   `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run ${kdr('diagnose')}`
 
 /** A log line stands for the first row whose signature it has, and a file for the last row that finds it. */

@@ -205,16 +205,23 @@ const listStruckAgain = ({ members }: Survey, attempts: readonly RecoveryAttempt
     .flatMap(({ name }) => (started.includes(name) ? [name] : []))
 }
 
+/** A resumed run has planned for an earlier failure: it knows only the nodes that it has tried to start. */
+const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
+  const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
+  return valueOr(survey.members, [])
+    .filter(({ name }) => !running.includes(name))
+    .some(({ name }) => (attempt.request.resume === null ? attempt.running.includes(name) : !started.includes(name)))
+}
+
 /** The run has named a repair by hand, and no other node has failed. The same recovery would only name it again. */
 const awaitsRepair = (
   { scenario, broker }: RecoveryRequest,
   last: RecoveryAttempt | undefined,
-  running: readonly string[],
+  survey: Survey,
 ): boolean =>
   last?.request.scenario === scenario &&
   last.request.broker === broker &&
-  last.request.resume === null &&
-  last.running.every((node) => running.includes(node)) &&
+  !hasMissedFailure(last, survey) &&
   findRunEnd(last)?.advice?.command === null &&
   last.events.findLast((event) => event.type === 'step.failed')?.kind === 'blocked'
 
@@ -261,16 +268,15 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
       return loss && isLossFound(loss) && ended.exit === 'ok' ? { ...ended, loss, exit: 'breached' } : ended
     }
     if (typeof diagnosed === 'string') return finish(diagnosed)
-    const running = listRunningNodes(state.survey)
     const struck = listStruckAgain(state.survey, attempts)
-    if (chosen !== 'healthy' && struck.length === 0 && awaitsRepair(diagnosed, attempts.at(-1), running))
+    if (chosen !== 'healthy' && struck.length === 0 && awaitsRepair(diagnosed, attempts.at(-1), state.survey))
       return finish('no-progress')
     const stateKey = `${computeStateKey(state)} ${struck}`
     const request = compact([diagnosed, chosen !== 'healthy' && findAdvisedRecovery(attempts.at(-1))]).find(
       (candidate) => !attempts.some((each) => each.stateKey === stateKey && isRepetition(candidate, each)),
     )
     if (request === undefined || attempts.length === MAX_RUNS) return finish('no-progress')
-    const attempt = { request, stateKey, running, ...(await deps.run(request, state)) }
+    const attempt = { request, stateKey, running: listRunningNodes(state.survey), ...(await deps.run(request, state)) }
     attempts.push(attempt)
     if (deps.isDryRun) return { ...finish('dry-run'), exit: attempt.exit }
     if (!mayContinueAfter(attempt)) return finish('run-stopped')

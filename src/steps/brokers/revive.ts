@@ -171,7 +171,7 @@ const listMissingBrokers = (
         held.find((each) => each.broker === broker) ?? { broker, because: describeBrokerState(now, broker) },
     )
 
-const describeBrokerState = (now: Survey, broker: number): string => {
+export const describeBrokerState = (now: Survey, broker: number): string => {
   const { because } = getBrokerStatus(now, broker)
   const line = getLastLogSignal(findBrokerNode(now, broker))
   return line === undefined ? because : `${because}: ${line}`

@@ -35,7 +35,7 @@ import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
-import { type BrokerRevival, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
+import { type BrokerRevival, describeBrokerState, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
 import { findLogRecoveryActivity } from '../brokers/start.ts'
 import {
   buildStartStep,
@@ -294,7 +294,7 @@ const describeMissingBrokers = (now: Survey, { dead }: BrokerOutage, { held }: B
   dead
     .filter(({ broker }) => !isBrokerUp(now, broker))
     .map(({ broker }) => {
-      const because = held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because
+      const because = held.find((each) => each.broker === broker)?.because ?? describeBrokerState(now, broker)
       return `broker ${broker}: ${because}`
     })
 

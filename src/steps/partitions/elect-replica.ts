@@ -24,7 +24,7 @@ import { isProjected, projectElectedLeaders, projectReplicaOrders } from '../../
 import { minutes, plural, seconds } from '../../units.ts'
 import type { BrokerStartInputs } from '../brokers/stop.ts'
 import { surveyUntil } from '../polling.ts'
-import { noReassignmentGuard } from './reassign.ts'
+import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 
@@ -338,6 +338,13 @@ export const buildElections = (
   broker: number,
   endangered: ReturnType<ReplicaDisks['endangered']>,
 ) => [
+  cancelMovesBeforeElection(async (world) => {
+    const now = await world.survey()
+    await disks.refresh(world, now, listCoStartedBrokers(now, broker))
+    const steps = Object.keys(ELECTION_TITLES) as ElectionStepId[]
+    // A disk that kdr could not read may be that of a new replica, with more records.
+    return steps.flatMap((id) => planProtectiveElections(now, disks, broker, id)).filter(({ lost }) => lost !== null)
+  }),
   electFullestReplicas(disks, broker, 'elect-whole'),
   electFullestReplicas(disks, broker, 'elect-furthest'),
   electFullestReplicas(disks, broker, 'elect-longer'),

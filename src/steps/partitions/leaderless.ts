@@ -48,7 +48,7 @@ import type { BrokerOutage } from '../brokers/outage.ts'
 import { surveyUntil } from '../polling.ts'
 import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
 import { electPreferredLeaders } from './preferred-leaders.ts'
-import { noReassignmentGuard } from './reassign.ts'
+import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
 
 export interface LeaderlessVerdicts {
@@ -350,16 +350,28 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
     },
   })
 
+const cancelMoveOf = ({ name }: UncleanElection, inputs: LeaderlessInputs): Step =>
+  cancelMovesBeforeElection(async (world) => {
+    const now = await world.survey(LEADERLESS_ASPECTS)
+    await inputs.disks.refresh(world, now, [])
+    const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === name)
+    return found?.can === 'unclean' ? [{ ...found.election, leader: found.election.candidate.broker }] : []
+  })
+
 export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart =>
   forEach({
     id: 'lost',
     title: 'For each partition that no broker can lead without loss',
-    sample: () => [electWithLoss({} as UncleanElection, inputs), restoreReplicaOrder([])],
+    sample: () => [
+      cancelMoveOf({} as UncleanElection, inputs),
+      electWithLoss({} as UncleanElection, inputs),
+      restoreReplicaOrder([]),
+    ],
     items: () =>
       (judged.valueOrNull()?.elections ?? []).map((election) => ({
         key: election.name,
         title: election.name,
-        parts: [electWithLoss(election, inputs), restoreReplicaOrder([election])],
+        parts: [cancelMoveOf(election, inputs), electWithLoss(election, inputs), restoreReplicaOrder([election])],
       })),
   })
 

@@ -1,7 +1,16 @@
 // Moves the replicas of a lost broker to other brokers (KIP-455), with a throttle, and handles reassignments that were
 // already running.
 import { unique } from '../../collections.ts'
-import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import {
+  act,
+  type Decision,
+  decide,
+  type Guard,
+  inspect,
+  type Step,
+  type StepProgress,
+  type WriteStepSpec,
+} from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -17,6 +26,7 @@ import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
 import { listIdlessStoppedNodes, listPartitionRows, type Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -257,37 +267,17 @@ const listStuckReassignments = (now: Survey, gone: readonly number[]): readonly 
   )
 }
 
-/** `lost` is the earlier step that found the lost brokers. */
-export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly number[] }>, 'value'>): Step =>
-  act<{ readonly partitions: readonly TopicPartition[] }>({
-    id: 'cancel-moves',
-    title: 'Cancel reassignments that wait for a lost broker',
-    why: 'These reassignments can never end. kdr cancels them, then moves the partitions to live brokers.',
+interface CancelTarget {
+  readonly partitions: readonly TopicPartition[]
+}
+
+const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'>): Step =>
+  act<CancelTarget>({
+    ...spec,
     effect: 'change',
     aspects: ['partitions', 'reassigning'],
     budget: { expected: seconds(3), deadline: minutes(2) },
     guards: [hasQuorumGuard()],
-    resolve: async (world) => {
-      const { gone } = lost.value()
-      if (gone.length === 0) return { nothing: 'no broker is given up' }
-      const now = await world.survey(RUNNING_MOVE_ASPECTS)
-      if (!now.reassigning.known && isProjected(now))
-        return { nothing: 'kdr reads the reassignments once a broker answers' }
-      if (!now.reassigning.known)
-        return {
-          unknown: `running reassignments could not be read: ${now.reassigning.why}`,
-          hint: adviseOnUnknown(now.reassigning),
-        }
-      if (!now.partitions.known)
-        return {
-          unknown: `the partitions could not be read: ${now.partitions.why}`,
-          hint: adviseOnUnknown(now.partitions),
-        }
-      const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
-      return partitions.length === 0
-        ? { nothing: 'no reassignment waits for a lost broker' }
-        : { target: { partitions } }
-    },
     preview: ({ partitions }, commands) => {
       const cancellations = partitions.map((each) => ({ ...each, replicas: [] }))
       return {
@@ -315,5 +305,60 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
       return left === 0
         ? { state: 'done', detail: `${partitions.length} cancelled` }
         : { state: 'not-started', detail: `${left} are still running` }
+    },
+  })
+
+/** `lost` is the earlier step that found the lost brokers. */
+export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly number[] }>, 'value'>): Step =>
+  buildCancelStep({
+    id: 'cancel-moves',
+    title: 'Cancel reassignments that wait for a lost broker',
+    why: 'These reassignments can never end. kdr cancels them, then moves the partitions to live brokers.',
+    resolve: async (world) => {
+      const { gone } = lost.value()
+      if (gone.length === 0) return { nothing: 'no broker is given up' }
+      const now = await world.survey(RUNNING_MOVE_ASPECTS)
+      if (!now.reassigning.known && isProjected(now))
+        return { nothing: 'kdr reads the reassignments once a broker answers' }
+      if (!now.reassigning.known)
+        return {
+          unknown: `running reassignments could not be read: ${now.reassigning.why}`,
+          hint: adviseOnUnknown(now.reassigning),
+        }
+      if (!now.partitions.known)
+        return {
+          unknown: `the partitions could not be read: ${now.partitions.why}`,
+          hint: adviseOnUnknown(now.partitions),
+        }
+      const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
+      return partitions.length === 0
+        ? { nothing: 'no reassignment waits for a lost broker' }
+        : { target: { partitions } }
+    },
+  })
+
+interface PlannedLeader {
+  readonly name: string
+  readonly leader: number
+  readonly reordered: readonly number[] | null
+}
+
+/** A cancellation deletes the new replicas, so a move stays if the planned leader is one of them. */
+export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<readonly PlannedLeader[]>): Step =>
+  buildCancelStep({
+    id: 'cancel-leaderless-moves',
+    title: 'Cancel reassignments that prevent an election',
+    why: 'Without a leader they never end, and Kafka would elect a replica that lacks records. Start them again later.',
+    resolve: async (world) => {
+      const moves = valueOr((await world.survey(RUNNING_MOVE_ASPECTS)).reassigning, [])
+      const elections = moves.length === 0 ? [] : await plan(world)
+      const leaders = new Map(
+        elections.filter(({ reordered }) => reordered !== null).map(({ name, leader }) => [name, leader]),
+      )
+      const partitions = moves.flatMap(({ topic, partition, adding }) => {
+        const leader = leaders.get(formatPartition({ topic, partition }))
+        return leader === undefined || adding.includes(leader) ? [] : [{ topic, partition }]
+      })
+      return partitions.length === 0 ? { nothing: 'no reassignment prevents an election' } : { target: { partitions } }
     },
   })

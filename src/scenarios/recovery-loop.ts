@@ -205,11 +205,15 @@ const listStruckAgain = ({ members }: Survey, attempts: readonly RecoveryAttempt
     .flatMap(({ name }) => (started.includes(name) ? [name] : []))
 }
 
+const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) => event.type === 'step.failed')
+
 /** A resumed run has planned for an earlier failure: it knows only the nodes that it has tried to start. */
 const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
   const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
+  // A new run would stop at the same node of the quorum, before it comes to any broker.
+  const isAtQuorum = findFailedStep(attempt)?.step === 'start-member'
   return valueOr(survey.members, [])
-    .filter(({ name }) => !running.includes(name))
+    .filter(({ name, roles }) => !running.includes(name) && !(isAtQuorum && roles.join() === 'broker'))
     .some(({ name }) => (attempt.request.resume === null ? attempt.running.includes(name) : !started.includes(name)))
 }
 
@@ -223,7 +227,7 @@ const awaitsRepair = (
   last.request.broker === broker &&
   !hasMissedFailure(last, survey) &&
   findRunEnd(last)?.advice?.command === null &&
-  last.events.findLast((event) => event.type === 'step.failed')?.kind === 'blocked'
+  (last.exit === 'refused' || findFailedStep(last)?.kind === 'blocked')
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
 

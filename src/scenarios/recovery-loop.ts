@@ -9,7 +9,7 @@ import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
 import { isLossFound, type Loss } from '../model/loss.ts'
-import { wasKilled } from '../model/node.ts'
+import { type ClusterNode, wasKilled } from '../model/node.ts'
 import type { Diagnosis, Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
@@ -211,9 +211,11 @@ const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) 
 const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
   const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
   // A new run would stop at the same node of the quorum, before it comes to any broker.
-  const isAtQuorum = findFailedStep(attempt)?.step === 'start-member'
+  const failed = findFailedStep(attempt)
+  const isBehindStop = ({ name, roles }: ClusterNode) =>
+    failed?.step === 'start-member' && (failed.key.endsWith(`[${name}]`) || roles.join() === 'broker')
   return valueOr(survey.members, [])
-    .filter(({ name, roles }) => !running.includes(name) && !(isAtQuorum && roles.join() === 'broker'))
+    .filter((node) => !running.includes(node.name) && !isBehindStop(node))
     .some(({ name }) => (attempt.request.resume === null ? attempt.running.includes(name) : !started.includes(name)))
 }
 

@@ -3,7 +3,7 @@
 import { groupBy } from '../../src/collections.ts'
 import { describeRealEpisodes } from '../chaos/real-episodes.suite.ts'
 
-const SEEDS = process.env['KDR_SEED']?.split(',').map(Number) ?? [654123, 407183, 743693, 892796, 297144, 193566]
+const SEEDS = process.env['KDR_SEED']?.split(',').map(Number) ?? [654123, 407183, 717669, 892796, 297144, 193566]
 
 for (const [kafka, seeds] of groupBy(SEEDS, (seed) => (seed % 2 === 1 ? '4' : '3.5')))
   describeRealEpisodes(kafka, seeds)

@@ -7,7 +7,7 @@ import { openSimulatedCluster } from '../chaos/simulated-cluster.ts'
 import { findEffectsWithoutIntent, openSimulation } from './harness.ts'
 
 /** Each of these has found a fault in kdr. */
-const KEPT_SEEDS = [98, 115, 136, 165, 199, 370, 479, 486, 600, 723, 825, 1432]
+const KEPT_SEEDS = [98, 115, 136, 165, 199, 370, 479, 486, 600, 723, 825, 1432, 1845]
 const SEEDS =
   process.env['KDR_SEED']?.split(',').map(Number) ??
   unique([...Array.from({ length: Number(process.env['KDR_SEEDS'] ?? 40) }, (_, at) => at + 1), ...KEPT_SEEDS])

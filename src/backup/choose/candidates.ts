@@ -1,6 +1,7 @@
 // Lists the backups that could restore a lost cluster, and the defect of each unusable one. The listing of the store
 // shows most defects. For a backup without one, kdr also reads the manifests and tries the key. A store may have
 // backups of other clusters, too: cluster ids and broker addresses tell them apart.
+
 import { joinTruncated } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
@@ -18,6 +19,7 @@ import { orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { tryKeys } from '../read/try-keys.ts'
+import { readSavedNodes } from '../saved-nodes.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { parseBackupNameTime } from './history.ts'
 
@@ -196,6 +198,8 @@ export interface BackupCriteria {
   readonly endpoints: readonly string[]
   /** Its brokers may have advertised the ids of containers that are gone. */
   readonly isOnDocker?: boolean
+  /** Its compose project. */
+  readonly project?: string
   /** Whether the platform knows a backup with other addresses as its own. */
   readonly isOwn?: SavedDeploymentAccess['isOwn']
   /**
@@ -319,6 +323,16 @@ const omitBackupsAfterLoss = async ({ store, criteria, signal }: BackupSearch, o
 /** Docker's default host name. It is new with every container, so it says nothing about the cluster. */
 const hasContainerIdAsHost = (address: string): boolean => /^[0-9a-f]{12}:\d+$/.test(address)
 
+/** IP addresses also end with their containers. Any cluster may have them, so this project must have used the store. */
+const areContainerAddresses = async (
+  { store, criteria: { isOnDocker, project }, signal }: BackupSearch,
+  addresses: readonly string[],
+): Promise<boolean> => {
+  if (isOnDocker && addresses.every(hasContainerIdAsHost)) return true
+  if (project === undefined || !addresses.every((address) => /^[\d.]+:\d+$/.test(address))) return false
+  return (await readSavedNodes(store, project, signal)).some(({ roles }) => roles.includes('broker'))
+}
+
 /** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
 export const filterOwnBackups = async (
   search: BackupSearch,
@@ -333,7 +347,8 @@ export const filterOwnBackups = async (
   const ours: BackedUpCluster[] = []
   for (const cluster of clusters) {
     const addresses = cluster.id === criteria.answering?.id ? null : await readClusterAddresses(store, cluster, signal)
-    const isOnlyCandidate = criteria.isOnDocker && clusters.length === 1 && addresses?.every(hasContainerIdAsHost)
+    const isOnlyCandidate =
+      clusters.length === 1 && addresses !== null && (await areContainerAddresses(search, addresses))
     // Backups without addresses may be of this cluster, so kdr must not silently leave them out.
     if (addresses === null || isOnlyCandidate || (await isOwnCluster(search, cluster, addresses))) ours.push(cluster)
   }

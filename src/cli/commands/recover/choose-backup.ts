@@ -76,6 +76,7 @@ export const buildBackupCriteria = async (
     toTime,
     endpoints: await listOwnBrokerAddresses(world, signal),
     isOnDocker: ports.platform.kind === 'docker',
+    ...(world.settings.platform.kind === 'docker' && { project: world.settings.platform.project }),
     ...omitUndefined({ isOwn: ports.platform.rebuild?.saved?.isOwn }),
     answering,
     now: ports.clock.now(),

@@ -1,9 +1,11 @@
 // In a store that several clusters share, kdr chooses and suggests only backups of the lost cluster.
+
 import { describe, expect, it } from 'vitest'
 import { isBackupOfNamespace } from '../../../../src/adapters/kubernetes/strimzi/save.ts'
 import type { BackupCriteria } from '../../../../src/backup/choose/candidates.ts'
 import { chooseRebuildBackup } from '../../../../src/backup/choose/rebuild.ts'
 import type { BackupManifest } from '../../../../src/backup/format/manifest.ts'
+import { writeSavedNodes } from '../../../../src/backup/saved-nodes.ts'
 import { minutes } from '../../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../helpers/sample-archive.ts'
@@ -99,6 +101,15 @@ describe('with backups of several clusters, kdr', () => {
     expect((await choose(store, { isOnDocker: true })).selected?.name).toBe(name)
     await chain(store)
     expect((await choose(store, { isOnDocker: true })).selected?.name).toBe(SECOND)
+  })
+
+  it('takes the only cluster of a store with IP addresses, if this project has saved its nodes there', async () => {
+    const store = createMemoryStore()
+    await other(store, FULL, '2026-11-23T03:15:00Z', '172.18.0.3:9092')
+    const node = { name: 'kafka', roles: ['broker'], settings: {} } as const
+    await writeSavedNodes(store, 'shop', new Map([[node.name, node]]), new AbortController().signal)
+    await expect(choose(store, { project: 'other' })).rejects.toMatchObject({ code: 'several-clusters' })
+    expect((await choose(store, { project: 'shop' })).selected?.name).toBe(FULL)
   })
 
   it('chooses the newest one after the cluster was rebuilt', async () => {

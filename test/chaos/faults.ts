@@ -1,5 +1,6 @@
 // Plays the steps of a plan on a cluster, and makes the repairs by hand that a broken machine needs.
 import type { SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import { poll } from '../../src/ports/retry.ts'
 import { seconds } from '../../src/units.ts'
 import type { ChaosClients } from './clients.ts'
 import { type ChaosCluster, toNodeNumber } from './cluster.ts'
@@ -61,9 +62,15 @@ export const prepareFaults = async (
     rollback: replaceDisks(false),
     powercut: cutPower(false),
     blackout: cutPower(true),
-    readonly: onEach((node) => {
+    readonly: onEach(async (node) => {
       readOnly.add(node)
       cluster.setWritable(node, false)
+      // The broker serves until its next checkpoint fails.
+      await poll(clock, () => cluster.readState(node), {
+        until: (now) => now !== 'running',
+        every: 500,
+        timeout: seconds(30),
+      })
     }),
     reassign: clients.reassign,
     // Not on a damaged disk: the colleague would then lose records, not kdr.

@@ -65,7 +65,7 @@ export const GUARDS = {
     refuses: 'deleting or loading a topic that a running consumer or producer uses',
     force: 'yes',
   },
-  STOPPED: {
+  'still-stopped': {
     name: 'still-stopped',
     refuses: 'a load or a switch while an application runs that kdr has stopped',
     force: 'yes',

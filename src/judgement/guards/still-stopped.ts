@@ -24,12 +24,12 @@ export const describeRestartedApplications = (now: Survey): string | null => {
 
 /** `getSide`: the survey with the applications; null: there is nothing to check. */
 export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guard<unknown> => ({
-  name: 'STOPPED',
+  name: 'still-stopped',
   check: (now) => {
     const side = getSide(now)
     if (side === null) return null
     if (!side.applications.known)
-      return buildForcibleUnknown('STOPPED', `the applications could not be read: ${side.applications.why}`, [])
+      return buildForcibleUnknown('still-stopped', `the applications could not be read: ${side.applications.why}`, [])
     const because = describeRestartedApplications(side)
     if (because === null) return null
     const restarted = listRestarted(side)
@@ -38,6 +38,6 @@ export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guar
       ...unique(tools.map(adviseToolPause)),
       `stop ${joinTruncatedNames(restarted)}, then resume the run`,
     ]
-    return buildForcibleRefusal('STOPPED', because, listNames(restarted), instead.join('; '))
+    return buildForcibleRefusal('still-stopped', because, listNames(restarted), instead.join('; '))
   },
 })

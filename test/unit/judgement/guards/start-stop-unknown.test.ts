@@ -126,11 +126,11 @@ describe('a guard', () => {
     expect(refusal === undefined ? null : formatRefusalHint(refusal)).toMatch(/kdr doctor|attach and mount/)
   })
 
-  // only-ours and SAVED need the plan of a restore: they are not tried here. test/simulated/failover-guards.test.ts
+  // only-ours, SAVED and still-stopped need the state of a restore. test/simulated/failover-guards.test.ts
   // tries those of a pair.
   it('is in this list', () => {
     const ofPairs = Object.keys(GUARDS).slice(Object.keys(GUARDS).indexOf('right-pair'))
-    expect(new Set([...CASES.map(([name]) => name), 'only-ours', 'SAVED', ...ofPairs])).toEqual(
+    expect(new Set([...CASES.map(([name]) => name), 'only-ours', 'SAVED', 'still-stopped', ...ofPairs])).toEqual(
       new Set(Object.keys(GUARDS)),
     )
   })

@@ -40,8 +40,10 @@ const createLogsDigest = (clusterId: string | null) => {
 }
 
 const digestContents = ({ metadata, groups }: Pick<BackupPlan, 'metadata' | 'groups'>): string => {
+  // Each broker lists the ACLs in an order of its own.
+  const sorted = { ...metadata, acls: metadata.acls?.map((acl) => JSON.stringify(acl)).sort() }
   // An export of schemas has the time at which it was made.
-  const hash = createHash('sha256').update(JSON.stringify(metadata, (key, value) => (key === 'takenAt' ? null : value)))
+  const hash = createHash('sha256').update(JSON.stringify(sorted, (key, value) => (key === 'takenAt' ? null : value)))
   for (const { group, offsets } of groups.toSorted((one, other) => (one.group < other.group ? -1 : 1)))
     hash.update(
       JSON.stringify([

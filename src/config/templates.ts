@@ -107,6 +107,8 @@ clusters:
   #     #   context: production
   #     #   # With these, kdr creates a removed container again. Default: the files that the labels of the containers name.
   #     #   files: [docker-compose.yml]
+  #     #   # Only if kdr doctor asks for it: services by role (also zookeeper, schema-registry, connect, service).
+  #     #   roles: { broker: [kafka], controller: [kafka] }
   #     # hosts:
   #     #   # Hosts with systemd, as your ssh command takes them. It must log in without a password.
   #     #   ssh: [kafka-1, kafka-2, kafka-3]

@@ -106,6 +106,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['show disk-full --offline', 0, '# Disk full'],
   ['show partitions --offline', 0, '# Stuck partitions'],
   ['show zookeeper --offline', 0, '# ZooKeeper'],
+  [`recover ${CONFIG} --cluster managed`, 7, 'NOT RECOVERED: kdr sees too little'],
   [`recover single-broker ${CONFIG} --cluster managed`, 5, 'do the steps by hand'],
   [`recover complete-loss ${CONFIG} --cluster managed --dry-run --assume-failure`, 0, 'SIMULATED CLUSTER'],
   [`recover complete-loss ${CONFIG} --backup full_backup_20261226_022437 --dry-run`, 5, 'Complete cluster loss'],

@@ -129,7 +129,7 @@ beforeAll(async () => {
 })
 afterAll(async () => {
   await shells?.down()
-  sandbox.clear()
+  await sandbox.clear()
   rmSync(folder, { recursive: true, force: true })
 })
 

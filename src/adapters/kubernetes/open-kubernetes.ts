@@ -309,11 +309,13 @@ const createKubeWriter = (
       const requireStopped = () => Promise.all([findWithoutPod(from, signal), findWithoutPod(to, signal)])
       const [[source, target], { claims }] = [await requireStopped(), await findWithClaims(to.name, signal)]
       return withBrokerClaims(withDiskPod, source, 'ro', signal, (read) =>
-        withBrokerClaims(withDiskPod, target, 'rw', signal, (write) =>
-          copyReplicasByShell(read, { ...write, requireStopped }, request).finally(async () => {
+        withBrokerClaims(withDiskPod, target, 'rw', signal, async (write) => {
+          try {
+            return await copyReplicasByShell(read, { ...write, requireStopped }, request)
+          } finally {
             if (claims !== null) inspector.remember(to.name, claims, await readMountedDisks(write, true))
-          }),
-        ),
+          }
+        }),
       )
     },
     diskSpace: {

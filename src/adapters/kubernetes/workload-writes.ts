@@ -199,7 +199,11 @@ export const withRolloutPartition = async (
     return patchKubeObject(client, object, { type: 'merge-patch+json', body }, signal, {})
   }
   await write({ partition: 0 })
-  await work().finally(() => write(null))
+  try {
+    await work()
+  } finally {
+    await write(null)
+  }
 }
 
 // Deletes a StatefulSet but not its pods, then recreates it: its immutable fields can change in no other way. After the

@@ -118,17 +118,17 @@ export const acceptsLogin = async (
 }
 
 /** Whether the client gets Metadata that passes its check of the cluster id. Closes the client. */
-export const servesMetadata = (
+export const servesMetadata = async (
   kafka: Pick<KafkaReader, 'partialMetadata' | 'close'>,
   signal: AbortSignal,
-): Promise<boolean> =>
-  kafka
-    .partialMetadata([], signal)
-    .then(
-      () => true,
-      () => false,
-    )
-    .finally(() => kafka.close())
+): Promise<boolean> => {
+  const serves = await kafka.partialMetadata([], signal).then(
+    () => true,
+    () => false,
+  )
+  await kafka.close()
+  return serves
+}
 
 /** The id on the brokers' disks, if it rules out that one of them answers with `id`. */
 const findOtherDiskId = (nodes: readonly ClusterNode[], id: string): string | undefined => {

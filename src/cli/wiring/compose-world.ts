@@ -3,6 +3,7 @@
 // platform before the first survey.
 
 import { createHash } from 'node:crypto'
+import { setMaxListeners } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
@@ -268,6 +269,8 @@ export const composeWorld = async (
   const note = listener?.current()?.note
   if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
   const closed = new AbortController()
+  // Every request of a look-up listens to it at once.
+  setMaxListeners(0, closed.signal)
   let loginFailure: KdrError | null = null
   const sasl = resolveSaslCredentials(settings.sasl, {
     env,

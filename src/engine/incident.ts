@@ -24,6 +24,8 @@ export const isIncidentOver = ({ verdict, next }: Diagnosis, isVerified: boolean
 export interface IncidentRun {
   readonly run: string
   readonly lines: readonly JournalLine[]
+  /** Its later lines are unreadable, and may have had a loss. */
+  readonly isDamaged?: boolean
 }
 
 export interface IncidentSources {
@@ -36,13 +38,13 @@ export interface IncidentSources {
 /** A damaged journal counts up to its damage. One that cannot be read must not block a recovery. */
 const readRecovery = (store: RunStore, run: string, target: TargetIdentity): readonly IncidentRun[] => {
   try {
-    const { lines } = readJournal(store.find(run))
+    const { lines, broken } = readJournal(store.find(run))
     const [first] = lines
     return first?.type === 'run.started' &&
       first.earlierRuns &&
       first.run === run &&
       isSameCluster(target, first.identity)
-      ? [{ run, lines }]
+      ? [{ run, lines, isDamaged: broken !== null }]
       : []
   } catch {
     return []
@@ -103,6 +105,8 @@ export class LossLedger {
         this.add(run, 'lose-data', buildLossFinding('journal', line.key, { doubts }))
       }
     }
+    for (const { run } of runs.filter(({ isDamaged }) => isDamaged))
+      this.add(run, 'damaged', buildLossFinding('journal', run, { doubts: [`the journal of run ${run} is damaged`] }))
   }
 
   get findings(): readonly LossFinding[] {

@@ -271,7 +271,7 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     if (diagnosed === 'healthy' && !deps.isDryRun) {
       const ended = finish(diagnosed)
       const loss = (await deps.endIncident?.(state)) ?? ended.loss
-      return loss && isLossFound(loss) && ended.exit === 'ok' ? { ...ended, loss, exit: 'breached' } : ended
+      return loss && isLossFound(loss) ? { ...ended, loss, exit: ended.exit === 'ok' ? 'breached' : ended.exit } : ended
     }
     if (typeof diagnosed === 'string') return finish(diagnosed)
     const struck = listStruckAgain(state.survey, attempts)

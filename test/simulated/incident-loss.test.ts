@@ -107,6 +107,20 @@ describe.each(['zookeeper', 'kraft'] as const)('with %s', (mode) => {
     expect(await recover(simulation)).toMatchObject(NONE)
   })
 
+  it('a damaged journal of the incident excludes none', async () => {
+    const { simulation, first } = await stopHalfWay()
+    const find: typeof simulation.store.find = (run) => {
+      const folder = simulation.store.find(run)
+      const read = () => ({ ...folder.read(), lines: folder.read().lines.with(1, 'damaged') })
+      return run === first.run ? { ...folder, read } : folder
+    }
+    await write(simulation, 20)
+    expect(await recover(simulation, { store: { ...simulation.store, find } })).toMatchObject({
+      exit: 'breached',
+      verdict: { loss: { kind: 'unknown', why: expect.stringContaining('is damaged') } },
+    })
+  })
+
   it('a resume counts the same records once', async () => {
     const { simulation, first } = await stopHalfWay()
     await recover(simulation, { approver: WITHOUT_BROKER_3 })

@@ -355,7 +355,10 @@ const cancelMoveOf = ({ name }: UncleanElection, inputs: LeaderlessInputs): Step
     const now = await world.survey(LEADERLESS_ASPECTS)
     await inputs.disks.refresh(world, now, [])
     const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === name)
-    return found?.can === 'unclean' ? [{ ...found.election, leader: found.election.candidate.broker }] : []
+    // The cancellation could delete a longer log before the operator has accepted its loss.
+    return found?.can === 'unclean' && found.election.longer.length === 0
+      ? [{ ...found.election, leader: found.election.candidate.broker }]
+      : []
   })
 
 export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart =>

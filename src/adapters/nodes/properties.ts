@@ -56,7 +56,7 @@ export const formatServerList = (properties: Properties): string | undefined =>
   [...properties].flatMap(([key, value]) => (/^server\.\d+$/.test(key) ? `${key}=${value}` : [])).join(' ') || undefined
 
 /** Only these are kept: files, command lines and scripts have passwords, too. */
-export const KAFKA_NODE_KEYS = [
+const KAFKA_NODE_KEYS = [
   ...KAFKA_SETTING_KEYS,
   'process.roles',
   'zookeeper.connect',

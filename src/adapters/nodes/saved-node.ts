@@ -16,7 +16,7 @@ const summarize = ({ roles, env }: NodeFacts): string =>
   JSON.stringify([roles.toSorted(), findConfiguredNodeId(env, roles)?.id, listNodeAddresses(env, roles, '')])
 
 /** Whether its variables give the same roles, id, listeners and data folders. */
-export const isKnownByVariables = (node: NodeFacts, variables: NodeEnvironment): boolean => {
+const isKnownByVariables = (node: NodeFacts, variables: NodeEnvironment): boolean => {
   const { configured, defaults } = listNodeDataPaths(variables, node.roles)
   const folders = configured.length > 0 ? configured : defaults
   return (

@@ -1,7 +1,7 @@
 // kdr asks for the offsets of a large cluster in parts. A silent broker must not cost its time-out in each part.
 import { describe, expect, it } from 'vitest'
 import { planPartitionReads } from '../../../src/backup/create/end-offsets.ts'
-import { type Known, known, unknown } from '../../../src/model/known.ts'
+import { type Known, known, unknown, unknownBecause } from '../../../src/model/known.ts'
 import type { KafkaReader, TopicPartition } from '../../../src/ports/kafka.ts'
 import type { TopicMetadata } from '../../../src/ports/kafka-backup.ts'
 import { readClusterContents } from '../../../src/survey/contents.ts'
@@ -66,7 +66,7 @@ describe('the contents', () => {
 
   it.each([
     ['answers with an error', unknown<bigint>('NOT_LEADER_OR_FOLLOWER', 'ListOffsets from broker 2')],
-    ['no longer leads some partitions', unknown<bigint>('the partition has no leader', 'Metadata')],
+    ['no longer leads some partitions', unknownBecause('not-asked', 'the partition has no leader', 'Metadata')],
   ])('go on asking a broker that %s', async (_, answer) => {
     const extents = await extentsOf(stage(({ topic }) => (topic === 'topic-0' ? answer : null)))
     expect(extents.filter((extent) => !extent.known)).toHaveLength(1250)

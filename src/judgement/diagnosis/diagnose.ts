@@ -161,12 +161,16 @@ const addQuorumRepair = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
 const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
   if (diagnosis.verdict === 'healthy') return diagnosis
   const because = [diagnosis.because, ...describeFailingStarts(survey, diagnosis.because)].join('; ')
+  const incidents = diagnosis.incidents.map((each) =>
+    each.because === diagnosis.because ? { ...each, because } : each,
+  )
+  const named = { ...diagnosis, because, incidents }
   const bad = findBadRollout(survey)
-  if (bad !== null) return { ...diagnosis, because, next: [], instead: bad.instead }
+  if (bad !== null) return { ...named, next: [], instead: bad.instead }
   const [old] = diagnosis.verdict === 'unknown' ? listOldRevisionNodes(survey) : []
-  if (old === undefined) return { ...diagnosis, because }
+  if (old === undefined) return named
   const instead = `look again when ${old.name} has exited, or replace it by hand: ${old.rollout?.command}`
-  return { ...diagnosis, because, instead }
+  return { ...named, instead }
 }
 
 /** Pure; errors: none. */

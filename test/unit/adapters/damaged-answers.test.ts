@@ -5,7 +5,7 @@ import { createJuteFrameSplitter, JuteReader, readReplyHeader } from '../../../s
 import { fuzzParser } from '../../helpers/fuzz.ts'
 import { KAFKA_MESSAGES } from '../../helpers/kafka-messages.ts'
 
-it('finds every version of every message', () => expect(KAFKA_MESSAGES).toHaveLength(65))
+it('finds every version of every message', () => expect(KAFKA_MESSAGES).toHaveLength(66))
 
 it.each(KAFKA_MESSAGES)('a damaged answer of a broker: $name v$version', async ({ message }) => {
   const parse = (bytes: Buffer) => {

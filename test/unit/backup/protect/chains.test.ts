@@ -4,6 +4,7 @@ import { createArchiveEncrypter } from '../../../../src/backup/format/encryption
 import type { PrunePolicy } from '../../../../src/backup/prune/retention-rules.ts'
 import { listUsableBackups } from '../../../../src/backup/recover/incarnations.ts'
 import { KdrError } from '../../../../src/errors.ts'
+import { spellCommands } from '../../../../src/model/kdr-command.ts'
 import { days, hours, minutes, seconds } from '../../../../src/units.ts'
 import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { makeCheapKeys, ProtectProcess } from '../../../helpers/protect-process.ts'
@@ -171,7 +172,9 @@ describe('a new chain', () => {
     await write(days(2))
     await kdr.tidy()
     const [old = '', live = ''] = listFulls().map((file) => file.replace('.tar.gz', ''))
-    expect(kdr.log.at(-1)).toMatch(new RegExp(`last copy of jobs.* --keep-days 1 --forget-chain ${old}$`))
+    expect(spellCommands(kdr.log.at(-1))).toMatch(
+      new RegExp(`last copy of jobs.* --keep-days 1 --forget-chain ${old}$`),
+    )
     await expect(kdr.prune([live])).rejects.toMatchObject({ exit: 'usage' })
     await kdr.prune([old])
     expect(listFulls()).toEqual([`${live}.tar.gz`])

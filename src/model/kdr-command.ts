@@ -1,5 +1,5 @@
 // The commands that kdr advises. A text carries the words of each between two marks, as it carries colours, and knows
-// nothing of the operator's command line. Whatever prints or stores the text spells the commands: it adds the flags that
+// nothing of the operator's command line. Code that prints or stores it spells the commands: it adds the flags that
 // select the cluster, configuration, store and timeout. Without them, a command would work on the default cluster.
 import { isPlainObject } from '../collections.ts'
 import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'

@@ -391,7 +391,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
       'write version=1, cluster.id and node.id into it. Do not empty the directory',
     find: inLogDir('meta.properties', isValidKraftIdentity),
   },
-  // Whatever deleted the file may have deleted segments too, and Kafka does not notice a gap within a log.
+  // Segments may have been deleted with the file, and Kafka does not notice a gap within a log.
   {
     id: 'no-meta-properties',
     mode: 'kraft',

@@ -150,10 +150,7 @@ const printEnding = (
     print(`Loss: ${formatLostRecords(loss) ?? 'not known'}`)
   if (end === 'no-progress' && finished !== undefined && last !== undefined)
     if (hasCompleted(last))
-      print(
-        describeState(state),
-        'Next: find the cause in the log of that node: it has failed again after its recovery',
-      )
+      print(describeState(state), 'Next: read the log of the failed node: it has failed again after its recovery')
     else printLines(terminal, formatRunEnding(finished, findRunStart(last), terminal))
   else if (last === undefined || (end !== 'healthy' && end !== 'dry-run'))
     printLines(terminal, formatDiagnosis(state.view, style, terminal))
@@ -204,7 +201,7 @@ export const runRecoveryLoop = async (
     run: (request, state) => runRecovery(session, request, state),
     wait: (duration, state) => {
       if (awaited !== state.diagnosis.verdict)
-        printNotes(session, describeState(state), 'kdr waits to see whether this passes.')
+        printNotes(session, describeState(state), 'kdr waits: the cluster may recover by itself.')
       awaited = state.diagnosis.verdict
       return sleep(duration, undefined, { signal: interruption.signal })
     },

@@ -102,7 +102,7 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
   const events: RunEvent[] = []
   // A new run of the same scenario would refuse a cluster that is half repaired.
   if (options.dryRun && resume !== null && state.diagnosis.next[1] !== scenario) {
-    printNotes(session, `A resume has no dry run. What the run has done so far: ${kdr('runs', 'show', resume)}`)
+    printNotes(session, 'A resume has no dry run.', `Record: ${kdr('runs', 'show', resume)}`)
     return { exit: 'ok' as const, events }
   }
   const own = {

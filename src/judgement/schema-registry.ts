@@ -182,7 +182,7 @@ export interface RegistryRestartNeed {
 const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInstance): RegistryRestartNeed | null => {
   const node = instance.member === null ? undefined : findNodeByName(now, instance.member)
   if (node === undefined || !node.state.known || node.state.value === 'pending') return null
-  if (node.state.value === 'stopped' && node.revives === 'always') return null
+  if (node.state.value === 'stopped' && node.restartPolicy === 'always') return null
   if (node.state.value !== 'running') return { instance, member: node, because: `the instance is ${node.state.value}` }
   if (isKnownFalse(instance.reads))
     return isStillStarting(now, node)

@@ -134,7 +134,7 @@ export interface ManagingTool {
   /** Strimzi, Confluent for Kubernetes, Argo CD, Flux, Helm chart bitnami/kafka; or several, joined by `and`. */
   readonly name: string
   /** `restart`: it restarts nodes in its own way. `spec`: it restores its declared values (replicas, templates). */
-  readonly minds: 'restart' | 'spec'
+  readonly reconciles: 'restart' | 'spec'
   /** It acts only when a person runs it, so it undoes nothing during a recovery: Helm. */
   readonly isPassive?: true
   /** How to do the same with this tool: an annotation to set. */
@@ -305,9 +305,9 @@ export interface ClusterNode {
    * When the platform starts it again: `never`; after `crashes`, but not after a stop on purpose (Docker's restart
    * policy); `always`, after every exit (Kubernetes).
    */
-  readonly revives: 'never' | 'crashes' | 'always'
+  readonly restartPolicy: 'never' | 'crashes' | 'always'
   /** The machine on which it runs, or last ran. */
-  readonly node: Known<string | null>
+  readonly machine: Known<string | null>
   /** NotReady, cordoned, deleted … as text; null: the machine has no problem. */
   readonly nodeTrouble: Known<string | null>
   readonly repair?: ManualRepair
@@ -397,7 +397,7 @@ export interface NodePrecautions {
    * Whether the platform starts the node after its machine has booted. Omitted: the platform does so, or does not say.
    */
   readonly boots?: boolean
-  /** Whether the platform starts the node after it has exited with an error. Omitted: as `revives` says. */
+  /** Whether the platform starts the node after it has exited with an error. Omitted: as `restartPolicy` says. */
   readonly restartsAfterError?: boolean
   /**
    * How long the node may take to start until a liveness probe kills it; null: no probe does. Omitted: the platform has
@@ -559,7 +559,7 @@ export const listNodesStartedWith = (node: ClusterNode, all: readonly ClusterNod
   if (node.operator?.heldDown === 'together')
     return all.filter((other) => other.name !== node.name && other.operator?.heldDown != null)
   const statefulSet = getNodeStatefulSet(node)
-  if (statefulSet === null || node.revives !== 'never') return []
+  if (statefulSet === null || node.restartPolicy !== 'never') return []
   const { first, replicas } = extendOrdinalRange(statefulSet, node)
   const isCreated = (ordinal: number) =>
     ordinal >= statefulSet.first && ordinal < statefulSet.first + statefulSet.replicas

@@ -25,7 +25,7 @@ export interface RunSummary {
   readonly broken: string | null
   /** The run that wrote this journal, if the folder has another name: a copy. kdr takes nothing from a copy. */
   readonly copyOf: string | null
-  readonly folded: RunState | null
+  readonly replayed: RunState | null
   /** Omitted: kdr knows of no backup store that has this run. */
   readonly shared?: SharedRunInfo
 }
@@ -79,7 +79,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
     torn,
     broken,
     copyOf,
-    folded: state === 'unreadable' ? null : replayJournal(lines),
+    replayed: state === 'unreadable' ? null : replayJournal(lines),
     ...(folder.shared && { shared: folder.shared }),
   }
 }
@@ -127,19 +127,19 @@ export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: 
  * Whether a resume continues the run. A run on a store gets a new plan instead, and only a new verification shows the
  * current state. A simulated cluster ends with its drill.
  */
-export const acceptsResume = ({ state, started, folded, finished }: RunSummary): boolean =>
+export const acceptsResume = ({ state, started, replayed, finished }: RunSummary): boolean =>
   started !== null &&
   (started.platform === 'store' || started.platform === 'simulated' || getRunKind(started) === 'verification')
     ? false
     : state === 'unfinished' ||
-      (folded !== null &&
+      (replayed !== null &&
         finished !== null &&
         !isRunFinal(finished) &&
-        (folded.changed || finished.outcome !== 'refused'))
+        (replayed.changed || finished.outcome !== 'refused'))
 
 /** The run waits for a resume: it has not finished, or it ended early after it had changed something. */
 export const isResumable = (summary: RunSummary): boolean =>
-  acceptsResume(summary) && (summary.finished === null || summary.folded?.changed === true)
+  acceptsResume(summary) && (summary.finished === null || summary.replayed?.changed === true)
 
 /**
  * The latest run that can be resumed, on `cluster` if that is given. A run whose cluster flags have all `flagValues`

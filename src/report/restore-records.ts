@@ -94,8 +94,8 @@ const findHeldRetention = ({ lines }: RunSummary, { name, toTime }: RestoreOptio
   return topicIds.length === 0 ? null : { backup: name, toTime, topicIds }
 }
 
-const readRestoreOptions = ({ folded }: RunSummary): RestoreOptions | null => {
-  const options = decodeJournalValue(folded?.options ?? null) as
+const readRestoreOptions = ({ replayed }: RunSummary): RestoreOptions | null => {
+  const options = decodeJournalValue(replayed?.options ?? null) as
     | (RestoreOptions & { readonly rebuild?: { readonly backup: RestoreOptions | null } })
     | null
   return options?.rebuild === undefined ? options : options.rebuild.backup

@@ -43,10 +43,10 @@ export interface RecordedRecovery extends PastRecovery {
   readonly path: string
 }
 
-const toRecordedRecovery = ({ run, path, finished, folded, lines }: RunSummary, began: Instant): RecordedRecovery => {
+const toRecordedRecovery = ({ run, path, finished, replayed, lines }: RunSummary, began: Instant): RecordedRecovery => {
   const lost = finished?.rpoRecords ?? null
   const isUncounted =
-    lost === null && ((finished?.verdict.missedTargets.length ?? 0) > 0 || (folded?.lossAccepted.size ?? 0) > 0)
+    lost === null && ((finished?.verdict.missedTargets.length ?? 0) > 0 || (replayed?.lossAccepted.size ?? 0) > 0)
   const backups = findRestoresInEvents(lines, began).map(({ backedUpAt }) => backedUpAt)
   return {
     run,
@@ -54,7 +54,7 @@ const toRecordedRecovery = ({ run, path, finished, folded, lines }: RunSummary, 
     began,
     verified: hasVerifiedRecovery(finished),
     lost,
-    mayHaveLost: isUncounted || (folded?.lossSeconds ?? 0) > 0,
+    mayHaveLost: isUncounted || (replayed?.lossSeconds ?? 0) > 0,
     backedUpAt: backups.reduce<Instant | null>((newest, at) => Math.max(newest ?? at, at), null),
   }
 }
@@ -66,10 +66,10 @@ const isUnrelatedToLoss = ({ scenario, options }: NonNullable<RunSummary['starte
 /** The runs that have changed this cluster, oldest first. `runs` has the newest first. */
 export const listRecordedRecoveries = (runs: readonly RunSummary[], cluster: string): readonly RecordedRecovery[] =>
   [...runs].reverse().flatMap((summary) => {
-    const { started, folded } = summary
+    const { started, replayed } = summary
     return started?.cluster === cluster &&
       started.platform !== 'store' &&
-      folded?.changed === true &&
+      replayed?.changed === true &&
       !isUnrelatedToLoss(started)
       ? [toRecordedRecovery(summary, parseInstant(started.at))]
       : []

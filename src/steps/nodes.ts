@@ -37,19 +37,19 @@ export const observeNode = (now: Survey, name: string) => {
 export const listNodesToStop = (now: Survey, names: readonly string[]): readonly string[] =>
   names.filter((name) => {
     const observed = observeNode(now, name)
-    return observed?.state !== 'stopped' || observed.node.revives === 'always'
+    return observed?.state !== 'stopped' || observed.node.restartPolicy === 'always'
   })
 
 export const unknownNodeState = (name: string) => ({ unknown: `kdr cannot tell whether ${name} runs` })
 
 /** The platform is about to start the node itself. A start by kdr could only disturb that. */
 export const isAutoRestarting = (node: ClusterNode): boolean => {
-  const { revives, state, waiting, operator } = node
-  if (revives === 'never' || !state.known || !waiting.known || listLostClaims(node).length > 0) return false
+  const { restartPolicy, state, waiting, operator } = node
+  if (restartPolicy === 'never' || !state.known || !waiting.known || listLostClaims(node).length > 0) return false
   if (hasOldRevision(node)) return false
   if (waiting.value?.reason === 'NotCreated' && operator !== undefined && isKnownFalse(operator.isRunning)) return false
   const heldBack = waiting.value !== null && ['CrashLoopBackOff', 'ScaledDown'].includes(waiting.value.reason)
-  return state.value === 'pending' || (revives === 'always' && state.value === 'stopped' && !heldBack)
+  return state.value === 'pending' || (restartPolicy === 'always' && state.value === 'stopped' && !heldBack)
 }
 
 export const getNodeStatefulSet = (node: ClusterNode | undefined): NodeWorkload | null =>
@@ -158,7 +158,7 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
   const starting = listHeldNodes(now).reduce(
     (after, { name }) =>
       projectNode(withNodeStopped(after, name, 'pending'), name, {
-        revives: 'always',
+        restartPolicy: 'always',
         waiting: known(null, 'projected'),
       }),
     now,

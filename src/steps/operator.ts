@@ -156,7 +156,7 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
     },
     expect: (now, { members }) => {
       const waiting = asProjected({ reason: 'ScaledDown' as const, message: 'kdr holds it down' })
-      return members.reduce((after, name) => projectNode(after, name, { waiting, revives: 'never' }), now)
+      return members.reduce((after, name) => projectNode(after, name, { waiting, restartPolicy: 'never' }), now)
     },
     done: (now, { members }) => {
       if (findOperator(now) === null) return OPERATOR_UNSEEN

@@ -27,7 +27,7 @@ import {
 export const describePlatformContract = (
   name: string,
   setUp: () => Promise<ClusterSubject>,
-  revives: ClusterNode['revives'] = 'never',
+  restartPolicy: ClusterNode['restartPolicy'] = 'never',
 ): void => {
   describe(`${name}: platform`, () => {
     let subject: ClusterSubject
@@ -37,8 +37,8 @@ export const describePlatformContract = (
     })
     testPlatformReads(() => subject)
     testPreconditions(() => subject)
-    if (revives === 'always') testAutoRestartLifeCycle(() => subject)
-    else testLifeCycle(() => subject, revives)
+    if (restartPolicy === 'always') testAutoRestartLifeCycle(() => subject)
+    else testLifeCycle(() => subject, restartPolicy)
   })
 }
 
@@ -174,7 +174,7 @@ const testAutoRestartLifeCycle = (get: () => ClusterSubject): void => {
 
   it('stops gracefully, and its platform starts a new incarnation', async () => {
     const before = await readBrokerNode(get(), 3)
-    expect(before.revives).toBe('always')
+    expect(before.restartPolicy).toBe('always')
     await stopClusterNode(get(), before)
     const after = await waitForRestart(before)
     expect(Number(requireKnown(after.startedAt))).toBeGreaterThan(Number(requireKnown(before.startedAt)))
@@ -197,7 +197,7 @@ const testAutoRestartLifeCycle = (get: () => ClusterSubject): void => {
   })
 }
 
-const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'): void => {
+const testLifeCycle = (get: () => ClusterSubject, restartPolicy: 'never' | 'crashes'): void => {
   it('stops gracefully, and starts as a new incarnation', async () => {
     const before = await readBrokerNode(get(), 3)
     await stopClusterNode(get(), before)
@@ -271,7 +271,7 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
   it('exits if it starts while its old session lasts', async ({ skip }) => {
     skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
     const { name } = await restartAtOnce()
-    if (revives === 'crashes') {
+    if (restartPolicy === 'crashes') {
       // On a busy machine the session may expire before the container gets as far as registering.
       await waitForHealthy(get())
       const restarts = Number(requireKnown((await readBrokerNode(get(), 3)).restarts))

@@ -32,7 +32,7 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
   describeRegistryContract(name, async () => ({ mode, ...createSimulation({ seed: 7, mode, registries: 2 }) }), false)
   describePlatformContract(
     `${name}, reviving`,
-    async () => ({ mode, ...createSimulation({ seed: 7, mode, revives: 'always' }) }),
+    async () => ({ mode, ...createSimulation({ seed: 7, mode, restartPolicy: 'always' }) }),
     'always',
   )
   const set = () => createSimulation({ seed: 7, mode, set: true })

@@ -62,7 +62,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
         (await listNodes()).map(({ waiting }) => requireKnown(waiting)?.reason ?? ''),
       )
       const nodes = await listNodes()
-      expect(nodes.map(({ waiting, revives }) => [requireKnown(waiting)?.reason, revives])).toEqual(
+      expect(nodes.map(({ waiting, restartPolicy }) => [requireKnown(waiting)?.reason, restartPolicy])).toEqual(
         Array(3).fill(['ScaledDown', 'never']),
       )
       expect(

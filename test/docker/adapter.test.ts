@@ -78,13 +78,13 @@ describe('a project of containers', () => {
       clusterId: { value: 'abc' },
       backing: { claim: `${PROJECT}_data`, phase: 'Bound' },
     })
-    expect(named.revives).toBe('crashes')
+    expect(named.restartPolicy).toBe('crashes')
     const blank = await member('blank')
     expect([valueOrReason(blank.id), blank.id.by]).toEqual([
       2,
       `KAFKA_BROKER_ID of ${nameOf('blank')}, as no meta.properties was found`,
     ])
-    expect(blank.revives).toBe('never')
+    expect(blank.restartPolicy).toBe('never')
   })
 
   it.each(['running', 'stopped'])('reads the disks of containers that are %s', async (state) => {

@@ -19,8 +19,8 @@ const toKubernetesSurvey = (survey: Survey): Survey => ({
   members: asKnown(
     valueOr(survey.members, []).map((node, at) => ({
       ...node,
-      revives: 'always' as const,
-      node: asKnown(`node-${at}`),
+      restartPolicy: 'always' as const,
+      machine: asKnown(`node-${at}`),
       volumes: node.volumes.map((volume) => ({
         ...volume,
         backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim: 'Retain', node: null },

@@ -112,14 +112,14 @@ export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}):
   const scenario = pickRandom(random, NODE_SCENARIOS).id
   const ids = plan.options.ids ?? [1, 2, 3]
   // A broker that restarts by itself on an empty disk may lose records that kdr cannot protect.
-  const revives = incidents.some(isLossIncident) ? 'never' : (plan.options.revives ?? 'never')
+  const restartPolicy = incidents.some(isLossIncident) ? 'never' : (plan.options.restartPolicy ?? 'never')
   // kdr cannot detect a broker that already runs without its records if it may not read the disk.
   const visible = incidents.includes('led empty') ? { hiddenDisks: [] } : {}
   const options = {
     ...plan.options,
     ...drawUncleanTopics(plan, random),
     registries: scenario === 'schema-registry' ? 2 : 0,
-    revives,
+    restartPolicy,
     ...overrides.options,
     faults: { ...drawPortFaults(random, ids), ...visible, ...overrides.options?.faults },
   }
@@ -131,7 +131,7 @@ export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}):
     acceptsLoss: random.next() < 0.3,
   }
   // kdr cannot stop the platform from starting a broker on an empty mount point.
-  const alone = drawn.meanwhile === 'unmounted' ? { revives: 'never' as const } : {}
+  const alone = drawn.meanwhile === 'unmounted' ? { restartPolicy: 'never' as const } : {}
   return { ...plan, scenario, ...drawn, ...overrides, options: { ...options, ...alone } }
 }
 

@@ -89,7 +89,7 @@ it.each([
   const setup = await openLostCluster(CLUSTER)
   const reader = setup.simulation.ports.platform.rebuild as RebuildReader
   const { applications } = reader
-  const owner = known({ name: 'Strimzi', minds: 'spec', instead: '', pause: 'scale it' } as const, 'test')
+  const owner = known({ name: 'Strimzi', reconciles: 'spec', instead: '', pause: 'scale it' } as const, 'test')
   const connect = { name: 'kafkaconnect/c', version: '', replicas: 1, ready: known(1, 'test'), held: null, because: '' }
   reader.applications = async (...given) => [
     ...(await applications(...given)),

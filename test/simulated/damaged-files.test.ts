@@ -42,10 +42,10 @@ const expectSecondRound = async ({ deps, events }: ComposedRun) => {
 describe('damaged files', () => {
   it.each([
     ['a broker', {}, 'kafka3', ALL],
-    ['a pod in a crash loop', { revives: 'always', set: true }, 'kafka-2', ALL],
+    ['a pod in a crash loop', { restartPolicy: 'always', set: true }, 'kafka-2', ALL],
     ['a combined node', { combined: 3 }, 'kafka3', ALL],
     ['a controller', {}, 'ctl2', ['snapshot', 'quorum-state']],
-    ['a controller in a crash loop', { revives: 'always' }, 'ctl2', ['snapshot', 'quorum-state']],
+    ['a controller in a crash loop', { restartPolicy: 'always' }, 'ctl2', ['snapshot', 'quorum-state']],
   ] as const)('of %s are named, and moved aside in one step', async (_, options, name, kinds) => {
     const simulation = openSimulation({ mode: 'kraft', ...options })
     damage(simulation, name, kinds)
@@ -61,7 +61,7 @@ describe('damaged files', () => {
     ['kafka-2', ALL],
     ['ctl2', ['snapshot', 'quorum-state']],
   ] as const)('of %s are moved although it exits before it logs its id', async (name, kinds) => {
-    const simulation = openSimulation({ mode: 'kraft', revives: 'always', set: true })
+    const simulation = openSimulation({ mode: 'kraft', restartPolicy: 'always', set: true })
     damage(simulation, name, kinds)
     await simulation.clock.sleep(minutes(1))
     const now = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
@@ -85,7 +85,7 @@ describe('damaged files', () => {
   })
 
   it('that only a start shows are repaired in the same run', async () => {
-    const simulation = openSimulation({ mode: 'kraft', revives: 'always', set: true })
+    const simulation = openSimulation({ mode: 'kraft', restartPolicy: 'always', set: true })
     const { state } = simulation
     const node = getSimNode(state, 'kafka-2')
     damage(simulation, node.name, ALL)
@@ -97,7 +97,7 @@ describe('damaged files', () => {
   })
 
   it('of a controller that its platform starts are repaired in the same run', async () => {
-    const simulation = openSimulation({ mode: 'kraft', revives: 'always' })
+    const simulation = openSimulation({ mode: 'kraft', restartPolicy: 'always' })
     damage(simulation, 'ctl2', ['snapshot'])
     Object.assign(getSimNode(simulation.state, 'ctl2'), { log: [], previousLog: [], exits: 0 })
     await expectSecondRound(composeRun(simulation, { scenario: quorumRunbook }))

@@ -23,7 +23,7 @@ const USUAL_CLUSTERS: Readonly<Record<string, Partial<SimulationOptions>>> = {
   'combined nodes': { mode: 'kraft', combined: 3 },
   'ZooKeeper in StatefulSets': { mode: 'zookeeper', set: true },
   'KRaft in StatefulSets': { mode: 'kraft', set: true },
-  'containers that restart': { mode: 'kraft', revives: 'always' },
+  'containers that restart': { mode: 'kraft', restartPolicy: 'always' },
   'one broker': {
     mode: 'kraft',
     combined: 1,

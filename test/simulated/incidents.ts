@@ -124,8 +124,10 @@ export const drawIncidentPlan = (
     overrides.incidents ??
     Array.from({ length: pickRandom(random, [1, 1, 2]) }, () => pickRandom(random, OUTAGE_INCIDENTS))
   // A broker that restarts by itself would also start on the empty mount point.
-  const revives = incidents.includes('unmounted') ? 'never' : pickRandom(random, ['never', 'never', 'always'] as const)
-  return { seed, shape, incidents, options: { seed, mode, ...OPTIONS_BY_SHAPE[shape](random), revives } }
+  const restartPolicy = incidents.includes('unmounted')
+    ? 'never'
+    : pickRandom(random, ['never', 'never', 'always'] as const)
+  return { seed, shape, incidents, options: { seed, mode, ...OPTIONS_BY_SHAPE[shape](random), restartPolicy } }
 }
 
 /** What happened, and the manual repair that is needed before the cluster can recover. */

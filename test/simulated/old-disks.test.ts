@@ -85,15 +85,16 @@ const recoverFromDisks = async (
 }
 
 describe('complete-loss on disks that are only older', () => {
-  it.each<Partial<SimulationOptions>>([{ mode: 'zookeeper' }, { mode: 'kraft' }, { revives: 'always', set: true }])(
-    'sets them aside and restores: %o',
-    async (options) => {
-      const setup = rollBack(await stop(await openBackedUp(options)))
-      const result = await executeRun(composeRebuild(setup, COMPARING, unattended()).deps)
-      expect(result.exit, result.why).toBe('ok')
-      expect(await dumpAllPartitions(setup.simulation)).toEqual(setup.before)
-    },
-  )
+  it.each<Partial<SimulationOptions>>([
+    { mode: 'zookeeper' },
+    { mode: 'kraft' },
+    { restartPolicy: 'always', set: true },
+  ])('sets them aside and restores: %o', async (options) => {
+    const setup = rollBack(await stop(await openBackedUp(options)))
+    const result = await executeRun(composeRebuild(setup, COMPARING, unattended()).deps)
+    expect(result.exit, result.why).toBe('ok')
+    expect(await dumpAllPartitions(setup.simulation)).toEqual(setup.before)
+  })
 
   it.each(['resumed', 'started again'])('is killed between two brokers, and %s', async (how) => {
     const setup = rollBack(await stop(await openBackedUp()))

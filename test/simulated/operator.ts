@@ -51,8 +51,8 @@ const describeNode = (operator: SimOperator, node: ClusterNode): ClusterNode => 
   return {
     ...node,
     operator: view,
-    owner: known({ name: 'Sim', minds: 'restart', instead: 'ask it', pause: null }, 'sim'),
-    revives: heldDown === null ? 'always' : 'never',
+    owner: known({ name: 'Sim', reconciles: 'restart', instead: 'ask it', pause: null }, 'sim'),
+    restartPolicy: heldDown === null ? 'always' : 'never',
     waiting: known(isKnownAs(node.state, 'stopped') ? { reason, message: 'it has no pod' } : null, 'sim'),
     volumes: node.volumes.map((volume) => ({ ...volume, backing, ...(isLost && { state: known('gone', 'sim') }) })),
   }

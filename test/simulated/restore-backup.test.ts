@@ -313,7 +313,7 @@ describe('restore of a backup', () => {
       (await second.ports.platform.members(until)).map((member) => ({
         ...member,
         owner: known(
-          { name: 'Confluent', minds: 'restart', instead: '', pause: null, freeTopics: 'kubectl annotate …' },
+          { name: 'Confluent', reconciles: 'restart', instead: '', pause: null, freeTopics: 'kubectl annotate …' },
           'labels',
         ),
       }))

@@ -46,7 +46,7 @@ describe('a restore whose brokers die within a minute of it', () => {
     const first = await emptied()
     const wanted = await dumpAllPartitions(first)
     const name = await backUpSimulation(first, store)
-    const second = openSimulation({ topics: [], revives: 'always' })
+    const second = openSimulation({ topics: [], restartPolicy: 'always' })
     expect((await executeRun(composeRestore(second, store, { ...once, name }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(wanted)
     await die(second)
@@ -63,7 +63,7 @@ describe('a restore whose brokers die within a minute of it', () => {
     const first = await emptied()
     const wanted = await dumpAllPartitions(first)
     const name = await backUpSimulation(first, store)
-    const second = openSimulation({ topics: [], revives: 'always' })
+    const second = openSimulation({ topics: [], restartPolicy: 'always' })
     const { deps } = composeRestore(second, store, { ...once, name })
     const { restore } = deps.write
     const commitOffsets: typeof restore.commitOffsets = async (...args) => {
@@ -88,7 +88,7 @@ describe('a restore whose brokers die within a minute of it', () => {
     const first = await emptied()
     const name = await backUpSimulation(first, store)
     // The same records, but what lies before them was never deleted here.
-    const second = openSimulation({ topics: [{ name: 'orders', partitions: 3, configs: {} }], revives: 'always' })
+    const second = openSimulation({ topics: [{ name: 'orders', partitions: 3, configs: {} }], restartPolicy: 'always' })
     for (const partition of [0, 1, 2])
       await produceSampleRecords(second, 'orders', partition, 0, 100 + partition * 20, 10)
     const refused = await executeRun(composeRestore(second, store, { ...once, name, topics: ['orders'] }).deps)

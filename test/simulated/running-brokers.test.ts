@@ -189,7 +189,10 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
 })
 
 it('names a broker that the platform restarts after every crash, and no restart', async () => {
-  const simulation = openSimulation({ revives: 'always', faults: { exitAfterStart: { after: seconds(20), times: 3 } } })
+  const simulation = openSimulation({
+    restartPolicy: 'always',
+    faults: { exitAfterStart: { after: seconds(20), times: 3 } },
+  })
   await inject(simulation, 'kill-broker', 3)
   await simulation.clock.sleep(minutes(3))
   expect(await diagnoseNow(simulation)).toMatchObject({

@@ -468,7 +468,7 @@ describe('an interrupted import', () => {
 
 describe('schema-registry on a platform that restarts every stopped node', () => {
   it.each<Fault>(['kill-registry', 'stop-registry', 'lose-schemas'])('%s', async (fault) => {
-    const simulation = await openWithSchemas({ revives: 'always' })
+    const simulation = await openWithSchemas({ restartPolicy: 'always' })
     const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject(fault, {}, never)
     const result = await executeRun(deps(simulation, { schemas: file }))

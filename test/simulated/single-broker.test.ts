@@ -150,7 +150,7 @@ describe.each(MODES)('single-broker in a %s cluster whose platform starts again 
   it.each(['kill-broker', 'hang-broker', 'stop-broker'] as const)(
     '%s under a ledger: recovered, nothing acknowledged lost',
     async (fault) => {
-      const simulation = openSimulation({ mode, revives: 'always' })
+      const simulation = openSimulation({ mode, restartPolicy: 'always' })
       const { deps } = composeRun(simulation)
       const report = await runDrill({
         deps,

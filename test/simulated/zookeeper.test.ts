@@ -263,7 +263,7 @@ describe('ZooKeeper', () => {
   it.each(['stop-zookeeper', 'kill-zookeeper'] as const)(
     'whose platform revives it after %s is waited for, not started',
     async (fault) => {
-      const simulation = await broken('zookeeper', fault, { revives: 'always' })
+      const simulation = await broken('zookeeper', fault, { restartPolicy: 'always' })
       const result = await executeRun(composeRun(simulation, scenario).deps)
       expect(['recovered', 'refused']).toContain(result.outcome)
       expect(touched(simulation)).toEqual([])

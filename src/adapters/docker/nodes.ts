@@ -84,7 +84,7 @@ export const computeStaleDnsWindow = (
 const COMPOSE_CONFIG_SOURCE = 'docker compose config'
 
 /** Docker's restart policies restart a container that crashed, not one that was stopped on purpose. */
-const toRestartBehavior = (policy: string | undefined): ClusterNode['revives'] =>
+const toRestartBehavior = (policy: string | undefined): ClusterNode['restartPolicy'] =>
   policy === undefined || policy === '' || policy === 'no' ? 'never' : 'crashes'
 
 /** Services of the files that have no container. */
@@ -114,7 +114,7 @@ const readAbsentNode = async (
     restarts: unknown(gone, COMPOSE_CONFIG_SOURCE),
     lastExit: unknown(gone, COMPOSE_CONFIG_SOURCE),
     waiting: known({ reason: 'NoContainer', message: `${service} has no container` }, COMPOSE_CONFIG_SOURCE),
-    revives: toRestartBehavior(definition.restart),
+    restartPolicy: toRestartBehavior(definition.restart),
     addresses: listServiceAddresses(snapshot, definition),
     volumes: toNodeVolumes({ name, roles, env }, volumes),
     owner: known(null, COMPOSE_CONFIG_SOURCE),
@@ -194,7 +194,7 @@ const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
     ? null
     : {
         name: 'Docker Swarm',
-        minds: 'restart',
+        reconciles: 'restart',
         instead: `docker service update --force ${shellQuote(service)}`,
         pause: null,
       }
@@ -227,8 +227,8 @@ const getConfiguredSettings = ({ env, roles, inspected, identity }: DockerContai
 const buildSharedFields = ({
   engineInfo,
   services,
-}: ComposeSnapshot): Pick<ClusterNode, 'node' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'> => ({
-  node: known(engineInfo.name, 'docker info'),
+}: ComposeSnapshot): Pick<ClusterNode, 'machine' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'> => ({
+  machine: known(engineInfo.name, 'docker info'),
   nodeTrouble: known(null, 'the engine answers'),
   disruption: known(null, 'Docker has no disruption budgets'),
   workload: services.known
@@ -279,7 +279,7 @@ const readContainerNode = async (
     restarts: known(container.inspected.RestartCount, INSPECT_SOURCE),
     lastExit,
     waiting: getWaitingReason(container, snapshot.containers),
-    revives: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
+    restartPolicy: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
     addresses: listServiceAddresses(snapshot, container),
     volumes,
     configured: getConfiguredSettings(container),

@@ -202,7 +202,7 @@ const restartsAfterError = (unit: SystemdUnit): boolean =>
   ['always', 'on-failure'].includes(getProperty(unit, 'Restart'))
 
 /** The other values of Restart= cover only some ends: a running node may come back, but one that has ended does not. */
-const getRevival = (unit: SystemdUnit): ClusterNode['revives'] =>
+const getRestartPolicy = (unit: SystemdUnit): ClusterNode['restartPolicy'] =>
   getProperty(unit, 'Restart') === 'no' || (!restartsAfterError(unit) && isInactive(unit)) ? 'never' : 'crashes'
 
 const SHARED_NODE_FIELDS = {
@@ -260,8 +260,8 @@ const readUnitNode = async (
       : unknown('this systemd does not count them', SYSTEMD_SOURCE),
     lastExit: getLastExit(unit),
     waiting: getWaitingReason(unit),
-    revives: getRevival(unit),
-    node: known(hostname, 'hostname'),
+    restartPolicy: getRestartPolicy(unit),
+    machine: known(hostname, 'hostname'),
     nodeTrouble: known(null, 'the host answers'),
     addresses: listNodeAddresses(env, named.roles, hostname),
     volumes: toNodeVolumes(named, read),
@@ -286,8 +286,8 @@ const buildUnknownNode = (host: string, unit: string, roles: readonly NodeRole[]
     restarts: missing,
     lastExit: missing,
     waiting: missing,
-    revives: 'never',
-    node: known(host, 'configuration'),
+    restartPolicy: 'never',
+    machine: known(host, 'configuration'),
     nodeTrouble: missing,
     addresses: [],
     volumes: [],

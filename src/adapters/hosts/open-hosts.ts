@@ -112,9 +112,9 @@ interface HostsSettings extends UnitSelection {
 /** A loopback address says nothing about the host that it is on, so kdr uses it only if a broker has no other. */
 const chooseListener = (node: HostNode, listeners: ListenerChoice): HostNode => {
   const { name, roles, env, view } = node
-  if (!roles.includes('broker') || !view.node.known || view.node.value === null || view.addresses.length === 0)
+  if (!roles.includes('broker') || !view.machine.known || view.machine.value === null || view.addresses.length === 0)
     return node
-  const routed = listBrokerListeners(env, view.node.value).filter(({ address }) => !isLoopbackAddress(address))
+  const routed = listBrokerListeners(env, view.machine.value).filter(({ address }) => !isLoopbackAddress(address))
   const addresses = [...listeners.sort(name, routed), ...view.addresses.filter(isLoopbackAddress)]
   return { ...node, view: { ...view, addresses } }
 }

@@ -31,7 +31,7 @@ const applyDefaults = (overrides: SimClusterOverrides): SimClusterOptions => ({
   // As in the labs.
   capsMinIsr: overrides.mode === 'kraft',
   topics: buildDefaultSimTopics(),
-  revives: overrides.set === true ? 'always' : 'never',
+  restartPolicy: overrides.set === true ? 'always' : 'never',
   registries: 0,
   sameUrl: false,
   set: false,

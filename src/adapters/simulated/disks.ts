@@ -90,7 +90,7 @@ export const applyFreeSpace = (
   const [first] = volumes
   if (disk === undefined || first === undefined) return volumes
   // Only a command in its pod can tell.
-  const hidden = cluster.options.revives === 'always' && node.state !== 'running'
+  const hidden = cluster.options.restartPolicy === 'always' && node.state !== 'running'
   const toKnown = (bytes: number, { by }: Known<number>): Known<number> =>
     hidden ? unknown('its pod does not run', by) : known(bytes, by)
   const usableBytes = toKnown(computeFreeBytes(cluster, node, disk), first.usableBytes)
@@ -121,7 +121,7 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
     call('platform.disks.use', signal, () => {
       const node = getSimNode(cluster, name)
       // kdr cannot run a command in a crashed pod, and the pod still uses its volume claim.
-      if (cluster.options.revives === 'always' && node.state !== 'running')
+      if (cluster.options.restartPolicy === 'always' && node.state !== 'running')
         throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
       const disk = filledDisks.get(node)
       const getLogDir = (second: boolean) =>
@@ -140,9 +140,9 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
         reserved: [],
       }
     }),
-  canClearUninspected: cluster.options.revives === 'always',
+  canClearUninspected: cluster.options.restartPolicy === 'always',
   claim:
-    cluster.options.revives === 'always'
+    cluster.options.restartPolicy === 'always'
       ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name))
       : null,
 })
@@ -223,7 +223,7 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
     usableBytes: known(node.startupFault?.kind === 'disk-full' ? 0 : SIM_DISK_BYTES.usable, SIM_PLATFORM_SOURCE),
     totalBytes: known(SIM_DISK_BYTES.total, SIM_PLATFORM_SOURCE),
     clusterId: toKnown(hasClusterId(node) ? cluster.clusterId : null, `${path}/meta.properties`),
-    backing: cluster.options.revives === 'always' ? toBacking(node) : null,
+    backing: cluster.options.restartPolicy === 'always' ? toBacking(node) : null,
   }
   if (node.role !== 'broker' || cluster.options.logDirs === 1) return [first]
   const error = 'ls: reading directory: Input/output error'

@@ -233,7 +233,7 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
   reconcileCluster(cluster)
   const set = cluster.findStatefulSet(node)
   if (set !== null && hasNoPod(node)) reconcileStatefulSet(cluster, set)
-  else if (cluster.options.revives === 'always') scheduleRestart(cluster, node)
+  else if (cluster.options.restartPolicy === 'always') scheduleRestart(cluster, node)
 }
 
 /** Like a kubelet: restarts at once after a deletion, and 10 s, 20 s, 40 s … up to 5 min after exits. */

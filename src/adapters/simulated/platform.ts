@@ -70,7 +70,7 @@ const getWaitingReason = (cluster: SimCluster, node: SimNode): WaitingReason | n
             `StatefulSet ${set.name} has ${set.replicas} replicas, too few for ${name}; ` +
             'its volume claims still exist',
         }
-  return cluster.options.revives === 'always' && state === 'stopped' && exits > 0
+  return cluster.options.restartPolicy === 'always' && state === 'stopped' && exits > 0
     ? { reason: 'CrashLoopBackOff', message: `it exited ${exits} times` }
     : null
 }
@@ -109,8 +109,8 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   restarts: known(node.exits, SIM_PLATFORM_SOURCE),
   lastExit: known(node.lastExit, SIM_PLATFORM_SOURCE),
   waiting: known(getWaitingReason(cluster, node), SIM_PLATFORM_SOURCE),
-  revives: getWaitingReason(cluster, node)?.reason === 'ScaledDown' ? 'never' : cluster.options.revives,
-  node: known('simulated', SIM_PLATFORM_SOURCE),
+  restartPolicy: getWaitingReason(cluster, node)?.reason === 'ScaledDown' ? 'never' : cluster.options.restartPolicy,
+  machine: known('simulated', SIM_PLATFORM_SOURCE),
   nodeTrouble: known(null, SIM_PLATFORM_SOURCE),
   disruption: known(null, SIM_PLATFORM_SOURCE),
   workload: known(toWorkload(cluster.findStatefulSet(node)), SIM_PLATFORM_SOURCE),
@@ -204,7 +204,7 @@ const FILES_MS = 5
 
 const readDataFiles = (cluster: SimCluster, name: string): readonly LogDirFiles[] => {
   const node = getSimNode(cluster, name)
-  if (cluster.hooks.hidesDisk(node.id) || (cluster.options.revives === 'always' && node.state !== 'running'))
+  if (cluster.hooks.hidesDisk(node.id) || (cluster.options.restartPolicy === 'always' && node.state !== 'running'))
     throw new KdrError(`cannot read the disk of ${name}`, { code: 'data-unreachable' })
   return listSimDataFiles(cluster, node)
 }

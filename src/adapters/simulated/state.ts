@@ -36,7 +36,7 @@ export interface SimClusterOptions {
   readonly capsMinIsr: boolean
   readonly topics: readonly SimTopicOptions[]
   /** `always`: every process that ends is restarted, with growing pauses, like pods. */
-  readonly revives: 'never' | 'always'
+  readonly restartPolicy: 'never' | 'always'
   /** The number of schema registries. They exist before any topic has a record. */
   readonly registries: number
   /** All registries advertise the URL of the first one. */

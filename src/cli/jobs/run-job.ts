@@ -91,9 +91,9 @@ const openJobJournal = ({ terminal, interruption }: Invocation, localState: Loca
 export const listLeftoverJobs = (store: RunStore, cluster: string): readonly RecordedJob[] => {
   const gone = new Set<string>()
   const left = new Map<string, RecordedJob>()
-  for (const { started, folded } of listRunsOf(store, JOB_SCENARIO_ID)) {
+  for (const { started, replayed } of listRunsOf(store, JOB_SCENARIO_ID)) {
     const follow = started === null || started.cluster !== cluster ? null : getFollowJobCommand(started.options)
-    for (const [key, { status }] of follow === null ? [] : (folded?.steps ?? [])) {
+    for (const [key, { status }] of follow === null ? [] : (replayed?.steps ?? [])) {
       const job = key.slice(key.indexOf('/') + 1)
       if (status === 'settled') gone.add(job)
       else left.set(job, { job, follow: follow ?? '' })

@@ -72,8 +72,8 @@ const UNSCHEDULABLE_ADVICE =
   'bring the Kubernetes node back or make room on it; ' +
   'deleting the pod does not help while its volume affinity names a lost Kubernetes node'
 
-const describeKubernetesNode = ({ node, nodeTrouble }: ClusterNode): string => {
-  const [name, trouble] = [valueOr(node, null), valueOr(nodeTrouble, null)]
+const describeKubernetesNode = ({ machine, nodeTrouble }: ClusterNode): string => {
+  const [name, trouble] = [valueOr(machine, null), valueOr(nodeTrouble, null)]
   return name === null ? '' : ` (node ${compact([name, trouble]).join(': ')})`
 }
 
@@ -155,7 +155,7 @@ const classifyPending: FailureRule = ({ node }) => {
 /** The Kubernetes node does not report. Its pods may still run there and must not start a second time. */
 const classifyByKubernetesNode = ({
   name,
-  node: kubernetesNode,
+  machine: kubernetesNode,
   nodeTrouble,
   state,
 }: ClusterNode): BrokerFailure | null => {

@@ -120,7 +120,7 @@ const describeUnmountedDiskRepair = ({ id }: ClusterNode): string =>
 /** Disks that would be missing at the next start, or that the platform is about to delete. */
 export const classifyByVolume: FailureRule = ({ node }) => {
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
-  if (terminating !== undefined && terminating !== null && node.revives === 'always') {
+  if (terminating !== undefined && terminating !== null && node.restartPolicy === 'always') {
     const because =
       `volume claim ${terminating.claim} is being deleted, together with its volume ${terminating.volume ?? ''} ` +
       `(${terminating.reclaim ?? 'reclaim policy not known'}), once the pod is deleted`

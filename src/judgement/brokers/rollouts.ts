@@ -57,7 +57,7 @@ export const describeOldRevision = (nodes: readonly ClusterNode[]): string =>
 const isCrashLooping = (node: ClusterNode): boolean =>
   node.rollout !== undefined ||
   isWaitingFor(node, 'CrashLoopBackOff') ||
-  (node.revives === 'always' && isNodeDown(node) && valueOr(node.restarts, 0) > 0)
+  (node.restartPolicy === 'always' && isNodeDown(node) && valueOr(node.restarts, 0) > 0)
 
 /** What a diagnosis and a recovery say about such nodes. `quoted`: a text whose log line is not repeated. */
 export const describeFailingStarts = (now: Survey, quoted = ''): readonly string[] => {

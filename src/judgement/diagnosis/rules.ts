@@ -284,7 +284,7 @@ export const describeNodelessBrokers = (ids: readonly number[]): string =>
 /** An operator that creates the broker pods. If a pod is missing, the operator may be the cause. */
 const findPodOperator = (survey: Survey): string | null =>
   filterNodesByRole(survey.members, 'broker').flatMap(({ owner }) =>
-    owner.known && owner.value?.minds === 'restart' ? [owner.value.name] : [],
+    owner.known && owner.value?.reconciles === 'restart' ? [owner.value.name] : [],
   )[0] ?? null
 
 /** Nothing starts a broker without a node. If it is lost for good, kdr moves its replicas. */

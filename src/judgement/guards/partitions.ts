@@ -462,7 +462,7 @@ export const noEmptyDiskLeaderGuard = <T extends BrokerTarget>(): Guard<T> => ({
  */
 export const checkDiskBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const node = findBrokerNode(now, target.broker)
-  if (node?.revives !== 'always') return null
+  if (node?.restartPolicy !== 'always') return null
   const disk = getDiskFitness(node)
   return checkDisk(now, target, disk.fit ? checkDiskOutlivesPod(node) : disk)
 }

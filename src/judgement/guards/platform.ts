@@ -55,7 +55,9 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
   const node = findTargetNode(now, target)
   if (node === undefined) return checkPlatformKnown('OWNER', now)
   // A scaled-down node comes back only by a change to its manifest.
-  return valueOr(node.owner, null)?.minds === 'spec' && !isWaitingFor(node, 'ScaledDown') ? null : checkUnmanaged(node)
+  return valueOr(node.owner, null)?.reconciles === 'spec' && !isWaitingFor(node, 'ScaledDown')
+    ? null
+    : checkUnmanaged(node)
 }
 
 /**
@@ -94,8 +96,8 @@ const REPLICA_SET_KINDS: ReadonlySet<string> = new Set(['ReplicaSet', 'Deploymen
 const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
   const node = findTargetNode(now, target)
   if (node === undefined) return checkPlatformKnown('RETURN', now)
-  if (node.revives !== 'always') return null
-  const { name, workload, nodeTrouble, node: kubernetesNode } = node
+  if (node.restartPolicy !== 'always') return null
+  const { name, workload, nodeTrouble, machine: kubernetesNode } = node
   if (!workload.known)
     return buildForcibleUnknown('RETURN', `kdr cannot see what would start ${name} again: ${workload.why}`, [name])
   if (workload.value !== null && REPLICA_SET_KINDS.has(workload.value.kind)) {

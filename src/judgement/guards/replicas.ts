@@ -332,7 +332,7 @@ export const recordLossAtStartGuard = <T extends BrokerTarget>(facts: () => Repl
 
 /** If the platform restarts every stopped node, a stop is also a start. */
 export const recordLossOnRestartGuard = <T extends BrokerTarget>(facts: () => ReplicaFacts): Guard<T> =>
-  recordLossGuard(facts, (now, { broker }) => (findBrokerNode(now, broker)?.revives === 'always' ? [broker] : []))
+  recordLossGuard(facts, (now, { broker }) => (findBrokerNode(now, broker)?.restartPolicy === 'always' ? [broker] : []))
 
 /**
  * With ZooKeeper, a broker never replicates a partition whose folder has another topic id (INCONSISTENT_TOPIC_ID).

@@ -156,7 +156,7 @@ export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({
 })
 
 const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
-  findBrokerNode(now, target.broker)?.revives === 'always' ? checkUncleanKnown(now, target) : null
+  findBrokerNode(now, target.broker)?.restartPolicy === 'always' ? checkUncleanKnown(now, target) : null
 
 const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),

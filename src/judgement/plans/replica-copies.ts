@@ -26,7 +26,7 @@ export interface PlannedReplicaCopy {
 /** It does not run, and its platform will not start it. */
 export const staysStopped = (now: Survey, broker: number): boolean => {
   const node = findBrokerNode(now, broker)
-  return node !== undefined && isKnownAs(node.state, 'stopped') && node.revives !== 'always'
+  return node !== undefined && isKnownAs(node.state, 'stopped') && node.restartPolicy !== 'always'
 }
 
 /**

@@ -328,7 +328,7 @@ const classifyForeignEnsemble = (
   quorum: QuorumStatus,
   { own, because }: ForeignEnsemble,
 ): StepResolution<QuorumFailure> => {
-  const revived = filterNodesByRole(now.members, 'zookeeper').filter(({ revives }) => revives === 'always')
+  const revived = filterNodesByRole(now.members, 'zookeeper').filter(({ restartPolicy }) => restartPolicy === 'always')
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
   if (revived.length === 0)
     return { target: { kind: 'zookeeper', case: ZOOKEEPER_CASES.allDataLost, because, broken, foreign: own } }

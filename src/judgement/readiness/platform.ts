@@ -58,8 +58,8 @@ const failWithRemedy = (
 
 /** Nodes of one role that share a machine, by machine. */
 const groupBySharedMachine = (nodes: readonly ClusterNode[], role: NodeRole): readonly (readonly ClusterNode[])[] => {
-  const placed = nodes.filter(({ roles, node }) => roles.includes(role) && valueOr(node, null) !== null)
-  return [...groupBy(placed, ({ node }) => valueOr(node, null)).values()].filter((there) => there.length > 1)
+  const placed = nodes.filter(({ roles, machine }) => roles.includes(role) && valueOr(machine, null) !== null)
+  return [...groupBy(placed, ({ machine }) => valueOr(machine, null)).values()].filter((there) => there.length > 1)
 }
 
 const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
@@ -80,7 +80,7 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
         )
   }
   if (first !== undefined) {
-    const machine = first[0]?.node.known ? first[0].node.value : ''
+    const machine = first[0]?.machine.known ? first[0].machine.value : ''
     const evidence = `${joinTruncatedNames(first)} run on the same machine, ${machine}: it takes them down together`
     return failWithRemedy(facts, 'apart', listNames(first), evidence, 'move one of them to another machine')
   }
@@ -93,10 +93,10 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
       'after a failure, Kubernetes may put them on one'
     return failWithRemedy(facts, 'apart', withoutAffinity, evidence, 'require anti-affinity by machine', 'medium')
   }
-  const unreadable = nodes.value.find(({ node }) => !node.known)
-  if (unreadable?.node.known === false)
-    return unknownReadiness(`the machine of ${unreadable.name}: ${unreadable.node.why}`)
-  const placed = nodes.value.filter(({ node }) => node.known && node.value !== null)
+  const unreadable = nodes.value.find(({ machine }) => !machine.known)
+  if (unreadable?.machine.known === false)
+    return unknownReadiness(`the machine of ${unreadable.name}: ${unreadable.machine.why}`)
+  const placed = nodes.value.filter(({ machine }) => machine.known && machine.value !== null)
   const unscheduled = nodes.value.filter((node) => !placed.includes(node)).map(({ name }) => name)
   if (unscheduled.length > 0)
     return unknownReadiness(`${joinTruncated(unscheduled)} is on no machine now`, `${kdr('diagnose')} says why`)
@@ -289,7 +289,7 @@ const checkRestartPolicy = (facts: ReadinessFacts): ReadinessAnswer => {
     ),
   )
   const names = nodes.value
-    .filter(({ name, revives }) => revives === 'never' || notAlwaysStarted.has(name))
+    .filter(({ name, restartPolicy }) => restartPolicy === 'never' || notAlwaysStarted.has(name))
     .map(({ name }) => name)
   if (names.length === 0 && facts.precautions?.known === false) return unknownReadiness(facts.precautions.why)
   if (names.length === 0)

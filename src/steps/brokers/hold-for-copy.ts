@@ -48,7 +48,7 @@ const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] =>
   if (
     names.length === 0 ||
     !isHoldHarmless(now) ||
-    nodes.some((node) => node.revives === 'always' && !canHoldDown(node))
+    nodes.some((node) => node.restartPolicy === 'always' && !canHoldDown(node))
   )
     return []
   const ids = listSurveyedBrokerIds(now)
@@ -71,7 +71,7 @@ const noBrokerServesGuard: Guard<BrokerHoldTarget> = {
 
 const projectHeld = (now: Survey, name: string): Survey => {
   const node = findNodeByName(now, name)
-  return node?.revives === 'always'
+  return node?.restartPolicy === 'always'
     ? projectNode(now, name, { ...projectScaledDown(node), volumes: node.volumes })
     : withNodeStopped(now, name)
 }

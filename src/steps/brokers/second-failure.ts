@@ -57,8 +57,8 @@ const FORGET_AFTER_MS = seconds(20)
 const staysDown = (node: ClusterNode): boolean =>
   getNodeState(node) === 'paused' || (getNodeState(node) === 'stopped' && !isAutoRestarting(node))
 
-const mayPlatformRetry = ({ revives, waiting }: ClusterNode): boolean =>
-  revives !== 'never' && (!waiting.known || waiting.value?.reason === 'CrashLoopBackOff')
+const mayPlatformRetry = ({ restartPolicy, waiting }: ClusterNode): boolean =>
+  restartPolicy !== 'never' && (!waiting.known || waiting.value?.reason === 'CrashLoopBackOff')
 
 const toNodeFailure = (fatalReason: string, isSlow = false): NodeFailure => ({
   fatalReason,

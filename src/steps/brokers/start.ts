@@ -73,7 +73,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
     const count = valueOr(node.restarts, 0)
     const newExits = count < restarts ? count : count - restarts
     // Where the platform restarts the broker, one exit with NODEEXISTS is no reason to give up.
-    if (node.revives !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
+    if (node.restartPolicy !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
     const { because, restart, confirm, instead } = classifyFailure(now, broker)
     const repair = (restart === 'no' || confirm) && instead !== null && { repair: instead }
     return { state: 'not-started', detail, fatalReason: `${name} exited again: ${because}`, ...repair }

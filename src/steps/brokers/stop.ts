@@ -84,7 +84,7 @@ export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: B
           blocked: `${failure.kind}: ${failure.because}`,
           ...(failure.instead === null ? {} : { hint: failure.instead }),
         }
-      const revives = observed.node.revives === 'always'
+      const revives = observed.node.restartPolicy === 'always'
       if (revives) await disks.refresh(world, now, [broker])
       const expired = failure.kind === 'certificate'
       return {

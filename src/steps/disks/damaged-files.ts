@@ -143,8 +143,8 @@ const findCrashLoop = async (
   now: Survey,
   node: ClusterNode,
 ): Promise<readonly LogSignal[] | null> => {
-  const { name, revives, restarts } = node
-  if (revives === 'never' || valueOr(restarts, 0) === 0 || isServing(now, name)) return null
+  const { name, restartPolicy, restarts } = node
+  if (restartPolicy === 'never' || valueOr(restarts, 0) === 0 || isServing(now, name)) return null
   const logs = [await readSignals(world, name, false), await readSignals(world, name, true)]
   const signals = logs.find((each) => findLoggedDamage(now, each) !== null)
   if (signals === undefined || getNodeState(node) !== 'running') return signals ?? null
@@ -227,7 +227,7 @@ const stopCrashLoop = ({ member: getMember }: FileRepairContext): Step =>
       const observed = observeNode(await world.survey(['members']), member)
       if (observed === null) return unknownNodeState(member)
       if (observed.state === 'stopped') return { nothing: `${member} does not run` }
-      return observed.node.revives === 'crashes'
+      return observed.node.restartPolicy === 'crashes'
         ? { target: { member } }
         : { nothing: `${member} cannot be kept stopped: kdr waits for its next exit` }
     },
@@ -290,7 +290,7 @@ const filesUnusedGuard: Guard<MoveFilesTarget> = {
 
 /** Once the files are gone, nothing keeps the platform from starting the node. */
 const startsByItself = (now: Survey, { member, uid }: MoveFilesTarget): boolean =>
-  uid === null && findNodeByName(now, member)?.revives === 'always'
+  uid === null && findNodeByName(now, member)?.restartPolicy === 'always'
 
 const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesTarget>[] => [
   noToolManagesNodeGuard(),
@@ -320,7 +320,7 @@ const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolu
   const because = `${logged.damage.cause} (${logged.line}), but ${describeCheck(member, state, [])}`
   const hint = describeManualRepair(logged.damage)
   // Elsewhere the log may be older than a repair by hand, and only a start tells.
-  return findNodeByName(now, member)?.revives === 'always' && !context.mayPostpone
+  return findNodeByName(now, member)?.restartPolicy === 'always' && !context.mayPostpone
     ? { blocked: because, hint }
     : { nothing: `NOT REPAIRED: ${because}. To repair it: ${hint}` }
 }

@@ -81,7 +81,9 @@ export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): St
       if (node.state.value === 'stopped') return { nothing: `${name} does not run` }
       // A broker that its platform restarts at once is never stopped for long enough.
       const helps =
-        node.revives !== 'always' && (measured.value().leftovers ?? 0) > 0 && describeFullDisk(now, broker) !== null
+        node.restartPolicy !== 'always' &&
+        (measured.value().leftovers ?? 0) > 0 &&
+        describeFullDisk(now, broker) !== null
       const serves = isBrokerUp(now, broker) && !isServingWithoutLogDir(now, broker)
       return !helps || serves ? { nothing: 'it would make no room' } : { target: { broker, member: name } }
     },
@@ -130,7 +132,9 @@ const withLeftoversDeleted = (now: Survey, { member, leftovers }: DeleteLeftover
 const waitForCrashExit = (world: ReadWorld, { broker, member }: FailedBroker): Promise<Survey> => {
   const isCrashing = (now: Survey): boolean => {
     const node = findNodeByName(now, member)
-    return node?.revives === 'always' && node.state.known && node.state.value !== 'stopped' && !isBrokerUp(now, broker)
+    return (
+      node?.restartPolicy === 'always' && node.state.known && node.state.value !== 'stopped' && !isBrokerUp(now, broker)
+    )
   }
   return surveyUntil(world, (now) => !isCrashing(now) || isProjected(now), { every: seconds(2), timeout: minutes(1) })
 }

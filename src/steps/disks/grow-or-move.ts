@@ -92,7 +92,7 @@ const describePoolGrowth = (operator: string): string =>
 /** An operator that restarts nodes also sets the size of their volumes, and would set the old one again. */
 const describeSizeOwner = (now: Survey, node: string): string | null => {
   const { owner, operator } = findNodeByName(now, node) ?? {}
-  return operator === undefined && owner?.known === true && owner.value?.minds === 'restart'
+  return operator === undefined && owner?.known === true && owner.value?.reconciles === 'restart'
     ? `${owner.value.name} sets the size of its volumes: raise it there`
     : null
 }

@@ -218,9 +218,9 @@ const listBrokers = ({ members }: Survey): readonly ClusterNode[] =>
 /** kdr leaves a StatefulSet alone that would delete its volume claims, or that a tool would scale up again. */
 const canHold = (node: ClusterNode): boolean => {
   const set = getNodeStatefulSet(node)
-  if (set === null) return node.revives !== 'always'
+  if (set === null) return node.restartPolicy !== 'always'
   const tool = valueOr(node.owner, null)
-  return !set.deletesClaims.whenScaled && node.owner.known && tool?.minds !== 'restart' && tool?.pause == null
+  return !set.deletesClaims.whenScaled && node.owner.known && tool?.reconciles !== 'restart' && tool?.pause == null
 }
 
 /** For the source. It stops no quorum node, and it deletes nothing: the disks have the stranded records. */
@@ -270,7 +270,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     expect: (now) =>
       listBrokers(now)
         .filter((node) => canHold(node) && node.state.known)
-        .reduce((after, { name }) => projectNode(withNodeStopped(after, name), name, { revives: 'never' }), now),
+        .reduce((after, { name }) => projectNode(withNodeStopped(after, name), name, { restartPolicy: 'never' }), now),
     // A broker that kdr can no longer see is left to the next step.
     done: (now, { sets, running }) => {
       const isLeft = (node: ClusterNode) =>

@@ -178,7 +178,9 @@ const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
   const node = findBrokerNode(now, broker)
   const reachable = findBrokerById(now, broker)?.reachable ?? unknown<boolean>('no such broker', 'survey')
   const waits = getNodeState(node) === 'running' && isKnownFalse(reachable)
-  return node !== undefined && !isKnownTrue(reachable) && (waits || node.roles.length > 1 || node.revives !== 'never')
+  return (
+    node !== undefined && !isKnownTrue(reachable) && (waits || node.roles.length > 1 || node.restartPolicy !== 'never')
+  )
 }
 
 /** The brokers whose disks decide about a start of `restarting`. `all`: without a partition table, every disk does. */

@@ -289,7 +289,7 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
   if (
     state !== null &&
     state !== 'running' &&
-    node?.revives === 'never' &&
+    node?.restartPolicy === 'never' &&
     registered !== undefined &&
     isKnownFalse(registered)
   )

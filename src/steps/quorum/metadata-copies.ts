@@ -177,7 +177,7 @@ const findUnstoppableController = (controllers: readonly ClusterNode[]): StepRes
       blocked: `kdr cannot reach ${joinTruncatedNames(unseen)}, which could come back as a second quorum`,
       hint: 'bring its machine back. If that is lost, set up a new one with an empty disk; then run this again',
     }
-  const revived = controllers.filter((node) => node.revives === 'always' && !canHoldDown(node))
+  const revived = controllers.filter((node) => node.restartPolicy === 'always' && !canHoldDown(node))
   return revived.length === 0
     ? null
     : {

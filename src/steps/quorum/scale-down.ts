@@ -68,7 +68,7 @@ export const projectScaledDown = (node: ClusterNode): Partial<ClusterNode> => ({
   state: known('stopped', 'projected'),
   uid: known(null, 'projected'),
   waiting: known({ reason: 'ScaledDown', message: 'its StatefulSet has 0 replicas' }, 'projected'),
-  revives: 'never',
+  restartPolicy: 'never',
   workload:
     node.workload.known && node.workload.value !== null
       ? known({ ...node.workload.value, replicas: 0 }, 'projected')

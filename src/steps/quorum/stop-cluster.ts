@@ -69,8 +69,9 @@ export const isBrokerOrZooKeeper = ({ roles }: ClusterNode): boolean =>
  * none.
  */
 const findUnstoppableNode = (nodes: readonly ClusterNode[]): string | null =>
-  nodes.find((node) => isBrokerOrZooKeeper(node) && node.revives === 'always' && getNodeStatefulSet(node) === null)
-    ?.name ?? null
+  nodes.find(
+    (node) => isBrokerOrZooKeeper(node) && node.restartPolicy === 'always' && getNodeStatefulSet(node) === null,
+  )?.name ?? null
 
 export const listStatefulSetNodes = ({ members }: Survey, name: string): readonly ClusterNode[] =>
   valueOr(members, []).filter((node) => getNodeStatefulSet(node)?.name === name)

@@ -153,7 +153,7 @@ const resolveExitCause = async (
       `${member} cannot read its data (${line}), and ${refused.because}`,
     )
   const paths = observed.node.volumes.map(({ path }) => `${path}/version-2`)
-  if (observed.node.revives === 'always' && observed.uid !== null)
+  if (observed.node.restartPolicy === 'always' && observed.uid !== null)
     return {
       blocked: `${member} cannot read its data: ${line}`,
       hint:
@@ -221,11 +221,11 @@ const isCrashingController = (now: Survey, member: string): boolean => {
   const node = findNodeByName(now, member)
   return (
     node !== undefined &&
-    node.revives !== 'never' &&
+    node.restartPolicy !== 'never' &&
     node.roles.includes('controller') &&
     valueOr(node.restarts, 0) > 0 &&
     findQuorumNode(now, member)?.serves === false &&
-    (node.revives === 'crashes' || valueOr(getQuorumStatus(now), null)?.held === true)
+    (node.restartPolicy === 'crashes' || valueOr(getQuorumStatus(now), null)?.held === true)
   )
 }
 

@@ -103,7 +103,7 @@ const findManualWork = ({ platform }: ReadWorld, now: Survey, backup: string): s
     )
   const running = listUnstoppedNodes(now)
   if (running.length === 0) return null
-  const how = nodes.some(({ revives }) => revives === 'always')
+  const how = nodes.some(({ restartPolicy }) => restartPolicy === 'always')
     ? 'scale their StatefulSets to 0, and keep the volume claims'
     : running.map((name) => platform.commands.stop(name, GRACEFUL_STOP_MS)).join('; ')
   return `stop ${joinTruncated(running)} (${how}), then run ${kdr('recover', 'complete-loss')}`

@@ -154,7 +154,7 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
   if (node.state.value === 'stopped') {
     const detail = `${name} does not run`
-    return node.revives === 'never'
+    return node.restartPolicy === 'never'
       ? { state: 'not-started', detail, fatalReason: detail }
       : { state: revives ? 'under-way' : 'not-started', detail }
   }
@@ -241,7 +241,7 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       // A pod of a Deployment always comes back with another name.
       const renamed = member.workload.known && member.workload.value?.kind === 'Deployment'
       return {
-        target: { member: name, uid: member.uid.value, revives: member.revives === 'always' || renamed, because },
+        target: { member: name, uid: member.uid.value, revives: member.restartPolicy === 'always' || renamed, because },
       }
     },
     effect: 'restart',

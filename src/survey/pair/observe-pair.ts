@@ -57,7 +57,7 @@ export const areBrokersHeldDown = ({ members }: Survey): boolean => {
   const brokers = valueOr(members, []).filter(({ roles }) => roles.includes('broker'))
   return (
     brokers.length > 0 &&
-    brokers.every(({ state, revives }) => valueOr(state, null) === 'stopped' && revives !== 'always')
+    brokers.every(({ state, restartPolicy }) => valueOr(state, null) === 'stopped' && restartPolicy !== 'always')
   )
 }
 

@@ -9,12 +9,12 @@ import { asKnown, changeNode, makeHealthySurvey, UNKNOWN_VALUE } from '../../hel
 const STORE = '__strimzi_store_topic'
 const confluent: ManagingTool = {
   name: 'Confluent for Kubernetes',
-  minds: 'restart',
+  reconciles: 'restart',
   instead: 'x',
   pause: null,
   freeTopics: 'kubectl -n kafka annotate kafkatopics --all block-reconcile=true',
 }
-const argo: ManagingTool = { name: 'Argo CD', minds: 'spec', instead: 'x', pause: null }
+const argo: ManagingTool = { name: 'Argo CD', reconciles: 'spec', instead: 'x', pause: null }
 
 const onKubernetes = (owner: ManagingTool | null): Survey => {
   const survey = makeHealthySurvey()

@@ -169,7 +169,7 @@ describe('a broker that no node runs any more', () => {
   })
 
   it('is looked for in the log of the operator that creates the pods', () => {
-    const strimzi = { name: 'Strimzi', minds: 'restart', instead: '', pause: null } as const
+    const strimzi = { name: 'Strimzi', reconciles: 'restart', instead: '', pause: null } as const
     const run = ['kafka1', 'kafka2'].reduce(
       (now, name) => changeNode(now, name, { owner: asKnown(strimzi) }),
       decommissioned(makeHealthySurvey(), 3),

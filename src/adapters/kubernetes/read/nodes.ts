@@ -22,7 +22,7 @@ import { createKubectlFormatter } from '../kubectl-commands.ts'
 import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster-operator.ts'
 import { probeHang, writesMetadataWhenIdle } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
-import { findPodManagingTool, getPodWorkload, getRevivalPolicy } from './owners.ts'
+import { findPodManagingTool, getPodWorkload, getRestartPolicy } from './owners.ts'
 import {
   type EventsByObject,
   explainPodWaiting,
@@ -231,7 +231,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const owner = findPodManagingTool(entry, snapshot, namespace)
   const kubectl = createKubectlFormatter({ ...context.target, namespace })
   const own = getEventsByUid(events, pod?.metadata)
-  const repair = findPodRepair({ entry, node: { node, volumes, owner }, snapshot, events: own, kubectl, now })
+  const repair = findPodRepair({ entry, node: { machine: node, volumes, owner }, snapshot, events: own, kubectl, now })
   const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, kubectl, now }) : null
   const workload = getPodWorkload(entry, snapshot)
   const set = valueOr(workload, null)
@@ -246,8 +246,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     // It is not pending: only its replacement will run.
     ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
     waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
-    revives: getRevivalPolicy(entry),
-    node,
+    restartPolicy: getRestartPolicy(entry),
+    machine: node,
     nodeTrouble: findKubeNodeProblem(node, snapshot.nodes),
     disruption: pod === null ? known(null, API_SOURCE) : checkDisruptionBudgets(pod, snapshot.budgets),
     workload,

@@ -56,7 +56,7 @@ const detectStrimzi: ManagerDetector = (chain, namespace) => {
   const kind = STRIMZI_RESOURCE_BY_KIND[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
   const tool = {
     name: 'Strimzi',
-    minds: 'restart' as const,
+    reconciles: 'restart' as const,
     instead: `kubectl -n ${namespace} annotate pod ${chain[0]?.name} strimzi.io/manual-rolling-update="true"`,
     pause:
       cluster === undefined
@@ -81,7 +81,7 @@ const detectConfluent: ManagerDetector = (chain, namespace) => {
     '{"spec":{"podTemplate":{"annotations":{"kafkacluster-manual-roll":"<a value it did not have before>"}}}}'
   return {
     name: 'Confluent for Kubernetes',
-    minds: 'restart',
+    reconciles: 'restart',
     instead:
       kind === 'kafka' || kind === 'kraftcontroller'
         ? `kubectl -n ${namespace} patch ${kind} ${name} --type merge -p '${roll}'`
@@ -107,7 +107,7 @@ const detectArgoCd: ManagerDetector = (chain) => {
   if (app === undefined) return null
   return {
     name: 'Argo CD',
-    minds: 'spec',
+    reconciles: 'spec',
     instead: `change it where ${app} is declared, then: argocd app sync ${app}`,
     pause: `argocd app set ${app} --sync-policy none`,
     pauseNote: `if an ApplicationSet owns ${app}, turn automated sync off in its template`,
@@ -122,7 +122,7 @@ const detectFlux: ManagerDetector = (chain) => {
     const where = `${kind} ${name} -n ${findLabel(chain, `${group}/namespace`) ?? 'flux-system'}`
     return {
       name: 'Flux',
-      minds: 'spec',
+      reconciles: 'spec',
       instead: `change it where ${name} is declared, then: flux reconcile ${where}`,
       pause: `flux suspend ${where}`,
     }
@@ -140,7 +140,7 @@ const detectHelm: ManagerDetector = (chain, namespace) => {
     /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && findLabel(chain, 'app.kubernetes.io/component') !== undefined
   return {
     name: bitnami ? 'the Bitnami chart (Helm)' : 'Helm',
-    minds: 'spec',
+    reconciles: 'spec',
     isPassive: true,
     instead: `helm -n ${namespace} upgrade ${release} <chart> --reuse-values --set <the change>`,
     pause: null,
@@ -163,7 +163,7 @@ const detectOtherOperator: ManagerDetector = (chain, namespace) => {
   const makesPods = chain[0]?.controller === controller
   return {
     name: `the operator of ${kind} ${name}`,
-    minds: makesPods ? 'restart' : 'spec',
+    reconciles: makesPods ? 'restart' : 'spec',
     instead: makesPods
       ? `restart it as the documentation of that operator says`
       : `change it there: kubectl -n ${namespace} edit ${resource} ${name}`,
@@ -289,7 +289,7 @@ export const findPodManagingTool = (
 }
 
 /** The kubelet restarts a container in place; only a controller recreates a deleted pod. */
-export const getRevivalPolicy = ({ pod, absent }: ExpectedPod): ClusterNode['revives'] => {
+export const getRestartPolicy = ({ pod, absent }: ExpectedPod): ClusterNode['restartPolicy'] => {
   if (absent !== null) return absent.reason === 'ScaledDown' ? 'never' : 'always'
   if (getControllerRef(pod?.metadata) !== undefined) return 'always'
   return pod?.spec?.restartPolicy === 'Never' ? 'never' : 'crashes'

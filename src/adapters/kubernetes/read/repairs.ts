@@ -24,7 +24,7 @@ const OUT_OF_SERVICE_TAINT = 'node.kubernetes.io/out-of-service=nodeshutdown:NoE
 
 interface RepairSubject {
   readonly entry: ExpectedPod
-  readonly node: Pick<ClusterNode, 'node' | 'volumes' | 'owner'>
+  readonly node: Pick<ClusterNode, 'machine' | 'volumes' | 'owner'>
   readonly snapshot: Pick<KubeSnapshot, 'nodes'>
   /** Of the pod, oldest first. */
   readonly events: readonly CoreV1Event[]
@@ -34,7 +34,7 @@ interface RepairSubject {
 
 /** Only a person can know that the machine is off. If it runs, a second pod would write to the same volume. */
 const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
-  const name = valueOr(node.node, null) ?? ''
+  const name = valueOr(node.machine, null) ?? ''
   const machine = findByName(snapshot.nodes, name)
   if (snapshot.nodes.known && machine === undefined && entry.pod?.spec?.nodeName === name)
     return {
@@ -119,7 +119,7 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
   const { container, statefulSet } = entry
   const exit = findCrashLoopExit(entry, now)
   const owner = valueOr(node.owner, null)
-  const wouldBeUndone = owner !== null && !owner.isPassive && (owner.minds === 'restart' || owner.pause === null)
+  const wouldBeUndone = owner !== null && !owner.isPassive && (owner.reconciles === 'restart' || owner.pause === null)
   const outlivesPod = node.volumes.length > 0 && node.volumes.every(({ backing }) => backing?.phase === 'Bound')
   if (exit === null || container === undefined || wouldBeUndone || !outlivesPod) return null
   const isOutOfMemory = exit.reason === 'OOMKilled'

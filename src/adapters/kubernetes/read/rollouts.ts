@@ -74,7 +74,7 @@ interface RolloutContext {
 
 const formatRollback = ({ metadata }: V1StatefulSet, { client, kubectl }: RolloutContext): string => {
   const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], client.namespace)
-  if (tool?.minds === 'restart') return `undo the last change to the resource of ${tool.name}`
+  if (tool?.reconciles === 'restart') return `undo the last change to the resource of ${tool.name}`
   if (tool !== null && !tool.isPassive) return tool.instead
   const release = metadata?.annotations?.[HELM_RELEASE_ANNOTATION]
   if (release === undefined) return kubectl(`rollout undo statefulset/${metadata?.name}`)

@@ -82,7 +82,7 @@ const detectKeda = (
     )
       continue
     const pause = `kubectl -n ${namespace} annotate scaledobject ${scaled.name} autoscaling.keda.sh/paused=true`
-    return { name: `KEDA (ScaledObject ${scaled.name})`, minds: 'spec', instead: pause, pause }
+    return { name: `KEDA (ScaledObject ${scaled.name})`, reconciles: 'spec', instead: pause, pause }
   }
   return null
 }
@@ -94,7 +94,7 @@ const detectOperator = ({ object }: ScalableKubeWorkload): ManagingTool | null =
   const what = `${owner.kind} ${owner.name}`
   return {
     name: `the operator of ${what}`,
-    minds: 'spec',
+    reconciles: 'spec',
     instead: `scale ${what} to 0`,
     pause: `scale ${what} itself to 0, or stop its operator`,
   }

@@ -24,7 +24,13 @@ const findWorkerTools = async (client: KubeClient, pod: V1Pod, pause: string, si
   const all = await listStrimziResources(client, kind, signal).catch(onCode(null, 'forbidden'))
   const resource = all?.find(({ metadata }) => metadata.name === pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL])
   return combineManagingTools([
-    { name: 'Strimzi', minds: 'spec', instead: pause, pause, ...(all === null && { pauseNote: UNREAD_RESOURCE_NOTE }) },
+    {
+      name: 'Strimzi',
+      reconciles: 'spec',
+      instead: pause,
+      pause,
+      ...(all === null && { pauseNote: UNREAD_RESOURCE_NOTE }),
+    },
     detectDeployingTool([toOwnerChainLink(kind, (resource ?? pod).metadata)], client.namespace),
   ])
 }

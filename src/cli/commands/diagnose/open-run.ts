@@ -41,7 +41,7 @@ const findLatestRecovery = (store: RunStore, target: TargetIdentity): RunSummary
     const summary = readRunSummary(store, run)
     const { started, finished } = summary
     if (started === null || !isSameCluster(target, started.identity) || !hasObjectives(getRunKind(started))) continue
-    if (isResumable(summary) || finished?.outcome === 'recovered' || summary.folded?.changed === true) return summary
+    if (isResumable(summary) || finished?.outcome === 'recovered' || summary.replayed?.changed === true) return summary
   }
   return null
 }

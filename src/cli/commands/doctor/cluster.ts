@@ -44,7 +44,7 @@ const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
 
 /** The Kubernetes operator that restarts this node itself; null if kdr sees none. */
 const findRestartingOperator = ({ owner }: ClusterNode): string | null =>
-  owner.known && owner.value?.minds === 'restart' ? owner.value.name : null
+  owner.known && owner.value?.reconciles === 'restart' ? owner.value.name : null
 
 const PLATFORM = defineDoctorCheck('platform', 'Platform', 'required')
 

@@ -58,7 +58,7 @@ export const checkRebuildPlan = async (
   if (missing !== '')
     return [DEPLOYMENT.fail(`${missing} does not exist`, 'restore it, or change deployment in the configuration')]
   const hasOperator = valueOr(members, []).some(
-    ({ operator, owner }) => operator !== undefined || valueOr(owner, null)?.minds === 'restart',
+    ({ operator, owner }) => operator !== undefined || valueOr(owner, null)?.reconciles === 'restart',
   )
   // The check of the platform reports one that does not answer.
   if (ports.platform.rebuild === null || hasOperator || !members.known) return []

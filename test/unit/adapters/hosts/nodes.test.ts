@@ -61,7 +61,7 @@ describe('a service of systemd', () => {
       uid: { value: null },
       state: { value: 'stopped' },
       lastExit: { value: { signal: 'SIGKILL', oomKilled: true } },
-      revives: 'crashes',
+      restartPolicy: 'crashes',
       addresses: ['kafka-1:9092'],
       zookeeperConnect: 'zk:2181/kafka',
       volumes: [{ path: data, state: { value: 'intact' }, clusterId: { value: 'abc' } }],
@@ -173,7 +173,7 @@ describe('the services of a package', () => {
   ])('with Restart=%s come back after Kafka has halted: %s', async (restart, comesBack) => {
     install({ kafka: [`${CRASHED}\nRestart=${restart}`, KRAFT] })
     const nodes = await look(['h'])
-    expect(nodes[0]?.view.revives).toBe(comesBack ? 'crashes' : 'never')
+    expect(nodes[0]?.view.restartPolicy).toBe(comesBack ? 'crashes' : 'never')
     expect(listHostPrecautions(nodes, () => '')).toMatchObject([{ restartsAfterError: comesBack }])
   })
 })

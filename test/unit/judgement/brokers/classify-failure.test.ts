@@ -31,7 +31,7 @@ const waits = (reason: string, message = ''): Survey =>
   changeNode(down, 'kafka2', {
     state: asKnown('pending'),
     waiting: asKnown({ reason: asWaitingCode(reason), message }),
-    node: asKnown('node-b'),
+    machine: asKnown('node-b'),
   })
 const runs = (survey: Survey, age = 3_600_000): Survey =>
   changeNode(survey, 'kafka2', { state: asKnown('running'), startedAt: asKnown(SURVEY_TIME - age) })
@@ -50,7 +50,7 @@ const lost = (phase: string): Survey =>
 const waitsFor = (reason: string, message: string, isRefused = false) =>
   changeNode(down, 'kafka2', { waiting: asKnown({ reason: asWaitingCode(reason), message, isRefused }) })
 const going = changeVolume(
-  changeNode(runs(said(changeBroker(down, 2, { reachable: UNKNOWN_VALUE }))), 'kafka2', { revives: 'always' }),
+  changeNode(runs(said(changeBroker(down, 2, { reachable: UNKNOWN_VALUE }))), 'kafka2', { restartPolicy: 'always' }),
   'kafka2',
   {
     backing: { claim: 'data-kafka-2', phase: 'Terminating', volume: 'pv-2', reclaim: 'Delete', node: null },
@@ -171,7 +171,7 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
     changeNode(down, 'kafka2', {
       state: UNKNOWN_VALUE,
       uid: UNKNOWN_VALUE,
-      node: asKnown('node-b'),
+      machine: asKnown('node-b'),
       nodeTrouble: asKnown('NotReady since noon'),
     }),
     'node',

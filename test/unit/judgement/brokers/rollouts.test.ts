@@ -31,7 +31,7 @@ const crash = (brokers: readonly number[], rollout: NodeRollout | null, line = L
   brokers.reduce(
     (survey, id) =>
       changeNode(withDeadBroker(survey, id), `kafka${id}`, {
-        revives: 'always',
+        restartPolicy: 'always',
         restarts: asKnown(3),
         signals: asKnown(parseLogSignals(['ERROR Exiting Kafka due to fatal exception', line])),
         ...(rollout && { rollout }),

@@ -18,13 +18,13 @@ import {
 
 const strimzi: ManagingTool = {
   name: 'Strimzi (Kafka prod)',
-  minds: 'restart',
+  reconciles: 'restart',
   instead: 'kubectl annotate pod kafka2 strimzi.io/manual-rolling-update=true',
   pause: 'kubectl annotate kafka prod strimzi.io/pause-reconciliation=true',
 }
 const argo: ManagingTool = {
   name: 'Argo CD',
-  minds: 'spec',
+  reconciles: 'spec',
   instead: 'argocd app sync kafka',
   pause: 'argocd app set kafka --sync-policy none',
 }
@@ -73,7 +73,7 @@ describe('RETURN', () => {
   const pods = (change: Partial<ClusterNode> = {}, first: Partial<ClusterNode> = {}) => {
     const of = (ordinal: number): Partial<ClusterNode> => ({
       name: `kafka-${ordinal}`,
-      revives: 'always',
+      restartPolicy: 'always',
       workload: asKnown(set),
     })
     const named = changeNode(changeNode(makeHealthySurvey(), 'kafka1', { ...of(0), ...first }), 'kafka2', {
@@ -92,7 +92,7 @@ describe('RETURN', () => {
 
   it('lets through what would come back', () => expect(check()).toBeNull())
   it('passes a node that the platform does not restart', () =>
-    expect(check({ revives: 'never', nodeTrouble: asKnown('cordoned') })).toBeNull())
+    expect(check({ restartPolicy: 'never', nodeTrouble: asKnown('cordoned') })).toBeNull())
   it('refuses while its node would not take it', () => {
     expect(check({ nodeTrouble: asKnown('cordoned by ada') })).toMatchObject({
       guard: 'RETURN',
@@ -126,23 +126,23 @@ describe('PDB', () => {
 })
 
 describe('where the platform restarts every stopped node', () => {
-  const blank = (revives: ClusterNode['revives']) => {
+  const blank = (restartPolicy: ClusterNode['restartPolicy']) => {
     const down = changeVolume(withDeadBroker(withDeadBroker(makeHealthySurvey(), 1), 3), 'kafka2', {
       state: asKnown('blank'),
     })
-    return changeNode(down, 'kafka2', { revives })
+    return changeNode(down, 'kafka2', { restartPolicy })
   }
-  const g2 = (revives: ClusterNode['revives']) =>
+  const g2 = (restartPolicy: ClusterNode['restartPolicy']) =>
     brokerStopGuards()
       .find(({ name }) => name === 'G2')
-      ?.check(blank(revives), at) ?? null
+      ?.check(blank(restartPolicy), at) ?? null
 
   const bound = { claim: 'data-kafka2', phase: 'Bound', volume: 'pv-2', reclaim: 'Delete', node: null }
   const lastOfIsr = (backing: typeof bound | null) => {
     const down = changeVolume(withDeadBroker(withDeadBroker(makeHealthySurvey(), 1), 3), 'kafka2', { backing })
     return brokerStopGuards()
       .find(({ name }) => name === 'G2')
-      ?.check(changeNode(down, 'kafka2', { revives: 'always' }), at)
+      ?.check(changeNode(down, 'kafka2', { restartPolicy: 'always' }), at)
   }
 
   it('the disk has to outlive the pod', () => {

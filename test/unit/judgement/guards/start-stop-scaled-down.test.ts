@@ -135,11 +135,11 @@ describe('what a start brings along', () => {
     fc.assert(
       fc.property(ordinals, fc.integer({ min: 0, max: 5 }), ordinals, (first, replicas, wanted) => {
         const set = { ...SET, first, replicas }
-        const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: asKnown(set), revives: 'never' }))
+        const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: asKnown(set), restartPolicy: 'never' }))
         const made = (range: { first: number; replicas: number }, at: number) =>
           at >= range.first && at < range.first + range.replicas
         const after = extendOrdinalRange(set, { name: `kafka-${wanted}`, roles: ['broker'] })
-        const company = listNodesStartedWith(pod(wanted, { workload: asKnown(set), revives: 'never' }), all).map(
+        const company = listNodesStartedWith(pod(wanted, { workload: asKnown(set), restartPolicy: 'never' }), all).map(
           ({ name }) => name,
         )
         expect(made(after, wanted)).toBe(true)
@@ -162,7 +162,7 @@ describe('what a start brings along', () => {
     const base = scaled('zookeeper', [
       known(0),
       between,
-      known(2, { state: asKnown('running'), uid: asKnown('u'), waiting: asKnown(null), revives: 'always' }),
+      known(2, { state: asKnown('running'), uid: asKnown('u'), waiting: asKnown(null), restartPolicy: 'always' }),
     ])
     const matched = base.brokers.known
       ? base.brokers.value.map((each) => ({ ...each, member: asKnown(`kafka-${each.id - 1}`) }))
@@ -206,7 +206,7 @@ describe('a StatefulSet that kdr will recreate', () => {
   const survey = (change: Partial<ClusterNode>) => scaled('zookeeper', [pod(0), pod(1), pod(2, change)])
 
   it('is not managed by another tool', () => {
-    const argo = { name: 'Argo CD', minds: 'spec' as const, instead: 'argocd app sync kafka', pause: null }
+    const argo = { name: 'Argo CD', reconciles: 'spec' as const, instead: 'argocd app sync kafka', pause: null }
     expect(noToolManagesStatefulSetGuard().check(survey({}), at)).toBeNull()
     expect(noToolManagesStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)).toMatchObject({
       guard: 'OWNER',

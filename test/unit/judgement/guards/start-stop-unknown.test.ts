@@ -97,7 +97,7 @@ const CASES: readonly (readonly [
   ['PDB', 'the platform', stopBroker, { ...makeHealthySurvey(), members: UNKNOWN_VALUE }],
   ['PDB', 'the budgets', stopBroker, with2({ disruption: UNKNOWN_VALUE })],
   ['RETURN', 'the platform', stopBroker, { ...makeHealthySurvey(), members: UNKNOWN_VALUE }],
-  ['RETURN', 'what would start it again', stopBroker, with2({ revives: 'always', workload: UNKNOWN_VALUE })],
+  ['RETURN', 'what would start it again', stopBroker, with2({ restartPolicy: 'always', workload: UNKNOWN_VALUE })],
   ['KAFKA', 'the partitions', restartRegistry, { ...makeRegistrySurvey(), partitions: UNKNOWN_VALUE }],
   ['URLS', 'who is in the group', restartRegistry, makeRegistrySurvey({ identities: UNKNOWN_VALUE })],
   ['READS', 'the registry', restartRegistry, { ...makeRegistrySurvey(), registry: UNKNOWN_VALUE }],

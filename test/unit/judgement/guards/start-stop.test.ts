@@ -608,7 +608,7 @@ describe('values that could not be read', () => {
       ...brokerStartGuards<BrokerTarget>(),
       ...outageStartGuards<BrokerTarget>(),
     ]
-    const always = (survey: Survey) => changeNode(survey, 'kafka2', { revives: 'always' })
+    const always = (survey: Survey) => changeNode(survey, 'kafka2', { restartPolicy: 'always' })
     for (const base of [
       always(makeHealthySurvey()),
       withDeadBroker(makeHealthySurvey(), 2),

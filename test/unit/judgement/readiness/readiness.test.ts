@@ -111,7 +111,7 @@ const WEAK: readonly (readonly [id: string, severity: string, what: string, fact
     'machines',
     'high',
     'two brokers on a machine',
-    onSurvey((survey) => changeNode(survey, 'kafka1', { node: asKnown('node-4') })),
+    onSurvey((survey) => changeNode(survey, 'kafka1', { machine: asKnown('node-4') })),
   ],
   ['machines', 'medium', 'no anti-affinity', precaution({ apart: 'preferred' })],
   [

@@ -159,7 +159,8 @@ describe('starting it', () => {
 })
 
 describe('a broker that is back', () => {
-  const anew = (survey: Survey): Survey => changeNode(survey, 'kafka2', { uid: asKnown('kafka2@2'), revives: 'always' })
+  const anew = (survey: Survey): Survey =>
+    changeNode(survey, 'kafka2', { uid: asKnown('kafka2@2'), restartPolicy: 'always' })
 
   it('does not count as registered because of its old registration', async () => {
     const booting = changeBroker(anew(makeHealthySurvey()), 2, { registered: asKnown(true), reachable: asKnown(false) })

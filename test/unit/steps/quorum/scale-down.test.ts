@@ -7,9 +7,9 @@ import { asKnown, changeNode, makeHealthySurvey, withKilledBroker } from '../../
 it.each([
   ['Terminating', 'under-way', 'always'],
   ['ScaledDown', 'done', 'never'],
-] as const)('with an ended broker whose pod is %s, it is %s', (reason, state, revives) => {
+] as const)('with an ended broker whose pod is %s, it is %s', (reason, state, restartPolicy) => {
   const waiting = asKnown({ reason, message: '' })
-  const now = changeNode(withKilledBroker(makeHealthySurvey(), 3), 'kafka3', { waiting, revives })
+  const now = changeNode(withKilledBroker(makeHealthySurvey(), 3), 'kafka3', { waiting, restartPolicy })
   const step = scaleDownStatefulSets(planClusterStop())
   expect(step.done(now, { sets: [], members: ['kafka3'], running: [] }).state).toBe(state)
 })

@@ -155,9 +155,9 @@ export const findKilledRestore = async (
   if (past === null || (past.broken === null && past.lines.length === 0) || past.finished !== null)
     return { takeOver: run }
   if (
-    past.folded === null ||
-    past.folded.scenario !== RESTORE_RUNBOOK_ID ||
-    !isSameRestore(decodeJournalValue(past.folded.options), options)
+    past.replayed === null ||
+    past.replayed.scenario !== RESTORE_RUNBOOK_ID ||
+    !isSameRestore(decodeJournalValue(past.replayed.options), options)
   )
     return null
   return { resume: past }
@@ -176,10 +176,10 @@ export const findDetachedRestore = async (
 ): Promise<RunSummary | null> => {
   const target = await ports.platform.identity(signal)
   if ((await lock.inspect(target))?.alive === true) return null
-  const isSame = ({ copyOf, folded }: RunSummary): boolean =>
+  const isSame = ({ copyOf, replayed }: RunSummary): boolean =>
     copyOf === null &&
-    folded?.identity === target.identity &&
-    isSameRestore(decodeJournalValue(folded.options), options)
+    replayed?.identity === target.identity &&
+    isSameRestore(decodeJournalValue(replayed.options), options)
   const same = listRunsOf(store, RESTORE_RUNBOOK_ID).find(isSame)
   return same !== undefined && isResumable(same) && (await hasPods(same.run)) ? same : null
 }

@@ -25,7 +25,7 @@ describe('the owner of a node', () => {
       detectManagingTool([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka'),
     ).toEqual({
       name: 'Strimzi',
-      minds: 'restart',
+      reconciles: 'restart',
       instead: expect.stringMatching(/kdr doctor.* annotate kafka my strimzi.io\/pause-reconciliation-$/),
       pause: null,
     })
@@ -51,7 +51,7 @@ describe('the owner of a node', () => {
       [owned({ name: 'kafka-2', labels: { 'platform.confluent.io/type': 'kafka' } }), set({ controller })],
       'confluent',
     )
-    expect(owner).toMatchObject({ name: 'Confluent for Kubernetes', minds: 'restart' })
+    expect(owner).toMatchObject({ name: 'Confluent for Kubernetes', reconciles: 'restart' })
     expect(owner?.instead).toContain('kubectl -n confluent patch kafka kafka --type merge')
     expect(owner?.instead).toContain('kafkacluster-manual-roll')
     expect(owner?.pause).toBe('kubectl -n confluent annotate kafka kafka platform.confluent.io/block-reconcile=true')
@@ -64,11 +64,11 @@ describe('the owner of a node', () => {
     const controller = { kind: 'KafkaCluster', name: 'events', apiVersion: 'kafka.example.com/v1beta1' }
     expect(detectManagingTool([owned({ controller })], 'kafka')).toMatchObject({
       name: 'the operator of KafkaCluster events',
-      minds: 'restart',
+      reconciles: 'restart',
     })
     const ofSet = { kind: 'StatefulSet', name: 'kafka', apiVersion: 'apps/v1' }
     expect(detectManagingTool([owned({ controller: ofSet }), set({ controller })], 'kafka')).toMatchObject({
-      minds: 'spec',
+      reconciles: 'spec',
       instead: 'change it there: kubectl -n kafka edit kafkacluster.kafka.example.com events',
     })
     expect(detectManagingTool([owned({ controller: ofSet }), set({})], 'kafka')).toBeNull()
@@ -80,7 +80,7 @@ describe('the owner of a node', () => {
       detectManagingTool([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka'),
     ).toMatchObject({
       name: 'Argo CD',
-      minds: 'spec',
+      reconciles: 'spec',
       pause,
     })
     const tracked = { 'argocd.argoproj.io/tracking-id': 'streaming:apps/StatefulSet:kafka/kafka' }
@@ -97,7 +97,7 @@ describe('the owner of a node', () => {
     }
     expect(detectManagingTool([owned({}), set({ labels: kustomize })], 'kafka')).toMatchObject({
       name: 'Flux',
-      minds: 'spec',
+      reconciles: 'spec',
       pause: 'flux suspend kustomization streaming -n gitops',
     })
     const release = {
@@ -120,13 +120,13 @@ describe('the owner of a node', () => {
     }
     expect(detectManagingTool([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({
       name: 'the Bitnami chart (Helm)',
-      minds: 'spec',
+      reconciles: 'spec',
       pause: null,
     })
     const other = { 'app.kubernetes.io/managed-by': 'Helm' }
     const annotations = { 'meta.helm.sh/release-name': 'prod' }
     const owner = detectManagingTool([owned({}), set({ labels: other, annotations })], 'kafka')
-    expect(owner).toMatchObject({ name: 'Helm', minds: 'spec' })
+    expect(owner).toMatchObject({ name: 'Helm', reconciles: 'spec' })
     expect(owner?.instead).toContain('helm -n kafka upgrade prod')
   })
 
@@ -134,7 +134,7 @@ describe('the owner of a node', () => {
     const labels = { 'strimzi.io/cluster': 'my', 'argocd.argoproj.io/instance': 'streaming' }
     expect(detectManagingTool([owned({ labels })], 'kafka')).toMatchObject({
       name: 'Strimzi and Argo CD',
-      minds: 'restart',
+      reconciles: 'restart',
     })
   })
 

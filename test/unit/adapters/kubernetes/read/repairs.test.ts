@@ -32,7 +32,7 @@ describe('a container that ends after each start', () => {
       metadata: { labels },
       status: { containerStatuses: [{ name: 'kafka', restartCount, lastState: { terminated } }] },
     } as V1Pod
-    const node = { node: asKnown('node1'), owner: asKnown(null), volumes: [{ backing: { phase } } as NodeVolume] }
+    const node = { machine: asKnown('node1'), owner: asKnown(null), volumes: [{ backing: { phase } } as NodeVolume] }
     return findPodRepair({
       entry: { ...entry, pod },
       node,

@@ -2,7 +2,7 @@
 import type { CoreV1Event, V1Deployment, V1PersistentVolume } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
 import { buildPodVolumes } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
-import { getPodWorkload, getRevivalPolicy } from '../../../../../src/adapters/kubernetes/read/owners.ts'
+import { getPodWorkload, getRestartPolicy } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 import {
   type EventsByObject,
   explainPodWaiting,
@@ -98,7 +98,7 @@ describe('the list of nodes', () => {
       { name: 'schema-registry', roles: ['schema-registry'], pod: null, absent: { reason: 'ScaledDown' } },
     ])
     const entry = entryOf(now, 'schema-registry')
-    expect(getRevivalPolicy(entry)).toBe('never')
+    expect(getRestartPolicy(entry)).toBe('never')
     expect(getPodWorkload(entry, now)).toMatchObject({
       value: { kind: 'Deployment', name: 'schema-registry', version: 'uid-of-schema-registry/7', replicas: 0 },
     })
@@ -179,7 +179,7 @@ describe('the list of nodes', () => {
       ['kafka-2', 'ScaledDown'],
     ])
     const gone = entryOf(now, 'kafka-2')
-    expect([getRevivalPolicy(gone), getRevivalPolicy(entryOf(now, 'kafka-0'))]).toEqual(['never', 'always'])
+    expect([getRestartPolicy(gone), getRestartPolicy(entryOf(now, 'kafka-0'))]).toEqual(['never', 'always'])
     expect(getPodWorkload(gone, now)).toMatchObject({
       value: { kind: 'StatefulSet', version: 'uid-of-set/42', replicas: 1, ordered: true },
     })

@@ -23,7 +23,7 @@ const results = (findings: ReturnType<typeof checkServicesVisible>) =>
   findings.map(({ id, result, required }) => [id, result, required])
 
 it('requires nothing for nodes that an operator restarts, and names the operator', () => {
-  const strimzi = { name: 'Strimzi', minds: 'restart', instead: '', pause: null } as const
+  const strimzi = { name: 'Strimzi', reconciles: 'restart', instead: '', pause: null } as const
   const workload = unknown('StrimziPodSet my-kafka recreates it, which kdr does not read', 'test')
   const managed = ['kafka1', 'kafka2', 'kafka3'].reduce(
     (now, name) => changeNode(now, name, { workload, owner: asKnown(strimzi) }),

@@ -104,21 +104,39 @@ const didMachinesFail = ({ eligible, replicas, copies, unread }: ReplicaComparis
   return inSync.some(({ hasFailed }) => hasFailed) && inSync.every(({ hasFailed, isDamaged }) => hasFailed || isDamaged)
 }
 
-/** Every whole copy has every acknowledged record, so none is beyond what they have in common. */
-export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBaseline => {
-  const { topicId, leaderEpoch, replicas, eligible, copies, unread, whole, behind, committed, missing } = compared
+/** The copies that show no sign of lost records. */
+const listSoundCopies = (compared: ReplicaComparison): readonly ReplicaCopy[] => {
+  const { copies, eligible, behind } = compared
+  const recreated = listRecreatedCopies(compared)
+  return copies.filter(
+    (copy) =>
+      copy.damage === null &&
+      !hasRebooted(copy) &&
+      !recreated.includes(copy) &&
+      (eligible === null || !behind.some((each) => each.copy === copy && each.lost)),
+  )
+}
+
+/** The brokers on whose disks the count of a replicated partition rests. */
+export const listWitnesses = (compared: ReplicaComparison): readonly number[] =>
+  compared.replicas.length > 1 ? listSoundCopies(compared).map(({ broker }) => broker) : []
+
+/**
+ * Every whole copy has every acknowledged record, so none is beyond what they have in common. `olderDisks`: brokers
+ * whose disks may be older copies. They prove nothing without the copy of another broker.
+ */
+export const buildPartitionBaseline = (
+  compared: ReplicaComparison,
+  olderDisks: readonly number[] = [],
+): PartitionBaseline => {
+  const { topicId, leaderEpoch, replicas, eligible, copies, unread, whole, committed, missing } = compared
   const [shortest] = [...whole].sort(compareLogEnds)
   const marks =
     shortest === undefined
       ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
       : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEndOffset(shortest, copy))))
-  const recreated = listRecreatedCopies(compared)
-  const isSound = (copy: ReplicaCopy): boolean =>
-    copy.damage === null &&
-    !hasRebooted(copy) &&
-    !recreated.includes(copy) &&
-    (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
-  const sound = copies.filter(isSound)
+  const unharmed = listSoundCopies(compared)
+  const sound = unharmed.every(({ broker }) => olderDisks.includes(broker)) ? [] : unharmed
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
   const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))

@@ -11,6 +11,7 @@ import {
   buildCommittedBaseline,
   buildIsrBaseline,
   buildPartitionBaseline,
+  listWitnesses,
   type RecordLossBaseline,
 } from '../../judgement/loss/baseline.ts'
 import {
@@ -37,6 +38,7 @@ import {
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
 import type { RecordsOnNoDisk } from '../../judgement/loss/missing-records.ts'
+import { mayBeOlderDisk } from '../../judgement/loss/older-disks.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
@@ -369,6 +371,21 @@ export const createReplicaDisks = (
     await listDisks(world, now, unique(silent), [])
   }
 
+  const olderDisks: number[] = []
+  /** Returns whether it has found another one. */
+  const noteOlderDisks = (now: Survey, brokers: readonly number[], offline: readonly ReplicaComparison[]): boolean => {
+    const found = brokers.filter((id) => !olderDisks.includes(id) && mayBeOlderDisk(now, facts(), offline, id))
+    olderDisks.push(...found)
+    return found.length > 0
+  }
+
+  const buildOfflineBaselines = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
+    const stopped = unique(offline.flatMap(listWitnesses)).filter((broker) => isOutOfService(now, broker))
+    for (const broker of stopped) await queryLeaders(world, now, broker)
+    noteOlderDisks(now, stopped, offline)
+    return offline.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)] as const)
+  }
+
   const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
     const now = dropForgottenTable(await surveyWithPartitions(world))
     const restarting = failed().map(({ broker }) => broker)
@@ -400,7 +417,7 @@ export const createReplicaDisks = (
       inSync: table === null || hasTable ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
       ends: Object.fromEntries([
         ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
-        ...compared.map((one) => [one.name, buildPartitionBaseline(one)]),
+        ...(await buildOfflineBaselines(world, now, compared)),
       ]),
       endangered: compared
         .filter(({ behind, eligible }) => eligible !== null && behind.some(isFit))
@@ -448,16 +465,18 @@ export const createReplicaDisks = (
         unique([...selectDisksToList(now, brokers), ...(compared ? brokers : [])]),
         brokers,
       )
-      const exposed = listed > 0 && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
+      for (const broker of brokers) await queryLeaders(world, now, broker)
+      // Right after a crash, no new leader could answer yet.
+      const hasNews = noteOlderDisks(now, brokers, []) || listed > 0
+      const exposed = hasNews && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
       if (exposed.length > 0)
         later.push({
           takenAt: now.takenAt,
           processes: [],
           inSync: null,
-          ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one)])),
+          ends: Object.fromEntries(await buildOfflineBaselines(world, now, exposed)),
         })
       if (exposed.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later], false)
-      for (const broker of brokers) await queryLeaders(world, now, broker)
     },
     record: (id) => {
       const decision = decide<RecordedBaseline>({

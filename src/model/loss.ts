@@ -1,5 +1,5 @@
 // The loss of an incident as one value, and the one function that decides it from what the witnesses have found.
-import { sumBy, unique } from '../collections.ts'
+import { compact, sumBy, unique } from '../collections.ts'
 import { plural } from '../units.ts'
 
 /** Lost records by partition name, counted in offsets. */
@@ -75,6 +75,14 @@ export const listCurrentFindings = (findings: readonly LossFinding[]): readonly 
   return findings.filter(({ witness }, at) => witness !== 'disks' || at === last)
 }
 
+const buildLoss = (
+  counted: Pick<Loss, 'why' | 'partitions'> & { readonly records: number },
+  isExact: boolean,
+): Loss => {
+  if (counted.records > 0) return { kind: isExact ? 'exact' : 'at-least', ...counted }
+  return isExact ? { kind: 'none', ...counted } : { kind: 'unknown', ...counted, records: null }
+}
+
 export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnesses): Loss => {
   const current = listCurrentFindings(findings)
   const partitions = mergeLostRecords(current.map((each) => each.partitions))
@@ -85,10 +93,20 @@ export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnes
   )
   const why = unique(reasons).join('; ') || null
   const isProven = isComplete && current.length > 0 && why === null && shortfalls.length === 0
-  if (records === 0)
-    return isProven ? { kind: 'none', records, why, partitions } : { kind: 'unknown', records: null, why, partitions }
-  const isExact = isProven && !current.some(({ isLowerBound }) => isLowerBound)
-  return { kind: isExact ? 'exact' : 'at-least', records, why, partitions }
+  const isLowerBound = records > 0 && current.some((each) => each.isLowerBound)
+  return buildLoss({ records, why, partitions }, isProven && !isLowerBound)
+}
+
+/** The loss of two incidents, which have lost different records. */
+export const addLosses = (first: Loss, second: Loss): Loss => {
+  const partitions = { ...first.partitions }
+  for (const [name, lost] of Object.entries(second.partitions)) partitions[name] = (partitions[name] ?? 0) + lost
+  const why = unique(compact([first.why, second.why])).join('; ') || null
+  const records = (first.records ?? 0) + (second.records ?? 0)
+  return buildLoss(
+    { records, why, partitions },
+    [first, second].every(({ kind }) => kind === 'none' || kind === 'exact'),
+  )
 }
 
 /** Records are lost, or there is a reason why they may be. */

@@ -8,7 +8,7 @@ import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
-import { isLossFound, type Loss } from '../model/loss.ts'
+import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../model/node.ts'
 import type { Diagnosis, Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
@@ -250,7 +250,8 @@ const findLoss = (attempts: readonly RecoveryAttempt[]): Loss | null => {
   const losses = verdicts.flatMap(({ loss, incident }, at) =>
     loss && (incident?.over || at === verdicts.length - 1) ? [loss] : [],
   )
-  return losses.findLast(isLossFound) ?? verdicts.findLast(({ cause }) => cause !== 'nothing-to-recover')?.loss ?? null
+  if (losses.some(isLossFound)) return losses.filter(isLossFound).reduce(addLosses)
+  return verdicts.findLast(({ cause }) => cause !== 'nothing-to-recover')?.loss ?? null
 }
 
 export const recoverUntilHealthy = async <State extends DiagnosedState>(

@@ -8,7 +8,8 @@ import { selectPair } from '../wiring/pair.ts'
 export const spec = defineCommand({
   arguments: { pair: 'the name of the pair, or of one of its clusters (default: the only pair)' },
   flags: {
-    '--planned': 'both clusters serve: fence the primary, drain the mirror, then switch; nothing is lost',
+    '--planned':
+      'both clusters serve: fence the primary, drain the mirror, then switch; no acknowledged record is lost',
     '--store <where>': `${STORE_FLAG['--store <where>']}; its newest backup has the ACLs and schemas of a lost primary`,
     ...DRY_RUN_FLAG,
     ...APPROVAL_FLAGS,

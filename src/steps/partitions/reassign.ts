@@ -253,9 +253,6 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
   })
 }
 
-// Cancels reassignments that wait for a broker which will not come back. They never end, and block every other
-// reassignment.
-
 /**
  * Running reassignments with a replica on a lost broker. Those that move it off that broker are left running, because
  * they heal.
@@ -282,7 +279,7 @@ const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' 
       const cancellations = partitions.map((each) => ({ ...each, replicas: [] }))
       return {
         sentence: `cancel the reassignment of ${joinTruncated(partitions.map(formatPartition))}`,
-        changes: ['their replicas are assigned as before the reassignment'],
+        changes: ['their replicas are assigned as before the reassignment', 'Kafka deletes the added replicas'],
         commands: [formatReassignCommand(commands, cancellations, '--cancel')],
       }
     },

@@ -125,6 +125,9 @@ it('creates the namespace, and starts every workload of the files', async () => 
 })
 
 it('sets a volume aside that is older than the backup, and restores', async () => {
+  // The rebuild has created it from its file again, with `whenScaled: Delete`.
+  const retain = { spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain' } } }
+  inNamespace('patch', 'statefulset/ledger', '-p', JSON.stringify(retain))
   const segment = '/var/lib/kafka/data/orders-0/00000000000000000000.log'
   runInPod('kafka-0', `cat ${segment} > /tmp/old && ${WRITE_RECORD_SCRIPT}`)
   await run(0, 'backup', 'create')

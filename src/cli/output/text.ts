@@ -54,7 +54,11 @@ const KUBECTL_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+
 
 const FORMAT_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )([^:]*kafka-storage\S* format -.*)$/
 
+/** Without a sentence before or after it. */
+const BARE_KUBECTL_PATTERN = /^kubectl (?!.*[,;.:] )/
+
 const splitIntoWords = (text: string): readonly string[] => {
+  if (BARE_KUBECTL_PATTERN.test(text)) return [text]
   const [, prose = text, ...command] =
     (text.includes('kubectl ') && KUBECTL_REPAIR_PATTERN.exec(text)) ||
     (text.includes('kafka-storage') && FORMAT_REPAIR_PATTERN.exec(text)) ||

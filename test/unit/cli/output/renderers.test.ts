@@ -521,3 +521,8 @@ describe('text', () => {
     ).toEqual(['a   bbb  c', '\u001b[31maa\u001b[39m  b    c'])
   })
 })
+
+it('keeps advice on one line if it is only a kubectl command', () => {
+  const command = `kubectl -n prod patch statefulset ledger -p '{"spec":{"replicas":1}}'`
+  expect(wrapText(command, 40, 'Next: ', '  ')).toEqual([`Next: ${command}`])
+})

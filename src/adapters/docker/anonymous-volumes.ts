@@ -28,6 +28,8 @@ interface VolumeSearch {
   readonly isComplete: boolean
 }
 
+const FAILED_SEARCH: VolumeSearch = { found: [], isComplete: false }
+
 /** A sidecar, or a container that a person has started, may still have a node's volume. */
 const listUnownedVolumes = async ({ engine: { docker, call }, containers }: ComposeSnapshot, signal: AbortSignal) => {
   const [{ Volumes: all }, users] = await Promise.all([
@@ -73,7 +75,7 @@ const mayBelongTo = (data: VolumeData, { roles, id }: ClusterNode, clusterIds: r
   (data.clusterId === null || clusterIds.length === 0 || clusterIds.includes(data.clusterId))
 
 /** Kafka rewrites the last character of an id that has bits beyond the 128th. */
-const namesCluster = ({ definition }: ComposeService, { clusterId }: VolumeData): boolean =>
+const namesCluster = (definition: string, { clusterId }: VolumeData): boolean =>
   clusterId !== null && definition.includes(clusterId.slice(0, 21))
 
 const fitsFolder = (data: VolumeData, disk: NodeVolume, { volumes }: ClusterNode): boolean =>
@@ -101,7 +103,8 @@ const formatSearchCommand = (docker: string, image: string): string =>
 
 interface DiskMatch {
   readonly node: ClusterNode
-  readonly service: ComposeService
+  /** undefined: kdr has not read its compose files. */
+  readonly service: ComposeService | undefined
   readonly disk: NodeVolume
   /** Some volume may have data of the node, if only in another folder. */
   readonly hasTrace: boolean
@@ -116,10 +119,10 @@ const matchDisks = (
   const clusterIds = nodes.flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []))
   return nodes.flatMap((node) => {
     const service = valueOr(services, []).find(({ name }) => name === node.name)
-    if (service === undefined) return []
+    const definition = service?.definition ?? ''
     const possible = found.filter((data) => mayBelongTo(data, node, clusterIds))
-    const named = possible.filter((data) => namesCluster(service, data))
-    const declaresId = clusterIds.length === 0 && /CLUSTER_ID":"[\w-]{22}"/.test(service.definition)
+    const named = possible.filter((data) => namesCluster(definition, data))
+    const declaresId = clusterIds.length === 0 && /CLUSTER_ID":"[\w-]{22}"/.test(definition)
     const own = named.length > 0 || declaresId ? named : possible
     return node.volumes.filter(mayBeDetached).map((disk) => {
       const candidates = own.filter((data) => fitsFolder(data, disk, node))
@@ -136,15 +139,17 @@ const findOnlyVolume = ({ node, disk, candidates }: DiskMatch, all: readonly Dis
   return first === undefined || more.length > 0 || isContested ? null : first.volume
 }
 
+/** The empty volume of a new container proves no loss while an unread volume may have the data. */
 const mayBeAttached = ({ disk, candidates }: DiskMatch, isComplete: boolean): boolean =>
-  disk.anonymousMount !== null && (candidates.length > 0 || (!isComplete && !disk.state.known))
+  disk.anonymousMount !== null && (candidates.length > 0 || !isComplete)
 
 const judgeDisk = (match: DiskMatch, isComplete: boolean): NodeVolume => {
-  const { node, disk, hasTrace, candidates } = match
+  const { node, service, disk, hasTrace, candidates } = match
   if (mayBeAttached(match, isComplete)) {
     const names = candidates.map(({ volume }) => volume.slice(0, 12)).join(' or ')
     const why = `its container was removed, and its data may be on ${names ? `the anonymous volume ${names}` : 'an anonymous volume'}`
-    const hint = 'attach the old volumes again: the diagnosis has the command under "Volume:"'
+    const condition = service === undefined ? 'with --deployment and the compose files, ' : ''
+    const hint = `attach the old volumes again: ${condition}the diagnosis has the command under "Volume:"`
     const { metadata: _, ...rest } = disk
     // A new container has an empty volume in place of the old one.
     return { ...rest, state: { ...unknown(why, SOURCE, hint), ...(disk.state.known && { code: 'not-mounted' }) } }
@@ -187,8 +192,7 @@ export const matchAnonymousVolumes = async (
 ): Promise<readonly ClusterNode[]> => {
   const folders = unique(nodes.flatMap(({ volumes }) => volumes.filter(mayBeDetached).flatMap(listPossibleFolders)))
   if (folders.length === 0) return nodes
-  const search = await searchVolumes(snapshot, folders, signal).catch(unlessAborted(signal, () => null))
-  if (search === null) return nodes
+  const search = await searchVolumes(snapshot, folders, signal).catch(unlessAborted(signal, () => FAILED_SEARCH))
   const all = matchDisks(snapshot, nodes, search.found)
   const amend = async (node: ClusterNode): Promise<ClusterNode> => {
     const own = all.filter((match) => match.node === node)

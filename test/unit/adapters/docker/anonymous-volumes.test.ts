@@ -1,0 +1,56 @@
+// A new container has an empty anonymous volume. Only a complete search proves that the old one is lost.
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, it, onTestFinished } from 'vitest'
+import { matchAnonymousVolumes } from '../../../../src/adapters/docker/anonymous-volumes.ts'
+import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
+import { openDockerEngine } from '../../../../src/adapters/docker/engine.ts'
+import type { ComposeSnapshot } from '../../../../src/adapters/docker/volumes.ts'
+import { classifyCompleteLoss } from '../../../../src/judgement/loss/complete-loss.ts'
+import { asKnown, makeHealthySurvey, makeNode, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+
+const OLD_VOLUMES = [{ Name: 'a'.repeat(64) }]
+const SERVICES = asKnown([{ name: 'kafka1', service: 'kafka', image: 'kafka', definition: '{}' }])
+
+/** `volumes` is null if the engine refuses to list them. */
+const readFromRemoteEngine = async (volumes: typeof OLD_VOLUMES | null, services = SERVICES) => {
+  const server = createServer(({ url }, response) => {
+    response.writeHead(volumes === null ? 403 : 200, { connection: 'close' })
+    response.end(JSON.stringify(url?.includes('/volumes') ? { Volumes: volumes } : []))
+  }).listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  const host = `tcp://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const snapshot = {
+    engine: openDockerEngine(resolveDockerEndpoint({ host, context: null }, {})),
+    engineInfo: { reachesContainers: false },
+    containers: [],
+    services,
+    formatCommands: async () => ({ docker: 'docker', compose: 'docker compose' }),
+  } as unknown as ComposeSnapshot
+  const disk = makeVolume('data', { state: asKnown('blank'), anonymousMount: '/var/lib/kafka' })
+  const node = makeNode('kafka1', ['broker'], 1, { state: asKnown('stopped'), volumes: [disk] })
+  const nodes = await matchAnonymousVolumes(snapshot, [node], new AbortController().signal)
+  const survey = { ...makeHealthySurvey(), members: asKnown(nodes), coordination: UNKNOWN_VALUE, volumes: asKnown([]) }
+  return { node: nodes[0], judge: (...gone: number[]) => classifyCompleteLoss(survey, { gone, goneNodes: [] }).state }
+}
+
+it.each([
+  ['read a volume', OLD_VOLUMES, SERVICES],
+  ['list the volumes', null, SERVICES],
+  ['read the compose files either', OLD_VOLUMES, UNKNOWN_VALUE],
+])('sees no loss without --gone if it may not %s', async (_, volumes, services) => {
+  const { node, judge } = await readFromRemoteEngine(volumes, services)
+  expect(node?.volumes[0]?.state).toMatchObject({ known: false, code: 'not-mounted' })
+  expect([judge(), judge(1)]).toEqual(['unseen', 'lost'])
+})
+
+it('prints a search, and chooses no volume', async () => {
+  const { node } = await readFromRemoteEngine(OLD_VOLUMES)
+  expect(node?.detached).toMatchObject({ isChosen: false, search: expect.stringContaining('docker volume ls') })
+})
+
+it('sees the loss if the engine has no other volume', async () => {
+  expect((await readFromRemoteEngine([])).judge()).toBe('lost')
+})

@@ -3,7 +3,8 @@ import { assert, expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
 import { mapKnown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
-import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
+import { APPLICATIONS, composeRebuild, openLostCluster } from './complete-loss-setup.ts'
+import { onceAt, openLiveLoss } from './live-clients-setup.ts'
 
 const composeAmended = async (amend: (now: Survey) => Partial<Survey>) => {
   const loss = await openLostCluster()
@@ -68,3 +69,20 @@ it('names an application in the verdict that started after the load had begun', 
   const { verdict } = await runWithScaleUpAt('commit-groups')
   expect(verdict.followUps?.map(({ text }) => text)).toContainEqual(expect.stringContaining('kdr had stopped billing'))
 })
+
+it.each(['written-replace-topics', 'written-load-data'])(
+  'refuses %s while a stopped application runs again, and loses no record',
+  async (step) => {
+    const loss = await openLiveLoss({ applications: APPLICATIONS.filter(({ name }) => name === 'billing') })
+    const { run } = await loss.run({ client: onceAt('check-target', () => loss.write('people')) })
+    const [billing = {}] = loss.simulation.state.applications
+    const client = onceAt(step, () => Object.assign(billing, { replicas: 1, ready: true, wrote: true }))
+    const { why, lines } = await loss.run({ resume: run, client })
+    expect(why).toContain('still-stopped refuses: kdr had stopped billing')
+    expect(lines.filter((line) => line.type === 'step.intent' && line.step === step)).toEqual([])
+    Object.assign(billing, { replicas: 0, ready: false })
+    const resumed = await loss.run({ resume: run })
+    expect(resumed.exit, resumed.why).toBe('ok')
+    await loss.expectAllRecords()
+  },
+)

@@ -27,7 +27,7 @@ import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const completeLossRunbook = await loadRunbook(completeLossScenario)
 
-const APPLICATIONS = [
+export const APPLICATIONS = [
   { name: 'billing', topic: 'bills' },
   { name: 'shop', topic: 'orders', replicas: 3 },
 ]

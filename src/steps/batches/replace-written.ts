@@ -310,7 +310,7 @@ const checkReplacedTopics = (replacement: Decision<Replacement>): Decision<Topic
     summary: ({ topics }) => plural(topics.length, 'topic'),
   })
 
-export const buildReplacement = (setup: ReplacementSetup) => {
+export const buildReplacement = (setup: ReplacementSetup, guard: (step: Step) => Step) => {
   const { chosen } = setup.restore
   const silent = chooseSilentTopics(setup)
   const combine = cacheCombiner(setup)
@@ -361,14 +361,14 @@ export const buildReplacement = (setup: ReplacementSetup) => {
           saveTopics(setup, silent),
           replacement.step,
           { ...unmanageTopics(restore), closes: 'itself' as const },
-          replaceTopics(setup, restore, replacement),
+          guard(replaceTopics(setup, restore, replacement)),
           replaced.step,
         ],
       },
       {
         isNeeded: () => hasTopics(replaced),
         result: batch.verified,
-        steps: [...batch.load, batch.compare, ...batch.finish, batch.verified.step],
+        steps: [...batch.load.map(guard), batch.compare, ...batch.finish, batch.verified.step],
       },
     ],
   }

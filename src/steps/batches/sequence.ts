@@ -167,8 +167,8 @@ export class RestoreSequence {
   }
 
   #buildAttempt(live: LiveClients, topics: readonly string[]) {
-    const { restore } = this.#setup
-    const { batch, stages } = buildReplacement({ restore, order: this.order, live, topics, tried: this.#tried })
+    const { restore, guard = (step) => step } = this.#setup
+    const { batch, stages } = buildReplacement({ restore, order: this.order, live, topics, tried: this.#tried }, guard)
     const complete = (stage: (typeof stages)[number]) => [
       ...stage.steps,
       ...(stage === stages.at(-1) ? this.open() : []),

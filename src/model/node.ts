@@ -312,6 +312,8 @@ export interface ClusterNode {
   readonly nodeTrouble: Known<string | null>
   readonly repair?: ManualRepair
   readonly rollout?: NodeRollout | undefined
+  /** It cannot start, and all pods have its revision. kdr cannot see whether the last rollout is the cause. */
+  readonly finishedRollout?: NodeRollout | undefined
   /** Why a PodDisruptionBudget does not permit a stop now; null: it does. */
   readonly disruption: Known<string | null>
   readonly workload: Known<NodeWorkload | null>

@@ -76,6 +76,7 @@ export const withNodeRunning = (now: Survey, name: string): Survey =>
     state: known('running', 'projected'),
     uid: known('projected', 'projected'),
     rollout: undefined,
+    finishedRollout: undefined,
     waiting: known(null, 'projected'),
   })
 

@@ -70,6 +70,7 @@ export const RUNNING_NODE: Partial<ClusterNode> = {
   uid: asProjected(PROJECTED_SOURCE),
   waiting: asProjected(null),
   rollout: undefined,
+  finishedRollout: undefined,
 }
 
 export const projectVolumes = ({ volumes }: ClusterNode, state: 'intact' | 'gone'): readonly NodeVolume[] =>

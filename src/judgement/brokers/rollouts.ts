@@ -19,9 +19,9 @@ const findFatalLine = ({ signals }: ClusterNode): string | undefined => {
 }
 
 /** null: the new revision is not shown to be the cause. A full disk or a lost quorum ends a start of any revision. */
-const findRolloutError = (now: Survey, node: ClusterNode): string | null => {
-  if (node.rollout?.revision !== 'new' || node.repair?.cause === 'machine') return null
-  const { obstacle } = node.rollout
+const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout): string | null => {
+  if (rollout?.revision !== 'new' || node.repair?.cause === 'machine') return null
+  const { obstacle } = rollout
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
   const signals = valueOr(node.signals, [])
@@ -42,6 +42,14 @@ export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) =>
     line: findRolloutError(now, first) ?? '',
     instead: `correct that or roll back now, because every new pod fails in the same way: ${first.rollout?.command}`,
   }
+}
+
+/** null: no node fails in a way that a finished rollout could explain. */
+export const adviseLateRollback = (now: Survey): string | null => {
+  const broken = valueOr(now.members, []).find(
+    (node) => node.finishedRollout !== undefined && findRolloutError(now, node, node.finishedRollout) !== null,
+  )
+  return broken === undefined ? null : `if this began with the last rollout: ${broken.finishedRollout?.command}`
 }
 
 /** Its container may run at this moment, between two exits. */

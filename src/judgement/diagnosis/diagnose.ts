@@ -6,7 +6,7 @@ import { type Capability, describeLacks, findLack } from '../../model/capabiliti
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { type Diagnosis, type DiagnosisClue, findBrokerNode, isQuorumHidden, type Survey } from '../../model/survey.ts'
 import { formatManualRepair } from '../brokers/classify-failure.ts'
-import { describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
+import { adviseLateRollback, describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { describeOperator } from '../operator.ts'
 import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
@@ -160,13 +160,18 @@ const addQuorumRepair = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
 /** A rollback comes before every recovery, whose new pods would fail too. */
 const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
   if (diagnosis.verdict === 'healthy') return diagnosis
-  const because = [diagnosis.because, ...describeFailingStarts(survey, diagnosis.because)].join('; ')
+  const rollback = adviseLateRollback(survey)
+  // Beside a recovery, the screen does not show `instead`.
+  const hasRecovery = diagnosis.next.length > 0
+  const failures = describeFailingStarts(survey, diagnosis.because)
+  const because = compact([diagnosis.because, ...failures, hasRecovery && rollback]).join('; ')
   const incidents = diagnosis.incidents.map((each) =>
     each.because === diagnosis.because ? { ...each, because } : each,
   )
   const named = { ...diagnosis, because, incidents }
   const bad = findBadRollout(survey)
   if (bad !== null) return { ...named, next: [], instead: bad.instead }
+  if (rollback !== null && !hasRecovery) return { ...named, instead: compact([named.instead, rollback]).join('; ') }
   const [old] = diagnosis.verdict === 'unknown' ? listOldRevisionNodes(survey) : []
   if (old === undefined) return named
   const instead = `look again when ${old.name} has exited, or replace it by hand: ${old.rollout?.command}`

@@ -6,7 +6,7 @@ import { type Decision, decide, inspect, type ReadStepSpec, type Step } from '..
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
-import { describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
+import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import { adviseToolPause, type ManagingTool } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -179,7 +179,8 @@ const listRecoveryWarnings = (now: Survey): readonly string[] => {
       operator === undefined && owner.known && owner.value !== null && describeNodeOwner(owner.value),
     ]),
   )
-  return unique(compact([...describeFailingStarts(now), findBadRollout(now)?.instead, ...warnings]))
+  const rollback = findBadRollout(now)?.instead ?? adviseLateRollback(now)
+  return unique(compact([...describeFailingStarts(now), rollback, ...warnings]))
 }
 
 const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends']): string => {

@@ -34,7 +34,7 @@ import {
 } from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
-import { findPodRollout } from './rollouts.ts'
+import { findFinishedRollout, findPodRollout } from './rollouts.ts'
 import {
   type ExpectedPod,
   getContainerEnv,
@@ -233,6 +233,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const own = getEventsByUid(events, pod?.metadata)
   const repair = findPodRepair({ entry, node: { machine: node, volumes, owner }, snapshot, events: own, kubectl, now })
   const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, kubectl, now }) : null
+  const finishedRollout =
+    lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, kubectl, now })
   const workload = getPodWorkload(entry, snapshot)
   const set = valueOr(workload, null)
   const deletesClaims = set !== null && (set.deletesClaims.whenScaled || set.deletesClaims.whenDeleted)
@@ -243,6 +245,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     id,
     ...lifecycle,
     ...(rollout && { rollout }),
+    ...(finishedRollout && { finishedRollout }),
     // It is not pending: only its replacement will run.
     ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
     waiting: explainPodWaiting(entry, volumes, snapshot, events, now),

@@ -90,3 +90,14 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   if (revision === 'old') return { ...found, command: context.kubectl(`delete pod ${getPodName(pod)}`) }
   return isRollingOut(statefulSet, context.pods) ? { ...found, command: formatRollback(statefulSet, context) } : null
 }
+
+/**
+ * Without a readiness probe, even a bad rollout finishes. kdr may not read the older revisions, so it knows only that
+ * the StatefulSet has changed at some time.
+ */
+export const findFinishedRollout = (entry: StatefulSetPod, context: RolloutContext): NodeRollout | null => {
+  const { pod, statefulSet } = entry
+  if (pod === null || statefulSet === null || findFailingRevision(entry, context.now) !== 'new') return null
+  if (isRollingOut(statefulSet, context.pods) || statefulSet.metadata?.generation === 1) return null
+  return { revision: 'new', obstacle: findStartObstacle(pod), command: formatRollback(statefulSet, context) }
+}

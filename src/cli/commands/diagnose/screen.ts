@@ -133,7 +133,7 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
 
 /** A command at the end of the advice stays whole, so that it can be copied. */
 const fitAdvice = (advice: string, rows: number, width: number, { busy }: TextStyle): readonly string[] => {
-  const [, text, command] = /^(.*:) ((?:kdr|kubectl|kafka-\S+) .*)$/.exec(advice) ?? []
+  const [, text, command] = /^(.*:) ((?:kdr|kubectl|helm|argocd|flux|kafka-\S+) .*)$/.exec(advice) ?? []
   return text === undefined || command === undefined || command.includes('. ') || measureColumns(advice) <= width
     ? fitTexts([advice], rows, width, busy).flat()
     : [...fitTexts([text], rows - 2, width, busy).flat(), command]

@@ -1,29 +1,39 @@
 // From the pods of a StatefulSet to the diagnosis, during a bad rollout and after its rollback.
 import type { V1ContainerStatus, V1StatefulSetSpec } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { findPodRollout } from '../../../../src/adapters/kubernetes/read/rollouts.ts'
+import { findFinishedRollout, findPodRollout } from '../../../../src/adapters/kubernetes/read/rollouts.ts'
+import { buildDiagnosisView } from '../../../../src/cli/commands/diagnose/view.ts'
 import { classifyFailure } from '../../../../src/judgement/brokers/classify-failure.ts'
 import type { NodeRollout } from '../../../../src/model/node.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import { parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import { makePod, makeStatefulSet, STARTED_AT } from '../../../helpers/kubernetes-objects.ts'
-import { asKnown, changeNode, makeHealthySurvey, withDeadBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeNode,
+  makeHealthySurvey,
+  makeVolume,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
+import { formatScreen } from '../../../simulated/diagnose-screen.ts'
 
 const LINE = 'org.apache.kafka.common.config.ConfigException: Invalid value 7d for configuration log.retention.hours'
 const EXITED = { terminated: { exitCode: 1, startedAt: STARTED_AT, finishedAt: STARTED_AT } }
 const CRASHING = { state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState: EXITED, restartCount: 3 }
+
+const CONTEXT = {
+  client: { namespace: 'kafka', context: 'prod', kubeconfig: null, inCluster: false },
+  kubectl: (command: string) => `kubectl ${command}`,
+  now: STARTED_AT.getTime() + 120_000,
+}
 
 const readRollout = (wanted: string, status: Partial<V1ContainerStatus>, spec: Partial<V1StatefulSetSpec> = {}) => {
   const pod = makePod({ labels: { 'controller-revision-hash': 'bad' }, ready: false, status })
   const revisions = { replicas: 3, observedGeneration: 42, currentRevision: 'good', updateRevision: wanted }
   return findPodRollout(
     { pod, statefulSet: { ...makeStatefulSet(spec), status: revisions } },
-    {
-      pods: [pod],
-      client: { namespace: 'kafka', context: 'prod', kubeconfig: null, inCluster: false },
-      kubectl: (command) => `kubectl ${command}`,
-      now: STARTED_AT.getTime() + 120_000,
-    },
+    { ...CONTEXT, pods: [pod] },
   )
 }
 
@@ -72,4 +82,39 @@ it('leaves an old pod alone that has exited once, runs again, or is below the pa
   expect(readRollout('good', { state: EXITED })).toBeNull()
   expect(readRollout('good', { ...CRASHING, state: { running: { startedAt: STARTED_AT } } })).toBeNull()
   expect(readRollout('good', CRASHING, { updateStrategy: { rollingUpdate: { partition: 3 } } })).toBeNull()
+})
+
+const diagnoseFinished = (brokers: readonly number[], { line = LINE, generation = 2 } = {}) => {
+  const pod = makePod({ labels: { 'controller-revision-hash': 'bad' }, ready: false, status: CRASHING })
+  const statefulSet = {
+    ...makeStatefulSet(),
+    metadata: { name: 'kafka', generation },
+    status: { replicas: 3, observedGeneration: generation, currentRevision: 'bad', updateRevision: 'bad' },
+  }
+  const finishedRollout = findFinishedRollout({ pod, statefulSet }, { ...CONTEXT, pods: [pod] }) ?? undefined
+  const change = { finishedRollout, volumes: [makeVolume('data', { state: UNKNOWN_VALUE })] }
+  return diagnoseCluster(brokers.reduce((now, id) => changeNode(now, `kafka${id}`, change), crash(brokers, null, line)))
+}
+
+it('prints the rollback of a rollout that has finished, and keeps a recovery that may help', () => {
+  const rollback = expect.stringMatching(
+    /if this began with the last rollout: kubectl rollout undo statefulset\/kafka$/,
+  )
+  expect(diagnoseFinished([1, 2, 3])).toMatchObject({ because: expect.stringContaining(LINE), instead: rollback })
+  expect(diagnoseFinished([3])).toMatchObject({ because: rollback, next: diagnoseCluster(crash([3], null)).next })
+})
+
+it.each([{ generation: 1 }, { line: 'java.io.IOException: No space left on device' }])(
+  'prints no rollback with %j',
+  (change) => {
+    const { because, instead } = diagnoseFinished([1, 2, 3], change)
+    expect(`${because} ${instead}`).not.toContain('rollout')
+  },
+)
+
+it("keeps Helm's rollback on one line of the screen", async () => {
+  const command = 'helm -n kafka --kube-context arn:aws:eks:eu-west-1:123456789012:cluster/prod rollback orders'
+  const survey = crash([3], { revision: 'new', obstacle: null, command })
+  const view = buildDiagnosisView({ cluster: 'prod', hasPlatform: true }, survey, diagnoseCluster(survey), null)
+  expect((await formatScreen(view)).map((line) => line.trim())).toContain(command)
 })

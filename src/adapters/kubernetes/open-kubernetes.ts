@@ -344,6 +344,7 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly connection?: ListenerRequest
   readonly requestTimeout?: Millis
   readonly listeners?: ListenerChoice
+  readonly readSavedNodes?: RoleSelectors['readSavedNodes']
 }
 
 /**
@@ -360,7 +361,7 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
     (signal): Promise<unknown> => reader.members(signal),
     settings.listeners,
   )
-  const opened = { ...settings, roleSelectors: parseRoleSelectors(settings.selectors) }
+  const opened = { ...settings, roleSelectors: parseRoleSelectors(settings.selectors, settings.readSavedNodes) }
   const rebuild = openKubeRebuild({ client, selectors: opened.roleSelectors }, inspector)
   const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
   const reader = createKubeReader(client, opened, inspector, listener, rebuild, declared.onRoster)
@@ -389,8 +390,10 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
 export const listDeclaredNodes = async (
   { namespace, selectors }: Pick<KubernetesSettings, 'namespace' | 'selectors'>,
   files: readonly string[],
+  readSavedNodes?: RoleSelectors['readSavedNodes'],
 ) => {
-  const [manifests, roleSelectors] = [readKubeManifests(files, namespace), parseRoleSelectors(selectors)]
+  const manifests = readKubeManifests(files, namespace)
+  const roleSelectors = parseRoleSelectors(selectors, readSavedNodes)
   await identifyManifests(roleSelectors, manifests, namespace)
   const own = manifests.filter(({ kind, metadata }) => kind === 'StatefulSet' && metadata.namespace === namespace)
   return applyOwnSettings(listDeclaredPods(own, roleSelectors), new Map(), roleSelectors).map((entry) => ({

@@ -11,20 +11,30 @@ import type { PlatformReader } from '../../ports/platform.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
+import type { SavedNodeReader } from './saved-nodes.ts'
+
+export interface NodeSources {
+  readonly deployment: readonly string[]
+  readonly readSavedWorkloads: SavedNodeReader
+}
 
 /** After a complete loss on Kubernetes, only the manifests know the nodes; null: kdr needs none of them. */
 const listPlannedNodes = async (
   { platform, bootstrap }: ChosenCluster['settings'],
   nodes: readonly ClusterNode[],
-  deployment: readonly string[],
+  { deployment, readSavedWorkloads }: NodeSources,
 ) =>
   platform.kind !== 'kubernetes' || bootstrap.length > 0 || nodes.some(({ roles }) => roles.includes('broker'))
     ? null
-    : (await import('../../adapters/kubernetes/open-kubernetes.ts')).listDeclaredNodes(platform, deployment)
+    : (await import('../../adapters/kubernetes/open-kubernetes.ts')).listDeclaredNodes(
+        platform,
+        deployment,
+        readSavedWorkloads,
+      )
 
 /** The configured addresses, else those that the platform's nodes advertise. */
 export const resolveClusterAddresses = async (
-  { name, kind, settings, deployment }: ChosenCluster & { readonly deployment: readonly string[] },
+  { name, kind, settings, ...sources }: ChosenCluster & NodeSources,
   platform: PlatformReader,
   timeout: Millis,
   abort: AbortSignal,
@@ -40,7 +50,7 @@ export const resolveClusterAddresses = async (
     return error instanceof KdrError && error.exit === 'usage' ? Promise.reject(error) : null
   })
   if (nodes === null) return { endpoints: bootstrap, zookeeper }
-  const planned = await listPlannedNodes(settings, nodes, deployment)
+  const planned = await listPlannedNodes(settings, nodes, sources)
   const of = (role: NodeRole) =>
     (planned ?? nodes).flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
   if (planned !== null && of('broker').length > 0)

@@ -39,6 +39,7 @@ import { createBootstrapRoute, mayAnyBrokerServe } from './bootstrap-route.ts'
 import {
   acceptsLogin,
   createClusterIdCheck,
+  type NodeSources,
   resolveClusterAddresses,
   servesMetadata,
   shareNodeLists,
@@ -56,7 +57,7 @@ import {
   pickRestoreWriter,
   pickZooKeeperReader,
 } from './port-halves.ts'
-import { loadSavedNodes } from './saved-nodes.ts'
+import { loadSavedNodes, openSavedWorkloads } from './saved-nodes.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
 
@@ -176,7 +177,7 @@ const openPlatform = async (
   settings: ClusterSettings,
   listeners: ListenerChoice,
   invocation: Invocation,
-  { deployment, requestTimeout }: { readonly deployment: readonly string[]; readonly requestTimeout: Millis },
+  { deployment, readSavedWorkloads, requestTimeout }: NodeSources & { readonly requestTimeout: Millis },
 ): Promise<PlatformReader & PlatformWriter> => {
   const { env, terminal } = invocation
   const { name: cluster, platform, bootstrap } = settings
@@ -197,6 +198,7 @@ const openPlatform = async (
       env,
       listeners,
       requestTimeout,
+      readSavedNodes: readSavedWorkloads,
       connection: { ...settings, onSecrets: terminal.registerSecrets },
     })
   }
@@ -230,8 +232,9 @@ export const composeWorld = async (
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
   const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
   const listeners = createListenerChoice(chosen.settings)
+  const sources = { deployment, readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, timeout) }
   const [opened, lock] = await Promise.all([
-    openPlatform(chosen.settings, listeners, invocation, { deployment, requestTimeout: timeout }),
+    openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout: timeout }),
     openClusterLock(chosen.settings, env),
   ])
   const { settings } = chosen
@@ -252,7 +255,7 @@ export const composeWorld = async (
   const isSlowLookup = waitsForPlatform && settings.bootstrap.length === 0
   const lookupTimeout = Math.max(lookupTime, isSlowLookup ? SLOW_LOOKUP_TIMEOUT_MS : 0)
   const lookUpAddresses = () =>
-    resolveClusterAddresses({ ...chosen, deployment }, first, lookupTimeout, interruption.signal)
+    resolveClusterAddresses({ ...chosen, ...sources }, first, lookupTimeout, interruption.signal)
   const noteWait = () => {
     if (isSlowLookup && lookupTimeout > lookupTime && !terminal.quiet)
       printWrapped(
@@ -312,7 +315,7 @@ export const composeWorld = async (
       : createBootstrapRoute(endpoints, {
           clock,
           listeners,
-          lookUp: () => resolveClusterAddresses({ ...chosen, deployment }, recent, lookupTimeout, closed.signal),
+          lookUp: () => resolveClusterAddresses({ ...chosen, ...sources }, recent, lookupTimeout, closed.signal),
           serves: (addresses, nodes) =>
             servesMetadata(
               openWithTimeout(addresses, timeout, { checkClusterId: createClusterIdCheck(recent, nodes) }),

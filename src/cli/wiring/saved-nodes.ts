@@ -2,7 +2,9 @@
 import { readSavedNodes, writeSavedNodes } from '../../backup/saved-nodes.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import type { SavedNode } from '../../model/node.ts'
+import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
+import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { findBackupStore, openBackupStore, withoutOutageWait } from './backup-store.ts'
@@ -20,6 +22,29 @@ export const loadSavedNodes = async (
   return readSavedNodes(store, project, signal).finally(() => store.close())
 }
 
+/** The name of a compose project never begins with an underscore. */
+const toNamespaceKey = (namespace: string): string => `_${namespace}`
+
+export type SavedNodeReader = () => Promise<readonly SavedNode[]>
+
+/** Asks the store at the first call only. A store that fails or is too slow has no nodes. */
+export const openSavedWorkloads = (
+  invocation: Invocation,
+  { platform }: World['settings'],
+  timeout: Millis,
+): SavedNodeReader => {
+  let nodes: Promise<readonly SavedNode[]> | undefined
+  const read = async () => {
+    if (platform.kind !== 'kubernetes') return []
+    const signal = AbortSignal.any([invocation.interruption.signal, AbortSignal.timeout(Math.ceil(timeout))])
+    return raceAbort(loadSavedNodes(invocation, toNamespaceKey(platform.namespace), signal), signal)
+  }
+  return () => {
+    nodes ??= read().catch(() => [])
+    return nodes
+  }
+}
+
 /** A failure is only a note: the configuration can name the roles instead. */
 export const saveNodes = async (
   { terminal }: Pick<Invocation, 'terminal'>,
@@ -27,12 +52,13 @@ export const saveNodes = async (
   store: BackupStore,
   signal: AbortSignal,
 ): Promise<void> => {
-  if (platform.kind !== 'docker') return
+  if (platform.kind !== 'docker' && platform.kind !== 'kubernetes') return
+  const key = platform.kind === 'docker' ? platform.project : toNamespaceKey(platform.namespace)
   const deadline = ports.clock.deadline(surveyTimeout, signal)
   const note = (error: unknown) =>
     printWrapped(terminal, `note: kdr could not save the roles of the containers: ${errorMessage(error)}`)
   await ports.platform.rebuild
     ?.listNodesToSave?.(deadline)
-    .then((nodes) => writeSavedNodes(store, platform.project, nodes, deadline))
+    .then((nodes) => (nodes.size === 0 ? undefined : writeSavedNodes(store, key, nodes, deadline)))
     .catch(unlessAborted(signal, note))
 }

@@ -3,7 +3,7 @@
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { known, valueOr } from '../../../model/known.ts'
-import type { NodeIdentification, NodeRole, PodSelectors } from '../../../model/node.ts'
+import type { NodeIdentification, NodeRole, PodSelectors, SavedNode } from '../../../model/node.ts'
 import { hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
 import { identifyNode, type NodeIdentity } from '../../nodes/identify.ts'
 import { getDeclaredReplicas } from '../objects.ts'
@@ -108,6 +108,10 @@ export interface RoleSelectors {
   readonly configured: readonly string[]
   /** Workloads with other labels. `identifyWorkloads` adds them. */
   readonly identified: { readonly selector: V1LabelSelector | undefined; readonly identity: NodeIdentity }[]
+  /** What a backup has to record of them, by the workload's name. null: its manifest is enough. */
+  readonly toSave: Map<string, SavedNode | null>
+  /** From the backup store. It never rejects. */
+  readonly readSavedNodes: () => Promise<readonly SavedNode[]>
 }
 
 /** Older charts have the last one. */
@@ -154,9 +158,14 @@ const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
 }
 
 /** The configured selector of a role replaces that role's defaults. Throws `bad-selector`. */
-export const parseRoleSelectors = (configured: PodSelectors): RoleSelectors => ({
+export const parseRoleSelectors = (
+  configured: PodSelectors,
+  readSavedNodes: RoleSelectors['readSavedNodes'] = async () => [],
+): RoleSelectors => ({
   configured: Object.keys(configured),
   identified: [],
+  toSave: new Map(),
+  readSavedNodes,
   releases: configured.release?.split(',').map((name) => name.trim()),
   roles: (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
     const own = configured[role]

@@ -12,7 +12,15 @@ import {
   listQuorumHosts,
   type NodeEnvironment,
 } from '../../nodes/environment.ts'
-import { identifyNode, type NodeEvidence, type ProcessEvidence } from '../../nodes/identify.ts'
+import {
+  hasAllSettings,
+  identifyNode,
+  type NodeEvidence,
+  type NodeIdentity,
+  type ProcessEvidence,
+  type RoleEvidence,
+} from '../../nodes/identify.ts'
+import { toSavedNode } from '../../nodes/saved-node.ts'
 import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
 import { isInsideFolder } from '../../system/platforms.ts'
 import type { KubeManifest } from '../objects.ts'
@@ -56,8 +64,8 @@ const mayRunServer = (workload: PodWorkload): boolean => {
   )
 }
 
-/** null: it runs only a tool. */
-const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader): Promise<NodeEvidence | null> => {
+/** `process` is that of a pod. null: it runs only a tool. */
+const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader) => {
   const container = getTemplateContainer(workload)
   const {
     command: entrypoint = [],
@@ -74,7 +82,32 @@ const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader): Pr
       read,
     ),
   ])
-  return declared.isTool && process === null ? null : { ...declared, ...(process && { process }), variables, mounted }
+  return declared.isTool && process === null ? null : { manifest: { ...declared, variables, mounted }, process }
+}
+
+/** If only a script in the image states the roles, a workload without a pod is known only from a saved survey. */
+const identifyWorkload = async (
+  selectors: RoleSelectors,
+  workload: PodWorkload,
+  reader: WorkloadReader,
+  addresses: RoleEvidence | null,
+): Promise<NodeIdentity | null> => {
+  const gathered = await gatherEvidence(workload, reader)
+  if (gathered === null) return null
+  const [name, evidence] = [workload.metadata?.name ?? '', { ...gathered.manifest, addresses }]
+  const declared = identifyNode(evidence)
+  if (gathered.process !== null) {
+    const identity = identifyNode({ ...evidence, process: gathered.process })
+    const isDeclared = identity.roles.toSorted().join() === declared.roles.toSorted().join()
+    selectors.toSave.set(name, isDeclared ? null : toSavedNode(name, identity, evidence.variables))
+    return identity
+  }
+  if (hasAllSettings(evidence.process) || hasPort(workload, 2181) || declared.roles.includes('zookeeper'))
+    return declared
+  const saved = (await selectors.readSavedNodes()).find((each) => each.name === name)
+  if (saved === undefined) return declared
+  const settings = new Map(Object.entries(saved.settings))
+  return identifyNode({ ...evidence, saved: { roles: saved.roles, settings, by: 'a saved survey' } })
 }
 
 /** By a pod, or by a Service that is named after the workload, as `zk-0.zk-hs` and `zk-cs` for `zk`. */
@@ -107,8 +140,7 @@ export const identifyWorkloads = async (
     addresses: NodeEvidence['addresses'] = null,
   ) => {
     const found = some.map(async (workload) => {
-      const evidence = await gatherEvidence(workload, reader)
-      const identity = evidence && identifyNode({ ...evidence, addresses })
+      const identity = await identifyWorkload(selectors, workload, reader, addresses)
       return identity && isWanted(identity.roles) && { selector: workload.spec?.selector, identity }
     })
     selectors.identified.push(...compact(await Promise.all(found)))

@@ -80,6 +80,7 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
         return plan
       },
       findObstacles: (files, signal) => findKubeObstacles(client, files, signal),
+      listNodesToSave: async () => selectors.toSave,
       allowLostNamespace: () => {
         mayBeLost = true
       },

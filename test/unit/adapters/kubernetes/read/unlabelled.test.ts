@@ -1,12 +1,14 @@
 import type { V1Container } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import { listDeclaredNodes } from '../../../../../src/adapters/kubernetes/open-kubernetes.ts'
+import { parseOwnSettings } from '../../../../../src/adapters/kubernetes/read/own-settings.ts'
 import {
   getRolesOfPod,
   getTemplateRoles,
   parseRoleSelectors,
 } from '../../../../../src/adapters/kubernetes/read/roster.ts'
-import { identifyManifests } from '../../../../../src/adapters/kubernetes/read/unlabelled.ts'
+import { identifyManifests, identifyWorkloads } from '../../../../../src/adapters/kubernetes/read/unlabelled.ts'
+import { compact } from '../../../../../src/collections.ts'
 
 const makeStatefulSet = (name: string, container: Partial<V1Container>) => ({
   apiVersion: 'apps/v1',
@@ -51,4 +53,26 @@ it('reads the ConfigMap in the manifests of a lost cluster', async () => {
 it('takes no client pod for a broker', () => {
   const pod = makeStatefulSet('kafka', { command: ['sleep', 'infinity'] }).spec.template
   expect(getRolesOfPod(pod, parseRoleSelectors({}))).toEqual([])
+})
+
+it('knows a workload without a pod from a saved survey, which counts less than its command', async () => {
+  const bus = makeStatefulSet('bus', { env: [{ name: 'NODE_ROLE', value: 'combined' }] })
+  const running = parseRoleSelectors({})
+  await identifyWorkloads(running, [bus, makeBroker('plain', 'zk:2181')], [], {
+    configMap: async () => null,
+    process: async (workload) =>
+      parseOwnSettings([workload === bus ? 'process.roles=broker,controller' : 'zookeeper.connect=zk:2181']),
+  })
+  expect(running.toSave.get('plain')).toBeNull()
+  const identifyLost = async (manifest: typeof bus) => {
+    const lost = parseRoleSelectors({}, async () => compact([...running.toSave.values()]))
+    await identifyManifests(lost, [manifest], 'shop')
+    return lost.identified[0]?.identity
+  }
+  expect(await listRoles([bus])).toEqual([''])
+  expect(await identifyLost(bus)).toMatchObject({
+    roles: ['broker', 'controller'],
+    sources: { roles: 'a saved survey' },
+  })
+  expect((await identifyLost(makeBroker('bus', 'zk:2181')))?.roles).toEqual(['broker'])
 })

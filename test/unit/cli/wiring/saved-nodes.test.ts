@@ -1,0 +1,39 @@
+// The roles of Kubernetes workloads on their way to a store, and back.
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { systemClock } from '../../../../src/adapters/system/clock.ts'
+import type { Invocation } from '../../../../src/cli/invocation.ts'
+import { chooseBackupStore, openBackupStore } from '../../../../src/cli/wiring/backup-store.ts'
+import { loadSavedNodes, openSavedWorkloads, saveNodes } from '../../../../src/cli/wiring/saved-nodes.ts'
+import type { World } from '../../../../src/cli/wiring/world-type.ts'
+
+const BUS = { name: 'bus', roles: ['broker', 'controller'], settings: {} }
+const TIMEOUT_MS = 60_000
+
+const makeWorld = (namespace: string) =>
+  ({
+    settings: { platform: { kind: 'kubernetes', namespace } },
+    ports: { clock: systemClock, platform: { rebuild: { listNodesToSave: async () => new Map([['bus', BUS]]) } } },
+    surveyTimeout: TIMEOUT_MS,
+  }) as unknown as World
+
+it('gives them back to their namespace, and not to a compose project of that name', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'kdr-saved-nodes-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const { signal } = new AbortController()
+  const invocation = {
+    env: { HOME: folder },
+    globals: {},
+    options: { store: folder },
+    terminal: { registerSecrets: () => {} },
+    interruption: { signal },
+  } as unknown as Invocation
+  const store = await openBackupStore(chooseBackupStore(invocation), { create: true })
+  await saveNodes(invocation, makeWorld('shop'), store, signal).finally(() => store.close())
+  const read = (namespace: string) => openSavedWorkloads(invocation, makeWorld(namespace).settings, TIMEOUT_MS)()
+  expect(await read('shop')).toEqual([BUS])
+  expect(await read('other')).toEqual([])
+  expect(await loadSavedNodes(invocation, 'shop', signal)).toEqual([])
+})

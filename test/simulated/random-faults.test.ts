@@ -26,7 +26,12 @@ const play = async (seed: number, plan: string): Promise<string> => {
   return summary
 }
 
-it.each(SEEDS.map((seed) => [seed, process.env['KDR_PLAN'] ?? drawPlan(seed)] as const))('seed %i: %s', play)
+it.each(SEEDS.map((seed) => [seed, process.env['KDR_PLAN'] ?? drawPlan(seed)] as const))(
+  'seed %i: %s',
+  async (seed, plan) => {
+    await play(seed, plan)
+  },
+)
 
 // The judge allows `none` here: only other partitions show that a disk is an older copy.
 it.each([

@@ -9,9 +9,12 @@ import { createBaselineCapture } from '../../src/cli/run/saved-survey.ts'
 import { createRedactor, REDACTED } from '../../src/engine/redact.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { serializeSavedSurvey } from '../../src/model/saved-survey.ts'
+import type { ReadWorld } from '../../src/ports/world.ts'
+import { saveNodeEvidence } from '../../src/steps/brokers/evidence.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { formatInstant, seconds } from '../../src/units.ts'
 import { withKafkaDelays } from '../helpers/slow-ports.ts'
+import { makeHealthySurvey } from '../helpers/survey.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { openSourceCluster, signal } from './restore-setup.ts'
 
@@ -31,6 +34,15 @@ it('keeps names and numbers that look like a secret, and hides secrets in errors
   const { run } = await executeRun(composeRun(cluster, { store: createFileRunStore(root), redact, baseline }).deps)
   const text = readFileSync(join(root, 'runs', run, 'evidence', 'saved-survey.json'), 'utf8')
   expect(parseSavedSurvey(text, 'x')).toEqual({ ...survey, missing: [`login ${REDACTED} failed`] })
+})
+
+it('keeps the released names of the fields of a node in its evidence', async () => {
+  const files = new Map<string, string>()
+  const { clock } = openSimulation({}).ports
+  const world = { clock, survey: async () => makeHealthySurvey(), saveEvidence: files.set.bind(files) }
+  await saveNodeEvidence(world as unknown as ReadWorld, [])
+  const [node] = JSON.parse(files.get('survey.json') ?? '').members.value
+  expect(node).toMatchObject({ revives: 'never', node: { value: 'laptop' } })
 })
 
 it('says in the journal that no survey could be taken', async () => {

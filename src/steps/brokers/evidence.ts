@@ -1,7 +1,7 @@
 // Saves evidence into the run's folder before kdr changes anything, and classifies the failure. The evidence is the
 // survey, and the logs of the dead incarnation and the one before it: a restart overwrites them, and the postmortem
 // needs them.
-import { compact, unique } from '../../collections.ts'
+import { compact, isPlainObject, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type ReadStepSpec, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -62,8 +62,15 @@ export const captureBrokerEvidence = ({ from }: FailedBrokerInputs): Decision<Sa
     verb: 'kept',
   })
 
-const toJsonText = (evidence: unknown): string =>
-  `${JSON.stringify(evidence, (_, value: unknown) => (typeof value === 'bigint' ? `${value}` : value), 1)}\n`
+/** Evidence files keep the released names for the fields of nodes and their owners. */
+const toStoredValue = (_: string, value: unknown): unknown => {
+  if (typeof value === 'bigint') return `${value}`
+  if (!isPlainObject(value) || !('restartPolicy' in value || 'reconciles' in value)) return value
+  const { machine: node, restartPolicy: revives, reconciles: minds, ...rest } = value
+  return { node, revives, minds, ...rest }
+}
+
+const toJsonText = (evidence: unknown): string => `${JSON.stringify(evidence, toStoredValue, 1)}\n`
 
 /** Saves the survey and the logs of these nodes, of this incarnation and the one before it. */
 export const saveNodeEvidence = async (world: ReadWorld, nodes: readonly string[]): Promise<SavedEvidence> => {

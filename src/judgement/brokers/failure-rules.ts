@@ -112,10 +112,15 @@ const REBIND_ADVICE =
 const isPossiblyUnmounted = ({ state }: NodeVolume): boolean => mayBeUnmounted(state)
 const isVolumeGone = ({ state }: NodeVolume): boolean => isKnownAs(state, 'gone')
 
-const describeUnmountedDiskRepair = ({ id }: ClusterNode): string =>
-  'mount or attach its disk, then run this again. ' +
-  'If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), ' +
-  `or give the broker up: ${kdr('recover', 'multi-broker', '--gone', id.known ? id.value : 'ID')}`
+const describeUnmountedDiskRepair = ({ id }: ClusterNode, { anonymousMount, state }: NodeVolume): string => {
+  // Another new anonymous volume would be refused in the same way.
+  const repair =
+    anonymousMount && !state.known && state.hint
+      ? `${state.hint}. If no volume has its data and every partition has a leader, start its container by hand`
+      : 'mount or attach its disk, then run this again. ' +
+        'If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted)'
+  return `${repair}, or give the broker up: ${kdr('recover', 'multi-broker', '--gone', id.known ? id.value : 'ID')}`
+}
 
 /** Disks that would be missing at the next start, or that the platform is about to delete. */
 export const classifyByVolume: FailureRule = ({ node }) => {
@@ -145,7 +150,13 @@ export const classifyByVolume: FailureRule = ({ node }) => {
   }
   const unmounted = node.volumes.find(isPossiblyUnmounted)
   if (unmounted === undefined || unmounted.state.known) return null
-  return buildFailure('volume', 'no', unmounted.state.why, describeUnmountedDiskRepair(node), unmounted.state.by)
+  return buildFailure(
+    'volume',
+    'no',
+    unmounted.state.why,
+    describeUnmountedDiskRepair(node, unmounted),
+    unmounted.state.by,
+  )
 }
 
 /** `own`: the platform's command, if it has one. */

@@ -7,6 +7,7 @@ import { matchAnonymousVolumes } from '../../../../src/adapters/docker/anonymous
 import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
 import { openDockerEngine } from '../../../../src/adapters/docker/engine.ts'
 import type { ComposeSnapshot } from '../../../../src/adapters/docker/volumes.ts'
+import { classifyByVolume } from '../../../../src/judgement/brokers/failure-rules.ts'
 import { classifyCompleteLoss } from '../../../../src/judgement/loss/complete-loss.ts'
 import { asKnown, makeHealthySurvey, makeNode, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
@@ -49,6 +50,12 @@ it.each([
 it('prints a search, and chooses no volume', async () => {
   const { node } = await readFromRemoteEngine(OLD_VOLUMES)
   expect(node?.detached).toMatchObject({ isChosen: false, search: expect.stringContaining('docker volume ls') })
+})
+
+it('advises the search, not another new volume, for one broker', async () => {
+  const { node } = await readFromRemoteEngine(OLD_VOLUMES)
+  const failure = JSON.stringify(classifyByVolume({ node } as Parameters<typeof classifyByVolume>[0]))
+  expect(failure).toMatch(/attach the old volumes again.*start its container by hand/)
 })
 
 it('sees the loss if the engine has no other volume', async () => {

@@ -136,7 +136,7 @@ export const buildPartitionBaseline = (
       ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
       : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEndOffset(shortest, copy))))
   const unharmed = listSoundCopies(compared)
-  const sound = unharmed.every(({ broker }) => olderDisks.includes(broker)) ? [] : unharmed
+  const sound = replicas.length > 1 && unharmed.every(({ broker }) => olderDisks.includes(broker)) ? [] : unharmed
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
   const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))

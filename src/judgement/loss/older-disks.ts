@@ -1,35 +1,53 @@
 // Whether the disk of a stopped broker may be an older copy, such as a snapshot. Such a disk agrees with its own
 // checkpoints, so only the partitions that it shares with other brokers can show that it lacks records.
+import { unique } from '../../collections.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import { listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { isOutOfService } from '../brokers/status.ts'
+import { listWitnesses } from './baseline.ts'
 import type { ReplicaComparison, ReplicaFacts } from './compare-replicas.ts'
+import { type LeaderEpochEnds, toEpochKey } from './measure.ts'
+
+/** Where an epoch ends on the disk of the broker that has led it. */
+interface LedEpoch {
+  readonly broker: number
+  readonly topic: string
+  readonly partition: number
+  readonly epoch: number
+  readonly end: number
+}
 
 /**
- * A leader has every record of its own epoch. Kafka does not record who led an epoch, so kdr assumes the preferred
- * leader. If that is wrong, the loss is called "not known" without need.
+ * The last epochs of the stopped witnesses of `offline`, in partitions that another broker has taken over. Kafka does
+ * not record who led an epoch, so kdr assumes the preferred leader. If that is wrong for all witnesses of a partition,
+ * its loss is called "not known" without need.
  */
-const lacksOwnRecords = (now: Survey, { disks, leaderEnds }: ReplicaFacts, broker: number): boolean => {
-  const listing = disks.get(broker)
-  if (listing?.known !== true || !isOutOfService(now, broker)) return false
-  return listPartitionRows(now).some((row) => {
-    if (row.replicas[0] !== broker) return false
-    const name = formatPartition(row)
-    const own = listing.value.replicas.get(name)
-    if (own === undefined || own.epoch !== own.written || own.written === row.leaderEpoch) return false
-    return (leaderEnds.get(broker)?.get(name) ?? 0) > own.end
+export const listLedEpochs = (
+  now: Survey,
+  { disks }: ReplicaFacts,
+  offline: readonly ReplicaComparison[],
+): readonly LedEpoch[] => {
+  const running = listSurveyedBrokerIds(now).filter((id) => !isOutOfService(now, id))
+  const witnesses = unique(offline.flatMap(listWitnesses)).filter((id) => !running.includes(id))
+  if (witnesses.length === 0) return []
+  return listPartitionRows(now).flatMap(({ topic, partition, leader, leaderEpoch, replicas: [broker = -1] }) => {
+    const listing = witnesses.includes(broker) && running.includes(leader) ? disks.get(broker) : undefined
+    const own = listing?.known ? listing.value.replicas.get(formatPartition({ topic, partition })) : undefined
+    if (own === undefined || own.epoch === null || own.epoch !== own.written || own.epoch === leaderEpoch) return []
+    return { broker, topic, partition, epoch: own.epoch, end: own.end }
   })
 }
 
-/** `offline`: the partitions without a running replica in sync. `facts.leaderEnds` has the others. */
-export const mayBeOlderDisk = (
-  now: Survey,
-  facts: ReplicaFacts,
+/** The brokers that lack records of an epoch that they have led, or acknowledged records of an offline partition. */
+export const listOlderDisks = (
   offline: readonly ReplicaComparison[],
-  broker: number,
-): boolean =>
-  lacksOwnRecords(now, facts, broker) ||
-  offline.some(
-    ({ eligible, behind }) =>
-      eligible !== null && behind.some(({ copy, lost }) => lost && copy.broker === broker && copy.damage === null),
-  )
+  led: readonly LedEpoch[],
+  leaderEnds: LeaderEpochEnds,
+): readonly number[] => {
+  const isShort = (own: LedEpoch) => (leaderEnds.get(toEpochKey(formatPartition(own), own.epoch))?.end ?? 0) > own.end
+  const incomplete = offline.flatMap(({ eligible, behind }) => (eligible === null ? [] : behind))
+  return unique([
+    ...led.filter(isShort).map(({ broker }) => broker),
+    ...incomplete.flatMap(({ copy, lost }) => (lost && copy.damage === null ? copy.broker : [])),
+  ])
+}

@@ -11,7 +11,6 @@ import {
   buildCommittedBaseline,
   buildIsrBaseline,
   buildPartitionBaseline,
-  listWitnesses,
   type RecordLossBaseline,
 } from '../../judgement/loss/baseline.ts'
 import {
@@ -38,7 +37,7 @@ import {
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
 import type { RecordsOnNoDisk } from '../../judgement/loss/missing-records.ts'
-import { mayBeOlderDisk } from '../../judgement/loss/older-disks.ts'
+import { listLedEpochs, listOlderDisks } from '../../judgement/loss/older-disks.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
@@ -373,17 +372,13 @@ export const createReplicaDisks = (
 
   const olderDisks: number[] = []
   /** Returns whether it has found another one. */
-  const noteOlderDisks = (now: Survey, brokers: readonly number[], offline: readonly ReplicaComparison[]): boolean => {
-    const found = brokers.filter((id) => !olderDisks.includes(id) && mayBeOlderDisk(now, facts(), offline, id))
+  const findOlderDisks = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
+    if (isProjected(now)) return false
+    const led = listLedEpochs(now, facts(), offline)
+    const older = listOlderDisks(offline, led, await readLeaderEpochEndOffsets(world, led, 1))
+    const found = older.filter((broker) => !olderDisks.includes(broker))
     olderDisks.push(...found)
     return found.length > 0
-  }
-
-  const buildOfflineBaselines = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
-    const stopped = unique(offline.flatMap(listWitnesses)).filter((broker) => isOutOfService(now, broker))
-    for (const broker of stopped) await queryLeaders(world, now, broker)
-    noteOlderDisks(now, stopped, offline)
-    return offline.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)] as const)
   }
 
   const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
@@ -410,6 +405,7 @@ export const createReplicaDisks = (
       .map((row) => compareReplicas(now, currentFacts, row))
     const isFit = ({ copy }: ReplicaComparison['behind'][number]) =>
       getDiskFitness(findBrokerNode(now, copy.broker)).fit
+    await findOlderDisks(world, now, compared)
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
     const baseline: RecordedBaseline = {
       takenAt: now.takenAt,
@@ -417,7 +413,7 @@ export const createReplicaDisks = (
       inSync: table === null || hasTable ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
       ends: Object.fromEntries([
         ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
-        ...(await buildOfflineBaselines(world, now, compared)),
+        ...compared.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)]),
       ]),
       endangered: compared
         .filter(({ behind, eligible }) => eligible !== null && behind.some(isFit))
@@ -465,18 +461,19 @@ export const createReplicaDisks = (
         unique([...selectDisksToList(now, brokers), ...(compared ? brokers : [])]),
         brokers,
       )
-      for (const broker of brokers) await queryLeaders(world, now, broker)
-      // Right after a crash, no new leader could answer yet.
-      const hasNews = noteOlderDisks(now, brokers, []) || listed > 0
-      const exposed = hasNews && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
+      const isDue = now.partitions.known && (listed > 0 || (compared && brokers.length > 0))
+      const offline = isDue ? compareOfflinePartitions(now, facts(), brokers) : []
+      // Right after a crash, no new leader could show an older disk yet.
+      const exposed = (await findOlderDisks(world, now, offline)) || listed > 0 ? offline : []
       if (exposed.length > 0)
         later.push({
           takenAt: now.takenAt,
           processes: [],
           inSync: null,
-          ends: Object.fromEntries(await buildOfflineBaselines(world, now, exposed)),
+          ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)])),
         })
       if (exposed.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later], false)
+      for (const broker of brokers) await queryLeaders(world, now, broker)
     },
     record: (id) => {
       const decision = decide<RecordedBaseline>({

@@ -205,8 +205,15 @@ export const startNamespace = async (setup: NamespaceSetup): Promise<RunningName
   const running = openNamespace(setup)
   await running.install().catch(async (error: unknown) => {
     const pods = running.kubectl('get', 'pods,events')
+    const logs = running.kubectl(
+      'logs',
+      '--selector=controller-revision-hash',
+      '--prefix',
+      '--tail=20',
+      '--ignore-errors',
+    )
     await running.remove()
-    throw new Error(`the deployment did not start:\n${pods}`, { cause: error })
+    throw new Error(`the deployment did not start:\n${pods}\n${logs}`, { cause: error })
   })
   return running
 }

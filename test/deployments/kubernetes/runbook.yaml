@@ -31,7 +31,13 @@ spec:
       containers:
         - name: zookeeper
           image: confluentinc/cp-zookeeper:7.5.3
-          command: [bash, -c, "ZOOKEEPER_SERVER_ID=$(< /var/lib/zookeeper/data/myid) exec run"]
+          # It binds to the address of its own name, which has to be known first.
+          command:
+            - bash
+            - -c
+            - |
+              until getent hosts "$HOSTNAME.zookeeper-headless" > /dev/null; do sleep 1; done
+              ZOOKEEPER_SERVER_ID=$(< /var/lib/zookeeper/data/myid) exec run
           ports:
             - { name: client, containerPort: 2181 }
             - { name: server, containerPort: 2888 }

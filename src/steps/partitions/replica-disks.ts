@@ -373,7 +373,7 @@ export const createReplicaDisks = (
   const olderDisks: number[] = []
   /** Returns whether it has found another one. */
   const findOlderDisks = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
-    if (isProjected(now)) return false
+    if (offline.length === 0 || isProjected(now)) return false
     const led = listLedEpochs(now, facts(), offline)
     const older = listOlderDisks(offline, led, await readLeaderEpochEndOffsets(world, led, 1))
     const found = older.filter((broker) => !olderDisks.includes(broker))

@@ -25,10 +25,10 @@ const isInstalled = (): boolean => {
 
 const WEEK = 7 * 24 * 3600
 const NOW = Math.floor(Date.now() / 1000)
-/** A sample a minute: the hour around the same time of last week, and the last ten minutes. */
+/** A sample a minute: the hour around the same time of last week, and the twenty minutes around now. */
 const TIMES = [
   ...Array.from({ length: 80 }, (_, at) => NOW - WEEK - 2400 + at * 60),
-  ...Array.from({ length: 10 }, (_, at) => NOW - 600 + at * 60),
+  ...Array.from({ length: 20 }, (_, at) => NOW - 600 + at * 60),
 ]
 const isNow = (time: number) => time > NOW - 3600
 

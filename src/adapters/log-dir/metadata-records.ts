@@ -57,6 +57,7 @@ const NO_BROKER = -1
 /** What the records of a copy add up to. */
 class MetadataReplay {
   readonly image = new MetadataImage()
+  readonly topicOffsets = new Map<string, number>()
   voters: readonly MetadataVoter[] | null = null
   nextProducerId = 0n
   hasBrokers = false
@@ -68,12 +69,12 @@ class MetadataReplay {
   damage: string | null = null
   lastBatches: BatchView[] = []
 
-  apply(batch: BatchView): void {
+  apply(batch: BatchView, offset: number): void {
     this.lastControlType = null
     for (const { key, value } of decodeRecords(batch)) {
       if (value === null) continue
       if (batch.control) this.#applyControl(key?.readInt16BE(2) ?? -1, new WireReader(value))
-      else this.#applyData(value)
+      else this.#applyData(value, offset)
     }
   }
 
@@ -86,11 +87,12 @@ class MetadataReplay {
     this.voters = reader.array(readVoter)
   }
 
-  #applyData(value: Buffer): void {
+  #applyData(value: Buffer, offset: number): void {
     const record = parseMetadataRecord(value)
     if (record !== null) {
       this.image.apply(record)
       this.hasBrokers ||= record.kind === 'broker'
+      if (record.kind === 'topic') this.topicOffsets.set(record.id, offset)
       return
     }
     const reader = new WireReader(value)
@@ -122,7 +124,7 @@ const replaySnapshot = (replay: MetadataReplay, { name, content }: NodeFile): vo
   replay.check(name, () => {
     for (const batch of walkBatches(content)) {
       requireChecksum(batch)
-      replay.apply(batch)
+      replay.apply(batch, 0)
     }
     if (replay.lastControlType !== CONTROL_TYPE.snapshotFooter) throw new Error('its end is missing')
   })
@@ -150,7 +152,7 @@ const replaySegment = (replay: MetadataReplay, { name, content }: NodeFile, snap
         if (last < snapshotEnd) return
         if (base !== replay.end) throw new Error(`offset ${base} follows offset ${replay.end - 1}`)
         if (batch.leaderEpoch < replay.epoch) throw new Error(`the epoch goes back at offset ${base}`)
-        if (replay.damage === null) replay.apply(batch)
+        if (replay.damage === null) replay.apply(batch, base)
       })
       if (replay.lastBatches.push(batch) > 2 * MAX_LAST_BATCHES) replay.lastBatches.splice(0, MAX_LAST_BATCHES)
       if (last >= snapshotEnd) Object.assign(replay, { end: last + 1, epoch: batch.leaderEpoch })
@@ -188,6 +190,7 @@ export const parseMetadataFiles = (selected: readonly NodeFile[]): ParsedMetadat
     hasBrokers,
     isSealed: replay.isSealed,
     topics: new Map(topics.map(({ id, name }) => [id, name])),
+    topicOffsets: replay.topicOffsets,
     lastBatches: lastBatches.map(
       ({ baseOffset, leaderEpoch, bytes }) =>
         `${baseOffset}/${leaderEpoch}/${bytes.readUInt32BE(BATCH_FIELD_OFFSET.crc)}`,

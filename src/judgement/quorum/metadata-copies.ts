@@ -109,10 +109,14 @@ const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy
       (copy.damage === null && !knowsCluster(copy)),
   )
   const batches = new Set(strangers.flatMap(({ copy }) => copy.lastBatches))
-  return used.filter(
-    (each) =>
-      strangers.includes(each) || each.copy.lastBatches.slice(-RECENT_BATCHES).some((batch) => batches.has(batch)),
-  )
+  // A batch from before the first topic proves nothing: a log that was cut there shares it with every intact copy.
+  const hasFollowedStranger = ({ lastBatches, topicOffsets }: MetadataLogCopy): boolean => {
+    const [firstTopicOffset = 0] = topicIds.flatMap((id) => topicOffsets.get(id) ?? []).sort((a, b) => a - b)
+    return lastBatches
+      .slice(-RECENT_BATCHES)
+      .some((batch) => batches.has(batch) && Number.parseInt(batch, 10) >= firstTopicOffset)
+  }
+  return used.filter((each) => strangers.includes(each) || hasFollowedStranger(each.copy))
 }
 
 /** `later` has a record of a later epoch at an offset that `earlier` has too. */

@@ -50,6 +50,8 @@ export interface MetadataLogCopy {
   readonly damage: string | null
   /** Names by topic id. */
   readonly topics: ReadonlyMap<string, string>
+  /** By topic id, the offset of the batch that created it; 0 for a topic of the snapshot. */
+  readonly topicOffsets: ReadonlyMap<string, number>
   /** Whether a broker has ever registered. */
   readonly hasBrokers: boolean
   /** Offset, epoch and checksum of the last batches, oldest first. Copies that share one have followed the same leader. */
@@ -71,6 +73,7 @@ export const EMPTY_METADATA_LOG: MetadataLogCopy = {
   isSealed: false,
   damage: null,
   topics: new Map(),
+  topicOffsets: new Map(),
   hasBrokers: false,
   lastBatches: [],
   voters: null,

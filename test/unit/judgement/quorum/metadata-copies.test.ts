@@ -106,6 +106,19 @@ describe('the best copy', () => {
     expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['kafka1', 'ctl101', 'ctl102', 'ctl103'] })
   })
 
+  it.each([
+    ['before', { topics: new Map(), lastBatches: ['10/1/old', '20/9/new', '50/9/new'] }],
+    ['after', { topicOffsets: new Map([['A', 30]]), lastBatches: ['10/1/old', '30/1/old', '50/9/new'] }],
+  ])('may share its first batches with a broker that an empty quorum has cut %s the topics', (_, cut) => {
+    const empty = { ...makeForgetful(9, 51), lastBatches: ['10/1/new', '20/9/new', '50/9/new'] }
+    const intact = makeCopy(1, 61, {
+      topicOffsets: new Map([['A', 30]]),
+      lastBatches: ['10/1/old', '30/1/old', '60/1/old'],
+    })
+    const all = [...controllers(empty, empty, empty), ...brokers(makeCopy(9, 51, cut), intact)]
+    expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['kafka1', 'ctl101', 'ctl102', 'ctl103'] })
+  })
+
   it('is not that of an empty quorum in which a topic was created and written', () => {
     const second = makeCopy(9, 5000, { topics: new Map([['B', 'auto']]) })
     const follower = on('kafka3', ['broker'], second, {

@@ -75,9 +75,12 @@ const concernsProject = (project: string, { Type, Actor: { ID, Attributes } }: E
     ? (Attributes[COMPOSE_PROJECT_LABEL] ?? project) === project
     : (Attributes['name'] ?? ID).startsWith(project)
 
+/** To read a file of a container, the engine mounts its volumes. A write is `extract-to-dir`. */
+const READ_ACTION_PATTERN = /^(?:exec_|health_status|archive-path$|(?:un)?mount$)/
+
 /**
  * Records events live, because the engine keeps few. The returned function stops that and lists the project's actions,
- * without health checks.
+ * without health checks and reads.
  */
 export const watchProjectEvents = async (
   { docker }: DockerEngine,
@@ -94,7 +97,7 @@ export const watchProjectEvents = async (
     if ('destroy' in stream && typeof stream.destroy === 'function') stream.destroy()
     const events = text.split('\n').flatMap((line): EngineEvent[] => (line.trim() === '' ? [] : [JSON.parse(line)]))
     return events
-      .filter((event) => concernsProject(project, event) && !/^(?:exec_|health_status)/.test(event.Action))
+      .filter((event) => concernsProject(project, event) && !READ_ACTION_PATTERN.test(event.Action))
       .map(({ Type, Action }) => `${Type} ${Action}`)
   }
 }

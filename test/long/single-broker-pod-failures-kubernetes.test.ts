@@ -59,13 +59,15 @@ const strandedClaim = ({ sandbox }: KafkaDeployment): string => {
   return file
 }
 
+const ROLLBACK_PATTERN = /a rollout of StatefulSet kafka has broken kafka-2: .* rollout undo statefulset\/kafka/
+
 const CASES: readonly PodFailureCase[] = [
   {
     state: 'ImagePullBackOff',
     breakIt: patchTemplate({ image: 'kdr.local/kafka:none' }),
     shown: (deployment) => /ErrImagePull|ImagePullBackOff/.test(readWaitingReason(deployment)),
     names: /image: (ImagePullBackOff|ErrImagePull)/,
-    advises: /repair the image name, tag or pull secret/,
+    advises: ROLLBACK_PATTERN,
   },
   {
     state: 'CrashLoopBackOff with a fatal line at start-up',
@@ -75,7 +77,7 @@ const CASES: readonly PodFailureCase[] = [
     },
     shown: (deployment) => readWaitingReason(deployment).includes('CrashLoopBackOff'),
     names: /fatal-start-up: .*Invalid value many for configuration num\.partitions/,
-    advises: /correct the configuration that the log line names/,
+    advises: ROLLBACK_PATTERN,
     restartable: true,
   },
   {

@@ -3,6 +3,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
+// biome-ignore lint/suspicious/noDeprecatedImports: vitest does not export its successor
 import { parseAst } from 'vitest/node'
 import { loadCommandTree } from '../../../src/cli/command-loader.ts'
 import { CLUSTER_FLAGS } from '../../../src/cli/flags.ts'

@@ -37,17 +37,9 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
     ['data', 'log']
       .map((folder) => {
         const file = path.join(deployment.sandbox.home, `zookeeper-0-${folder}.tar.gz`)
-        deployment.kubectl(
-          'exec',
-          'zookeeper-0',
-          '--',
-          'tar',
-          '-czf',
-          `/tmp/${folder}.tar.gz`,
-          '-C',
-          `/var/lib/zookeeper/${folder}`,
-          '.',
-        )
+        // tar exits with 1 if ZooKeeper writes meanwhile. That copy could be torn, so it is taken again.
+        const tar = `tar -czf /tmp/${folder}.tar.gz -C /var/lib/zookeeper/${folder} .`
+        deployment.kubectl('exec', 'zookeeper-0', '--', 'sh', '-c', `until ${tar}; do [ $? = 1 ] || exit 2; done`)
         deployment.kubectl('cp', `zookeeper-0:/tmp/${folder}.tar.gz`, file)
         return file
       })

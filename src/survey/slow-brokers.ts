@@ -2,8 +2,8 @@
 // be in a long garbage collection, or wait for an election: it gets the rest of the time, and kdr then looks again.
 import { onCode } from '../errors.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, valueOr } from '../model/known.ts'
-import { filterNodesByRole } from '../model/node.ts'
-import { mayBeElecting, type Survey } from '../model/survey.ts'
+import { filterNodesByRole, isNodeDown } from '../model/node.ts'
+import { findNodeByName, mayBeElecting, type Survey } from '../model/survey.ts'
 import type { BrokerPing } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -29,7 +29,27 @@ const listSilentEndpoints = ({ brokers, members: nodes }: Survey): readonly stri
 
 const QUORUM_LEADER = 'quorum leader'
 
-const listSilent = (now: Survey): readonly string[] => (mayBeElecting(now) ? [QUORUM_LEADER] : listSilentEndpoints(now))
+/** A server is down, and a majority answers without a leader. */
+const mayZooKeeperBeElecting = (now: Survey): boolean => {
+  const view = valueOr(now.coordination, null)
+  if (view?.kind !== 'zookeeper' || isKnownTrue(view.quorum) || !view.majority?.known) return false
+  const answering = view.servers.filter(({ member, mode }) => {
+    const node = findNodeByName(now, member)
+    return mode.known && (node === undefined || !isNodeDown(node))
+  })
+  return answering.length >= view.majority.value && answering.length < view.servers.length
+}
+
+const listSilent = (now: Survey): readonly string[] =>
+  mayBeElecting(now) || mayZooKeeperBeElecting(now) ? [QUORUM_LEADER] : listSilentEndpoints(now)
+
+/** An election takes about 1.5 s. Servers that cannot elect still answer, so a longer wait would only delay the repair. */
+const ZOOKEEPER_ELECTION_TIMEOUT_MS = seconds(4)
+
+const waitForZooKeeperLeader = ({ clock, observe }: SlowAccess, now: Survey, signal: AbortSignal) => {
+  const hasEnded = async () => !mayZooKeeperBeElecting(await observe(['coordination'], now, signal))
+  return poll(clock, hasEnded, { until: (has) => has, every: seconds(0.25), signal })
+}
 
 const waitForQuorumLeader = ({ clock, kafka }: SlowAccess, signal: AbortSignal) => {
   const hasLeader = async () =>
@@ -78,9 +98,14 @@ export const withWaitForSlowBrokers = (
     const repeats = isElection || 3 * took < timeout
     const left = timeout - (repeats ? 2 : 1) * took
     if (fresh.length === 0 || left <= 0) return now
-    const answered = await readKnown({ clock, surveySignal: signal }, left, 'ApiVersions', (limit) =>
-      isElection ? waitForQuorumLeader(slow, limit) : waitForAnswers(slow, fresh, limit),
-    )
+    const scope = { clock, surveySignal: signal }
+    const answered = mayZooKeeperBeElecting(now)
+      ? await readKnown(scope, Math.min(left, ZOOKEEPER_ELECTION_TIMEOUT_MS), 'srvr', (limit) =>
+          waitForZooKeeperLeader(slow, now, limit),
+        )
+      : await readKnown(scope, left, 'ApiVersions', (limit) =>
+          isElection ? waitForQuorumLeader(slow, limit) : waitForAnswers(slow, fresh, limit),
+        )
     if (!isKnownTrue(answered) && !repeats) return now
     const later = await (isKnownTrue(answered) && !isElection ? slow.observe : observe)(aspects, base, signal, ...rest)
     waitedFor = listSilent(later).filter((each) => silent.includes(each))

@@ -92,7 +92,9 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
   it('starts only the node that is down, if the others have quorum', async () => {
     const lab = getLab()
     await lab.stopLastNode(getLabQuorumRole(lab))
-    expect(await runDiagnose(lab)).toMatchObject({ verdict: 'at-risk' })
+    // The node may have been the leader. Then the others elect one, and a broker can lose the lab's short session.
+    expect((await runDiagnose(lab))['verdict']).toMatch(/^(at-risk|single-broker|multi-broker)$/)
+    await waitUntil('only that node is missing', async () => (await runDiagnose(lab))['verdict'] === 'at-risk')
     expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [3]), 'canary'])
   })
 }

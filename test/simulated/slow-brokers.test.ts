@@ -3,9 +3,10 @@ import { expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { kdr } from '../../src/model/kdr-command.ts'
-import { unknown, unknownBecause } from '../../src/model/known.ts'
+import { mapKnown, unknown, unknownBecause } from '../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
+import type { ZooKeeperReader } from '../../src/ports/services.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { projectNode } from '../../src/survey/projection.ts'
@@ -143,6 +144,27 @@ it.each([
   const simulation = openSimulation(COMBINED)
   await simulation.faults.inject('kill-broker', { broker: 3 }, signal)
   expect(await diagnoseDelayed(simulation, seconds(length), 'quorum')).toMatchObject(expected)
+})
+
+it.each([
+  ['kill-zookeeper', 2, 'at-risk', 3],
+  ['kill-zookeeper', 600, 'zookeeper', 7],
+  ['stop-zookeeper', 600, 'zookeeper', 3],
+] as const)('after %s and %i s without a leader, says %s within %i s', async (fault, length, verdict, limit) => {
+  const { ports, endpoints, clock, faults } = openSimulation({ mode: 'zookeeper' })
+  await faults.inject(fault, {}, signal)
+  const began = clock.monotonic()
+  const fourLetterWord: ZooKeeperReader['fourLetterWord'] = async (...asked) => {
+    const answers = await ports.coordination!.fourLetterWord(...asked)
+    if (clock.monotonic() - began >= seconds(length)) return answers
+    const electing = 'This ZooKeeper instance is not currently serving requests'
+    return new Map([...answers].map(([server, answer]) => [server, mapKnown(answer, () => electing)]))
+  }
+  const coordination = { ...ports.coordination!, fourLetterWord }
+  const observe = createSurveyTaker({ ...ports, coordination }, { endpoints, zookeeper: [], deadline: TIMEOUT_MS })
+  const waiting = withWaitForSlowBrokers(observe, { ...ports, observe }, seconds(60))
+  expect(diagnoseCluster(await waiting(DIAGNOSIS_ASPECTS, null, signal)).verdict).toBe(verdict)
+  expect(clock.monotonic() - began).toBeLessThan(seconds(limit))
 })
 
 it('advises a longer timeout after a run that could not read the platform in time', async () => {

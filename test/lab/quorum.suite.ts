@@ -92,8 +92,9 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
   it('starts only the node that is down, if the others have quorum', async () => {
     const lab = getLab()
     await lab.stopLastNode(getLabQuorumRole(lab))
-    // The node may have been the leader. Then the others elect one, and a broker can lose the lab's short session.
-    expect((await runDiagnose(lab))['verdict']).toMatch(/^(at-risk|single-broker|multi-broker)$/)
+    // While a broker looks for another ZooKeeper server, it can lose the lab's short session.
+    const first = lab.mode === 'zookeeper' ? ['at-risk', 'single-broker', 'multi-broker'] : ['at-risk']
+    expect((await runDiagnose(lab))['verdict']).toBeOneOf(first)
     await waitUntil('only that node is missing', async () => (await runDiagnose(lab))['verdict'] === 'at-risk')
     expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [3]), 'canary'])
   })

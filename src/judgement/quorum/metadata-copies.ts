@@ -89,6 +89,13 @@ const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => 
 /** kdr reads one node after the other, while a running quorum writes on. */
 const RECENT_BATCHES = 64
 
+const sharesRecentBatch = ({ copy }: NodeCopy, others: readonly NodeCopy[], fromOffset = 0): boolean => {
+  const recent = new Set(
+    copy.lastBatches.slice(-RECENT_BATCHES).filter((batch) => Number.parseInt(batch, 10) >= fromOffset),
+  )
+  return others.some((other) => other.copy.lastBatches.some((batch) => recent.has(batch)))
+}
+
 /**
  * Copies of another history. A broker that has followed an empty quorum may still have its own first records, and
  * topics that were created there. So this cluster's topics are those of the copy that knows most replicas.
@@ -108,15 +115,19 @@ const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy
       (copy.identity !== null && copy.identity.clusterId !== clusterId) ||
       (copy.damage === null && !knowsCluster(copy)),
   )
-  const batches = new Set(strangers.flatMap(({ copy }) => copy.lastBatches))
-  // A batch from before the first topic proves nothing: a log that was cut there shares it with every intact copy.
-  const hasFollowedStranger = ({ lastBatches, topicOffsets }: MetadataLogCopy): boolean => {
-    const [firstTopicOffset = 0] = topicIds.flatMap((id) => topicOffsets.get(id) ?? []).sort((a, b) => a - b)
-    return lastBatches
-      .slice(-RECENT_BATCHES)
-      .some((batch) => batches.has(batch) && Number.parseInt(batch, 10) >= firstTopicOffset)
-  }
-  return used.filter((each) => strangers.includes(each) || hasFollowedStranger(each.copy))
+  const foreign = used.filter((each) => strangers.includes(each) || sharesRecentBatch(each, strangers))
+  if (used.some((each) => !foreign.includes(each) && each.copy.damage === null)) return foreign
+  // No copy is left. But an empty quorum may have cut a broker's log before the first topic: in a young cluster, that log
+  // shares its first batches with every intact copy.
+  const controllers = strangers.filter(({ node }) => !node.roles.includes('broker'))
+  return foreign.filter((each) => {
+    const [firstTopicOffset] = topicIds.flatMap((id) => each.copy.topicOffsets.get(id) ?? []).sort((a, b) => a - b)
+    return (
+      strangers.includes(each) ||
+      sharesRecentBatch(each, controllers) ||
+      sharesRecentBatch(each, strangers, firstTopicOffset)
+    )
+  })
 }
 
 /** `later` has a record of a later epoch at an offset that `earlier` has too. */

@@ -224,7 +224,7 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
     /kdr doctor/,
   ],
   ['healthy', makeHealthySurvey(), 'healthy', 'yes'],
-  ['image', waits('ImagePullBackOff', 'Back-off pulling image'), 'image', 'no', /image/],
+  ['image', waits('ImagePullBackOff', 'Back-off pulling image'), 'image', 'no', /pull secret/],
   [
     'anti-affinity with a lost node',
     waits('Unschedulable', "0/3 nodes are available: 1 node(s) didn't match pod anti-affinity rules"),

@@ -109,7 +109,7 @@ describe('the best copy', () => {
   it.each([
     ['before', { topics: new Map(), lastBatches: ['10/1/old', '20/9/new', '50/9/new'] }],
     ['after', { topicOffsets: new Map([['A', 30]]), lastBatches: ['10/1/old', '30/1/old', '50/9/new'] }],
-  ])('may share its first batches with a broker that an empty quorum has cut %s the topics', (_, cut) => {
+  ])('may share its first batches with a broker whose log an empty quorum has cut %s the topics', (_, cut) => {
     const empty = { ...makeForgetful(9, 51), lastBatches: ['10/1/new', '20/9/new', '50/9/new'] }
     const intact = makeCopy(1, 61, {
       topicOffsets: new Map([['A', 30]]),
@@ -117,6 +117,16 @@ describe('the best copy', () => {
     })
     const all = [...controllers(empty, empty, empty), ...brokers(makeCopy(9, 51, cut), intact)]
     expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['kafka1', 'ctl101', 'ctl102', 'ctl103'] })
+  })
+
+  it('does not begin with the records of an empty quorum', () => {
+    const empty = { ...makeForgetful(1, 20), lastBatches: ['10/1/new'] }
+    const intact = makeCopy(1, 61, { topicOffsets: new Map([['A', 30]]), lastBatches: ['10/1/old', '60/1/old'] })
+    const joined = { ...intact, lastBatches: ['10/1/new', '60/1/old'] }
+    const rank = (all: readonly NodeMetadata[]) => rankMetadataCopies(all, 'C').own.map(({ node }) => node.name)
+    expect(rank([...controllers(joined, empty), ...brokers(intact)])).toEqual(['kafka1'])
+    expect(rank([...controllers(joined), ...brokers(intact, empty)])).toEqual(['kafka1'])
+    expect(rank([...controllers(joined, empty), ...brokers(empty)])).toEqual([])
   })
 
   it('is not that of an empty quorum in which a topic was created and written', () => {

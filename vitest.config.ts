@@ -7,8 +7,8 @@ const experimental = { fsModuleCache: true, fsModuleCachePath: '.cache/vitest' }
 // Simulated runs make many short-lived objects: a larger young generation saves a quarter of their time.
 const execArgv = ['--min-semi-space-size=64', '--max-semi-space-size=64']
 
-// In the background, a test gets a twentieth of a core while the machine is busy.
-const simulationTimeout = process.env['KDR_TEST_BACKGROUND'] ? 1_800_000 : 120_000
+// In the background, a test gets a twentieth of a core while the machine is busy. All pairs are twenty times the work.
+const simulationTimeout = process.env['KDR_TEST_BACKGROUND'] || process.env['KDR_PAIRS'] === 'all' ? 1_800_000 : 120_000
 
 const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({
   test: { name, include, experimental, ...test },

@@ -263,7 +263,8 @@ export const approveStep = async (
 ): Promise<ApprovedAction | undefined> => {
   let target = first
   for (let round = 0; round < MAX_TARGET_CHANGES; round += 1) {
-    const forced = await runGuardsWithRetry(context, step, key, target)
+    const forced = await runGuardsWithRetry(context, step, key, target, resolveAgain)
+    if (forced === undefined) return undefined
     const preview = step.preview(target, context.deps.ports.platform.commands)
     const effect = computeStepEffect(step, target, forced) as ApprovedAction['effect']
     context.journal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: false })
@@ -277,7 +278,8 @@ export const approveStep = async (
     const fresh = await resolveAgain()
     if (fresh === undefined) return undefined
     if (isSameTarget(fresh.value, target)) {
-      const forcedAgain = await runGuardsWithRetry(context, step, key, target)
+      const forcedAgain = await runGuardsWithRetry(context, step, key, target, resolveAgain)
+      if (forcedAgain === undefined) return undefined
       // The operator typed an answer to this exact statement. Other losses need another gate.
       if (isSameTarget(buildGate({ step, target, preview, forced: forcedAgain, cluster: context.cluster }), gate))
         return { target, preview, effect }
@@ -294,13 +296,17 @@ export const approveStep = async (
  */
 export const GUARD_RETRY_TIMEOUT_MS: Millis = seconds(30)
 
-/** Runs the guards on fresh surveys while one of them only lacks information. Returns the forced refusals. */
+/**
+ * Runs the guards on fresh surveys while one of them only lacks information. Returns the forced refusals; undefined: the
+ * step has nothing left to do.
+ */
 const runGuardsWithRetry = async (
   context: RunContext,
   step: WriteStep<unknown>,
   key: string,
   target: unknown,
-): Promise<readonly GuardRefusal[]> => {
+  resolveAgain: () => Promise<unknown>,
+): Promise<readonly GuardRefusal[] | undefined> => {
   const { ports, force, pace, interrupt } = context.deps
   // Without guards, only the identity of the target matters. A quick survey keeps the last one while the platform is
   // silent: that is not enough to destroy anything.
@@ -324,6 +330,9 @@ const runGuardsWithRetry = async (
     },
   })
   if (result.identityFailure !== null) throw result.identityFailure
+  // The cluster may have healed during the wait. A guard must not end the run over a step that it no longer needs.
+  const hasChanged = result.attempt > 1 && result.refused !== null && result.refused.lacksData !== true
+  if (hasChanged && (await resolveAgain()) === undefined) return undefined
   return enforceGuards(context, step, key, result)
 }
 

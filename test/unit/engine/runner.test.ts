@@ -481,6 +481,26 @@ describe('a run whose ports misbehave', () => {
     expect(await executeRun(prepareLampRun(room, runbook).deps)).toMatchObject({ outcome })
   })
 
+  it.each([
+    ['recovered', 'on'],
+    ['refused', 'off'],
+  ] as const)('ends %s if a guard refuses after a wait, and the lamp is %s by then', async (outcome, state) => {
+    const room = createRoom('hall')
+    let looks = 0
+    const late: Guard<LampTarget> = {
+      name: 'G5',
+      check: () => {
+        const refusal = { guard: 'G5', because: 'fog', protects: [], force: null } as const
+        if (++looks < 3) return { ...refusal, lacksData: true }
+        room.lamps.set('hall', state)
+        return refusal
+      },
+    }
+    const runbook = makeLampRunbook(switchOn(room, 'hall', { guards: [late] }), verifyLight('hall'))
+    expect(await executeRun(prepareLampRun(room, runbook).deps)).toMatchObject({ outcome })
+    expect(room.switched).toEqual([])
+  })
+
   it('refuses at once, and throws no switch, where a guard saw enough', async () => {
     const room = createRoom('hall')
     let looks = 0

@@ -15,7 +15,7 @@ import {
 } from '../model/kdr-command.ts'
 import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
 import { isIncomplete } from '../model/verdict.ts'
-import { ApprovalMissingError, joinGrantFlags } from './approval.ts'
+import { ApprovalMissingError, adviseDoctor, joinGrantFlags } from './approval.ts'
 import type { RunContext } from './context.ts'
 import type { RehearsalDeps } from './interaction.ts'
 import type { JudgedRun } from './verdict.ts'
@@ -81,20 +81,23 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
     return advice
   }
   const fallback = end.hint ?? adviseResume(context, end)
-  if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || namesRepair(end.hint)) return fallback
+  // A step that could not read something does not know why. The cause may be a second failure.
+  const lacksData = failure !== null && (end.hint === adviseDoctor() || end.hint === kdr('doctor'))
+  if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || (namesRepair(end.hint) && !lacksData))
+    return fallback
   const isRecovered = end.exit === 'ok' || end.exit === 'breached' || isIncomplete(end.verdict)
   if (!isRecovered && failure === null) return fallback
   // The last step of a recovery has just surveyed the cluster.
   const now = isRecovered
     ? surveyMemory.last
-    : await world.survey(isSecondFailure ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
+    : await world.survey(isSecondFailure || lacksData ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
   if (now === null) return fallback
   const { command, isThisRun, byHand } = askDiagnosis(deps, now)
   if (command !== null && (isSecondFailure || !isThisRun)) return command
   if (isRecovered) return fallback
   if (byHand !== null) return byHand
   if (isSecondFailure) return kdr('diagnose')
-  return command !== null ? (adviseResume(context, end) ?? afterRepair(command)) : fallback
+  return command !== null && !lacksData ? (adviseResume(context, end) ?? afterRepair(command)) : fallback
 }
 
 const SELECTING_FLAGS = [...MACHINE_FLAGS, '--cluster', '--store', '--timeout', '--deployment', '--output', '-o']

@@ -81,6 +81,31 @@ describe.each(Object.entries(SINGLE_FAULT_CLUSTERS))('%s', (_, options) => {
   })
 })
 
+const followWithSecondFault = async (simulation: Simulation, second: Fault, moment: number) => {
+  let injected: Promise<boolean> | undefined
+  const followed = await followNext(simulation, (event) => {
+    if (MOMENTS[moment]?.(event)) injected ??= inject(simulation, second, 2)
+  })
+  return {
+    isInjected: await injected,
+    problems: describeProblems(`${second} at moment ${moment}`, simulation, followed),
+  }
+}
+
+it.each([
+  ['zookeeper', 'damage-broker-files', 'lose-zookeeper', 0],
+  ['zookeeper', 'leave-throttle', 'stall-controller', 0],
+  ['zookeeper', 'damage-leader-copy', 'hang-broker', 0],
+  ['kraft', 'damage-leader-copy', 'fill-disk', 0],
+  ['kraft', 'stop-registry', 'stop-controllers', 0],
+  ['kraft', 'kill-controller', 'stop-controllers', 1],
+  ['kraft', 'kill-controller', 'reformat-controllers', 1],
+] as const)('%s: names the repair if the recovery from %s meets %s', async (mode, first, second, moment) => {
+  const simulation = await openWithRecords({ mode })
+  await inject(simulation, first)
+  expect(await followWithSecondFault(simulation, second, moment)).toEqual({ isInjected: true, problems: [] })
+})
+
 describe.each(Object.entries(CLUSTERS))('%s, two faults', (_, options) => {
   const faults = listFaults(options)
 
@@ -98,13 +123,7 @@ describe.each(Object.entries(CLUSTERS))('%s, two faults', (_, options) => {
         }
         const during = isDrawn(11) ? await openWithRecords(options) : null
         if (during === null || !(await inject(during, first))) continue
-        const moment = (row + column) % MOMENTS.length
-        let injected: Promise<boolean> | undefined
-        const followed = await followNext(during, (event) => {
-          if (MOMENTS[moment]?.(event)) injected ??= inject(during, second, 2)
-        })
-        await injected
-        found.push(...describeProblems(`${second} at moment ${moment}`, during, followed))
+        found.push(...(await followWithSecondFault(during, second, (row + column) % MOMENTS.length)).problems)
       }
       expect(found.join('\n')).toBe('')
     },

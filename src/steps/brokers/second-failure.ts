@@ -109,7 +109,10 @@ const findQuorumFailure = (now: Survey, { voters }: RunSubjects, isVerifying: bo
   const other = lost.find(({ name }) => !voters().includes(name))
   if (other !== undefined) return asSecondFailure(toNodeFailure(describeDownNode(other), mayPlatformRetry(other)))
   if (lost[0] !== undefined) return toNodeFailure(`${describeDownNode(lost[0])} again`, mayPlatformRetry(lost[0]))
-  return isVerifying && stalled !== undefined ? toNodeFailure(stalled) : null
+  if (!isVerifying) return null
+  if (stalled !== undefined) return toNodeFailure(stalled)
+  const forgotten = findMetadataLossProof(now)
+  return forgotten === null ? null : asSecondFailure(toNodeFailure(forgotten, true))
 }
 
 const findBrokerFailure = (
@@ -181,21 +184,21 @@ const watchStep = (step: Step, subjects: RunSubjects): Step => {
   const minGrace = REJOIN_STEPS.has(step.id) ? REJOIN_GRACE_MS : 0
   const isConfirmed = (now: Survey, found: NodeFailure | null): boolean =>
     timeFailure(now, found !== null) >= Math.max(found?.grace ?? Number.POSITIVE_INFINITY, minGrace)
-  if (step.id === 'canary')
-    return {
-      ...step,
-      resolve: async (world) => {
-        const resolution = await step.resolve(world)
-        if (find(await world.survey([])) === null) return resolution
-        const isDecided = (now: Survey) => find(now) === null || isConfirmed(now, find(now))
-        const found = find(await surveyUntil(world, isDecided, {}))
-        return found === null ? step.resolve(world) : { blocked: found.fatalReason, ...pick(found, ['secondFailure']) }
-      },
-    }
+  // The canary, and a proof that cannot begin, have no wait in which the failure would show.
+  const resolve: Step['resolve'] = async (world) => {
+    const resolution = await step.resolve(world)
+    if (isProof && !('unknown' in resolution)) return resolution
+    if (find(await world.survey([])) === null) return resolution
+    const isDecided = (now: Survey) => find(now) === null || isConfirmed(now, find(now))
+    const found = find(await surveyUntil(world, isDecided, {}))
+    return found === null ? step.resolve(world) : { blocked: found.fatalReason, ...pick(found, ['secondFailure']) }
+  }
+  if (step.id === 'canary') return { ...step, resolve }
   // A decision does not wait, and a stop must be seen to its end.
   if (step.aspects.length === 0 || step.onDecided !== undefined || isDestructiveEffect(step.effect)) return step
   return {
     ...step,
+    ...(isProof && { resolve }),
     aspects: unique<SurveyAspect>([
       ...step.aspects,
       'members',

@@ -97,6 +97,7 @@ it.each([
   ['zookeeper', 'leave-throttle', 'stall-controller', 0],
   ['zookeeper', 'damage-leader-copy', 'hang-broker', 0],
   ['kraft', 'damage-leader-copy', 'fill-disk', 0],
+  ['kraft', 'isr-apart', 'exhaust-files', 0],
   ['kraft', 'stop-registry', 'stop-controllers', 0],
   ['kraft', 'kill-controller', 'stop-controllers', 1],
   ['kraft', 'kill-controller', 'reformat-controllers', 1],

@@ -4,7 +4,12 @@ import { omitUndefined } from '../../collections.ts'
 import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
-import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
+import {
+  BROKER_STARTUP_MS,
+  findConnectionFailure,
+  getBrokerStatus,
+  isBrokerUp,
+} from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions, type ReplicaFacts } from '../../judgement/loss/compare-replicas.ts'
@@ -78,9 +83,11 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
     const repair = (restart === 'no' || confirm) && instead !== null && { repair: instead }
     return { state: 'not-started', detail, fatalReason: `${name} exited again: ${because}`, ...repair }
   }
-  // Only the certificate counts: the log may still end with the lines of the last process.
+  // At first only the certificate counts: the log may still end with the lines of the last process.
+  const hasOwnLog = now.takenAt - (valueOr(node.startedAt, null) ?? now.takenAt) > BROKER_STARTUP_MS
   const failure = findConnectionFailure(now, broker)
-  const useless = failure?.cause === 'certificate' ? failure.because : describeOtherId(node, broker)
+  const useless =
+    failure !== null && (failure.cause === 'certificate' || hasOwnLog) ? failure.because : describeOtherId(node, broker)
   if (useless !== null) return { state: 'under-way', detail: useless, fatalReason: useless }
   const recovery = findLogRecoveryActivity(node)
   if (!now.brokers.known)

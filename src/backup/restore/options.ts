@@ -46,6 +46,8 @@ export interface RestoreOptions {
   readonly restoreRetention?: true
   /** Reads every byte of the chain before the first change, even if it is verified. */
   readonly verifyFirst?: true
+  /** Loads the topic of the Schema Registry like any other, and neither adds nor checks schemas. For drills. */
+  readonly ignoresSchemas?: true
   /** kdr recover topic lacks most flags of a restore, so advice must not name them. */
   readonly isTopicRecovery?: boolean
   /** Earlier loads from this store, the newest first; missing: the plan has no forecast. */

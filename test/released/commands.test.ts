@@ -81,7 +81,7 @@ it.each(typed)('kdr $command, with each of its flags', async ({ command, before,
 })
 
 /** By command: its flags, long and short, without their values. */
-const releasedFlags = (['7d68559', '1cfabf4', '63d993d'] as const).flatMap((commit) => {
+const releasedFlags = (['7d68559', '1cfabf4', '63d993d', '314776c'] as const).flatMap((commit) => {
   const samples = unpackReleasedSamples(commit)
   const flags: Record<string, readonly string[]> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
   samples.remove()

@@ -6,15 +6,13 @@ import { openDirectoryStore } from '../../src/adapters/directory/open-directory.
 import { createFileRunStore, installJournal } from '../../src/adapters/system/run-store.ts'
 import { listSavedSurveys, readSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { toRunListJson } from '../../src/cli/commands/runs/list.ts'
-import { isPlainObject } from '../../src/collections.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import type { KafkaRestoreWriter } from '../../src/ports/kafka-backup.ts'
 import { readRunSummary } from '../../src/report/history.ts'
 import { dumpPartition, signal } from '../simulated/restore-setup.ts'
 import { RUNBOOK_CASES } from '../simulated/runbook-cases.ts'
 import { unpackReleasedSamples } from './release-samples.ts'
-import { fillStore, readLines, testOpenRuns, testProtectedStore } from './samples.suite.ts'
+import { fillStore, readLines, readRecordedWrites, testOpenRuns, testProtectedStore } from './samples.suite.ts'
 
 const released = unpackReleasedSamples('63d993d')
 afterAll(released.remove)
@@ -43,24 +41,8 @@ it.each(readdirSync(at('open')))('shows the verdict of a finished run of %s', (i
 
 testOpenRuns(at)
 
-interface RecordedWrite {
-  /** How many lines the journal had. */
-  readonly lines: number
-  readonly call: keyof KafkaRestoreWriter
-  readonly args: readonly unknown[]
-}
-
-const reviveArgument = (_: string, value: unknown): unknown => {
-  if (!isPlainObject(value)) return value
-  if ('$bytes' in value) return Buffer.from(String(value['$bytes']), 'base64')
-  if ('$bigint' in value) return BigInt(String(value['$bigint']))
-  if ('$map' in value) return new Map(value['$map'] as [])
-  return '$signal' in value ? signal : value
-}
-
 describe.each(['complete-loss', 'restore-backup', 'topic'])('the topics of an open run of %s', (id) => {
-  const readWrites = (): readonly RecordedWrite[] =>
-    readLines(at('open', id, 'writes.ndjson')).map((text) => JSON.parse(text, reviveArgument))
+  const readWrites = () => readRecordedWrites(at('open', id, 'writes.ndjson'))
   const writes = readWrites()
 
   /** The cluster after the first writes of the old kdr. This kdr only builds the brokers. */

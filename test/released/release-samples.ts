@@ -20,7 +20,7 @@ export interface ReleasedSamples {
 }
 
 export const unpackReleasedSamples = (
-  commit: ReleasedCommit | '1cfabf4' | '63d993d' | '0.4.0' | 'merged-full',
+  commit: ReleasedCommit | '1cfabf4' | '63d993d' | '0.4.0' | '314776c' | 'merged-full',
 ): ReleasedSamples => {
   const home = mkdtempSync(join(tmpdir(), 'kdr-released-'))
   execFileSync('tar', ['-xzf', join(import.meta.dirname, `${commit}.tar.gz`), '-C', home])

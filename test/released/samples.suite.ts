@@ -4,9 +4,11 @@ import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { createFileRunStore, installJournal } from '../../src/adapters/system/run-store.ts'
 import { resolveBackupName } from '../../src/cli/wiring/backup-store.ts'
+import { isPlainObject } from '../../src/collections.ts'
 import type { JournalLine } from '../../src/engine/journal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../src/engine/step.ts'
+import type { KafkaRestoreWriter } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from '../simulated/harness.ts'
 import { composeRestore, dumpPartition, signal } from '../simulated/restore-setup.ts'
@@ -15,6 +17,26 @@ import { RUNBOOK_CASES } from '../simulated/runbook-cases.ts'
 type SamplePath = (...path: readonly string[]) => string
 
 export const readLines = (file: string) => readFileSync(file, 'utf8').split('\n').slice(0, -1)
+
+interface RecordedWrite {
+  /** How many lines the journal had. */
+  readonly lines: number
+  readonly call: keyof KafkaRestoreWriter
+  readonly args: readonly unknown[]
+  /** The ids of the topics that the call created. */
+  readonly ids?: Readonly<Record<string, string>>
+}
+
+const reviveArgument = (_: string, value: unknown): unknown => {
+  if (!isPlainObject(value)) return value
+  if ('$bytes' in value) return Buffer.from(String(value['$bytes']), 'base64')
+  if ('$bigint' in value) return BigInt(String(value['$bigint']))
+  if ('$map' in value) return new Map(value['$map'] as [])
+  return '$signal' in value ? signal : value
+}
+
+export const readRecordedWrites = (file: string): readonly RecordedWrite[] =>
+  readLines(file).map((text) => JSON.parse(text, reviveArgument))
 
 export const fillStore = (store: MemoryStore, folder: string): MemoryStore => {
   store.objects.clear()

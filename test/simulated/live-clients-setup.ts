@@ -9,6 +9,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import type { Survey } from '../../src/model/survey.ts'
+import type { RunStore } from '../../src/ports/run-store.ts'
 import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
 import { DEFAULT_RESTORE_OPTIONS, dumpAllPartitions, signal } from './restore-setup.ts'
 import type { SimulationOptions } from './simulation.ts'
@@ -27,6 +28,8 @@ interface LiveRun {
   readonly approver?: Approver
   readonly resume?: string
   readonly takeOver?: string
+  /** Replaces the run folders of the simulation. */
+  readonly store?: RunStore
 }
 
 export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => {
@@ -54,13 +57,22 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
         if (answer?.error === null) acknowledged.push(value)
       }
     },
-    run: async ({ backup, client, amend, approver = MANUAL_GRANTS, resume, takeOver = resume }: LiveRun = {}) => {
+    run: async ({
+      backup,
+      client,
+      amend,
+      approver = MANUAL_GRANTS,
+      resume,
+      takeOver = resume,
+      store,
+    }: LiveRun = {}) => {
       const rebuild = {
         applications: [],
         backup: { ...DEFAULT_RESTORE_OPTIONS, name: lost.name, restoreRetention: true as const, ...backup },
       }
       const { deps, events } = composeRebuild({ ...lost, simulation: loss.simulation }, rebuild, {
         approver,
+        store: store ?? loss.simulation.store,
         takeOver: takeOver ?? null,
         pace: { poll: 2000, heartbeat: 15_000 },
       })

@@ -42,19 +42,6 @@ export const parseTableRows = (text: string): readonly (readonly string[])[] =>
 export const listCodeSpans = (text: string): readonly string[] =>
   Array.from(text.matchAll(/`([^`]+)`/g), ([, code = '']) => code)
 
-/** Paragraphs and list items, with each link replaced by its text. */
-export const listParagraphs = (page: string): readonly string[] =>
-  readProse(page)
-    .replaceAll(/^(?:#|\|).*$/gm, '')
-    .split(/\n\s*\n|\n(?=\s*(?:[-*]|\d+\.) )/)
-    .map((text) =>
-      text
-        .replaceAll(/!?\[([^\]]*)\]\([^)]*\)/g, '$1')
-        .replaceAll(/\s+/g, ' ')
-        .trim(),
-    )
-    .filter((text) => text !== '')
-
 /** By GitHub's rules. */
 const toAnchor = (heading: string): string =>
   heading

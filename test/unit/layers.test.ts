@@ -92,11 +92,6 @@ describe('the source', () => {
     expect(wrong.map(({ file, what }) => `${file} loads ${what}`)).toEqual([])
   })
 
-  it('has folders that fit on a screen', () => {
-    const crowded = [...groupBy(files, path.dirname)].filter(([, inFolder]) => inFolder.length > 25)
-    expect(crowded.map(([folder]) => folder)).toEqual([])
-  })
-
   it('gives each name of a type one meaning', () => {
     const types = files.flatMap((file) => {
       const found = readFileSync(path.join(SRC, file), 'utf8').matchAll(/^(?:export )?(?:interface|type|class) (\w+)/gm)

@@ -8,6 +8,7 @@ PORT=${KDR_LAB_PORT:-6443}                     # the API server, on 127.0.0.1
 LAN=10.98.0                                    # .10 control-plane, .11 node1, .12 node2 ...
 PODS=10.244                                    # 10.244.N.0/24 on nodeN
 SERVICES=10.96.0
+RANGES=("$LAN.0/24" "$PODS.0.0/16" "$SERVICES.0/24") # every address that a broker of the lab can advertise
 CGROUP=kdr-lab
 KUBE_VERSION=1.34.4
 # Paths that are fixed in the components; each machine mounts its own folder there.

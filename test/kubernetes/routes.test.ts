@@ -1,0 +1,21 @@
+// No test may send anything to a lab's address through this machine's default route. These tests only ask the kernel
+// for the route, and never connect.
+import { spawnSync } from 'node:child_process'
+import { expect, it } from 'vitest'
+import { kubectl } from './harness.ts'
+
+const listValues = (resource: string, field: string): readonly string[] =>
+  kubectl('get', resource, '--all-namespaces', '-o', `jsonpath={.items[*].${field}}`)
+    .split(/\s+/)
+    .filter((value) => /^\d/.test(value))
+
+it.each([
+  ['Kubernetes nodes', () => listValues('nodes', 'status.addresses[*].address')],
+  ['pods', () => listValues('nodes', 'spec.podCIDR').map((range) => range.replace(/0\/\d+$/, '7'))],
+  ['services', () => listValues('services', 'spec.clusterIP')],
+])('marks the addresses of %s as unreachable on this machine', (_, listAddresses) => {
+  const addresses = listAddresses()
+  expect(addresses).not.toEqual([])
+  for (const address of addresses)
+    expect(spawnSync('ip', ['route', 'get', address], { encoding: 'utf8' }).stderr, address).toContain('unreachable')
+})

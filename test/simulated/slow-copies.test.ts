@@ -54,23 +54,23 @@ describe('a broker whose replicas take five hours to copy', () => {
     const simulation = openSimulation({ topics: [ORDERS], faults: { slowCatchUp: { by: hours(5), times: 3 } } })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(seconds(30))
-    await write(simulation, 40)
+    await write(simulation, 100)
     const { deps, events } = composed(simulation, perHour, { scenario: singleBrokerRunbook })
     return { simulation, events, result: await executeRun(deps) }
   }
 
   it('is waited for as long as they get nearer', async () => {
-    const { simulation, result } = await run(6)
+    const { simulation, result } = await run(18)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(result.rtoSeconds).toBeGreaterThan(hours(5) / 1000)
     expect(listViolations(simulation)).toEqual([])
   })
 
-  it('is given up after an hour in which nothing was copied', async () => {
+  it('is given up after five minutes in which nothing was copied', async () => {
     const { result } = await run(0)
     expect(result).toMatchObject({
       exit: 'failed',
-      why: expect.stringMatching(/no progress for 1 h.*0 of 3 partitions/),
+      why: expect.stringMatching(/no progress for 5 min.*Every replica that lags is on broker 2/),
     })
   })
 })
@@ -95,7 +95,7 @@ describe("an operator's own reassignment", () => {
     await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: to }], never)
     await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
     await simulation.clock.sleep(seconds(30))
-    const { deps, events } = composed(simulation, 6, { scenario: multiBrokerRunbook, gone: [4] })
+    const { deps, events } = composed(simulation, 18, { scenario: multiBrokerRunbook, gone: [4] })
     const result = await executeRun(deps)
     const steps = events.flatMap((event) =>
       event.type === 'step.settled' || event.type === 'step.nothing' ? [`${event.type} ${event.step}`] : [],

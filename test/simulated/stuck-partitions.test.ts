@@ -160,11 +160,16 @@ describe('kdr deletes no copy', () => {
   })
 })
 
-it('fetches a replica again that stands still after its log line has scrolled away', async () => {
+it('advises a restart that heals a replica whose log line has scrolled away, and deletes nothing', async () => {
   const simulation = await breakWith('fail-follower')
   for (const node of simulation.world.members()) node.log.length = 0
-  expect(await diagnose(simulation)).toMatchObject({ next: [], instead: expect.stringContaining('recover partitions') })
-  expect(await recover(simulation)).toMatchObject({ result: { exit: 'ok' }, acts: ['fetch-again'] })
+  const restart = 'recover single-broker --broker 3'
+  expect(await diagnose(simulation)).toMatchObject({ next: [], instead: expect.stringContaining(restart) })
+  expect(await recover(simulation)).toMatchObject({ result: { exit: 'failed' }, acts: [] })
+
+  const { result, acts } = await recover(simulation, { scenario: singleBrokerRunbook, broker: 3 })
+  expect(result, result.why).toMatchObject({ exit: 'ok' })
+  expect(acts).not.toContain('fetch-again')
 })
 
 it('keeps a throttle that a reassignment needs', async () => {

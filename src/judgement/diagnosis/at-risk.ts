@@ -22,7 +22,13 @@ import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../finding
 import { brokerStopGuards } from '../guards/start-stop.ts'
 import { describeMissingEpochs } from '../loss/tiering.ts'
 import { describePause, findOperator, findOperatorProblem, listHeldNodes, listUncreatedNodes } from '../operator.ts'
-import { describeFindings, explainLaggingReplicas, isHopeless } from '../plans/stalled-replicas.ts'
+import {
+  adviseNetworkCheck,
+  describeStalledLinks,
+  findCommonBroker,
+  listStalledFollowers,
+} from '../plans/stalled-links.ts'
+import { describeFindings, explainLaggingReplicas, isHopeless, type ReplicaStall } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
 import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
 import {
@@ -45,6 +51,9 @@ import {
 
 const AT_RISK = 'at-risk'
 
+const findStopRefusal = (now: Survey, broker: number) =>
+  compact(brokerStopGuards().map((guard) => guard.check(now, { broker })))[0]
+
 /**
  * The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the
  * advice names the guard's reason instead.
@@ -54,7 +63,7 @@ const adviseRestart = (
   id: number,
   first: string | null,
 ): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
-  const [refusal] = compact(brokerStopGuards().map((guard) => guard.check(now, { broker: id })))
+  const refusal = findStopRefusal(now, id)
   const prefix = first === null ? '' : `${first}, then `
   if (refusal !== undefined) {
     const protects =
@@ -199,7 +208,26 @@ const describeUnderReplicated = (table: PartitionTable, rows: readonly Partition
   return `every broker is up, but ${count} ${state} (${names})${consequences}`
 }
 
-const LAG_ADVICE = 'find out why replicas lag (disk, network, load), and let them catch up: a restart does not help'
+const LAG_ADVICE = 'find out why replicas lag (disk, network, load), and let them catch up'
+
+/** One survey cannot tell whether these replicas are catching up or cut off, so the advice covers both. */
+const explainLagWithoutCause = (survey: Survey, match: RuleResult, lagging: readonly ReplicaStall[]): RuleResult => {
+  const [common, links, followers] = [
+    findCommonBroker(lagging),
+    describeStalledLinks(lagging),
+    listStalledFollowers(lagging),
+  ]
+  const follower = followers.find((id) => findStopRefusal(survey, id) === undefined) ?? followers[0] ?? -1
+  const first = `let the replicas catch up. If they make no progress, ${adviseNetworkCheck(lagging)}. If the network works`
+  return {
+    ...match,
+    ...adviseRestart(survey, follower, first),
+    because: `${match.because}. ${links}`,
+    evidence: [...match.evidence, evidenceFor(AT_RISK, links, 'ListOffsets')],
+    brokers: common === null ? match.brokers : [common],
+    doNot: [KEEP_OTHER_BROKERS, NO_UNCLEAN_ELECTION],
+  }
+}
 
 /** The cause of a lag and its repair, as far as one survey shows them. */
 const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult => {
@@ -208,8 +236,7 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
   const stalls = lagging.filter(({ cause }) => cause !== 'unexplained')
   const named = unique([...stalls.filter(({ instead }) => instead === null), ...stalls.filter(isHopeless), ...stalls])
   const [first] = named
-  if (first === undefined)
-    return { ...match, advice: `${LAG_ADVICE}. If a replica makes no progress`, command: ['recover', 'partitions'] }
+  if (first === undefined) return explainLagWithoutCause(survey, match, lagging)
   const cause = describeFindings(named)
   const explained = {
     ...match,
@@ -219,7 +246,7 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
   return first.instead === null ? { ...explained, scenario: 'partitions' } : { ...explained, advice: first.instead }
 }
 
-/** Replicas lag or have no leader. A restart does not help. */
+/** Replicas lag or have no leader. */
 const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value

@@ -1,5 +1,5 @@
-// Why a replica on a running broker does not catch up, or is not compacted, and what repairs it. The diagnosis and
-// every wait for replicas read the same findings.
+// Why a replica on a running broker does not catch up, or is not compacted. The diagnosis and every wait for replicas
+// read the same findings. `replica-repairs.ts` plans the repairs.
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import type { StepProgress } from '../../engine/step.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -9,21 +9,22 @@ import { formatPartition, type PartitionRow, parsePartition } from '../../model/
 import {
   findBrokerNode,
   type LaggingReplica,
-  listPartitionRows,
   listSurveyedBrokerIds,
   type ReplicationThrottle,
   type Survey,
 } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { formatBytes, type Instant, seconds } from '../../units.ts'
+import { formatBytes, formatDuration, type Instant, MIB, type Millis, minutes, seconds } from '../../units.ts'
 import { isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
+import { adviseFollowerRestart, adviseOnStalledLinks, describeStalledLinks } from './stalled-links.ts'
 
 export interface ReplicaStall {
   /**
-   * `damaged-leader`: the follower refuses the leader's records. `failed-fetcher`: it has given the partition up.
-   * `fetch-error`: another error. `uncleanable`: the log cleaner has given up this copy. `unopened`: its broker
-   * answers, but not for this replica. `other-topic-id`: the same, and its log says that the folder is another topic's.
+   * `damaged-leader`: the follower refuses the leader's records. `failed-fetcher`: it has given the partition up,
+   * because the records do not fit its own copy. `fetch-error`: another error. `uncleanable`: the log cleaner has given
+   * up this copy. `unopened`: its broker answers, but not for this replica. `other-topic-id`: the same, and its log
+   * says that the folder is another topic's.
    */
   readonly cause:
     | 'damaged-leader'
@@ -44,9 +45,21 @@ export interface ReplicaStall {
   readonly because: string
   /** What to do by hand; null: kdr has a repair. */
   readonly instead: string | null
+  /** Set by a wait that gives up on this replica: for how long it has copied nothing. */
+  readonly timedOutAfter?: Millis
 }
 
 const DAMAGE_PATTERN = /^(?:CorruptRecord|InvalidRecord|BufferUnderflow|Zip)Exception/
+
+/**
+ * Errors of an append that come from the follower's own copy: its offsets, indexes or producer state. A fetcher also
+ * gives a partition up when the broker lacks memory, a disk or the newest metadata, and a new copy repairs none of that.
+ */
+const OWN_COPY_ERROR_PATTERN = new RegExp(
+  '^(?:(?:OffsetsOutOfOrder|UnexpectedAppendOffset|InvalidOffset|OffsetOutOfRange|\\w+OffsetOverflow|CorruptIndex|' +
+    'CorruptSnapshot|InvalidProducerEpoch|ProducerFenced|OutOfOrderSequence|InvalidTxnState|' +
+    'TransactionCoordinatorFenced)Exception|IllegalStateException: Offset mismatch)',
+)
 
 const listEvents = (now: Survey, broker: number): readonly ReplicaLogEvent[] =>
   findBrokerNode(now, broker)?.replicaEvents ?? []
@@ -54,11 +67,17 @@ const listEvents = (now: Survey, broker: number): readonly ReplicaLogEvent[] =>
 const quoteError = ({ error }: ReplicaLogEvent): string => (error === null ? '' : ` (${error})`)
 
 /** Replicas in sync that serve, in the order of the assignment. */
-const listOtherCopies = (now: Survey, { replicas, isr }: PartitionRow, except: readonly number[]): readonly number[] =>
-  replicas.filter((id) => isr.includes(id) && !except.includes(id) && isBrokerUp(now, id))
+export const listOtherCopies = (
+  now: Survey,
+  { replicas, isr }: PartitionRow,
+  except: readonly number[],
+): readonly number[] => replicas.filter((id) => isr.includes(id) && !except.includes(id) && isBrokerUp(now, id))
 
-const findRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
+export const findRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
   valueOr(partitions, null)?.find(at)
+
+export const toReplicaKey = ({ row, broker }: Pick<ReplicaStall, 'row' | 'broker'>): string =>
+  `${formatPartition(row)} ${broker}`
 
 const listMoving = ({ reassigning }: Survey): ReadonlySet<string> =>
   new Set(valueOr(reassigning, []).map(formatPartition))
@@ -90,8 +109,6 @@ const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMovi
 interface ReplicaCircumstances {
   readonly logged: ReplicaLogEvent | undefined
   readonly isMoving: boolean
-  /** Leaders with which the broker has another partition in sync. */
-  readonly followed: ReadonlySet<number>
 }
 
 /** With ZooKeeper, a broker logs the reason once, often only in state-change.log, and does not try again. */
@@ -113,8 +130,8 @@ const explainUnopened = (row: PartitionRow, broker: number, refusal: string, isL
 const explainReplica = (
   now: Survey,
   row: PartitionRow,
-  { partition, broker, behind, end, refusal, leaderDamage, throttledTo }: LaggingReplica,
-  { logged, isMoving, followed }: ReplicaCircumstances,
+  { partition, broker, end, refusal, leaderDamage, throttledTo }: LaggingReplica,
+  { logged, isMoving }: ReplicaCircumstances,
 ): ReplicaStall => {
   if (refusal !== undefined) return explainUnopened(row, broker, refusal, logged?.kind === 'other-topic-id')
   // A line about another leader or offset is history.
@@ -128,10 +145,12 @@ const explainReplica = (
     const because = `${subject} cannot catch up: the copy of its leader, broker ${row.leader}, is damaged (${proof})`
     return { ...stall, cause: 'damaged-leader', because, instead: adviseOnDamagedLeader(now, row, isMoving) }
   }
-  const instead = adviseOnFollower(now, row, broker, isMoving)
   if (event?.kind === 'fetcher-failed') {
     const because = `${subject} cannot catch up: its fetcher has marked the partition as failed${quoteError(event)}`
-    return { ...stall, cause: 'failed-fetcher', isProven: event.offset !== null, because, instead }
+    if (event.offset !== null && OWN_COPY_ERROR_PATTERN.test(event.error ?? ''))
+      return { ...stall, cause: 'failed-fetcher', because, instead: adviseOnFollower(now, row, broker, isMoving) }
+    const instead = `repair the cause that the log of broker ${broker} shows, then ${adviseFollowerRestart(broker)}`
+    return { ...stall, cause: 'fetch-error', because, instead }
   }
   if (throttledTo !== undefined) {
     const throttle = `${subject} is held back by a replication throttle of ${formatBytes(throttledTo)}/s`
@@ -152,34 +171,71 @@ const explainReplica = (
     end === null
       ? `${subject} is not in sync, and the broker does not say how much it has copied`
       : `${subject} copies nothing from broker ${row.leader}, and kdr finds no cause`
-  // A new copy helps neither a replica that has every record, nor one that cannot reach its leader.
-  const mayHelp = (behind ?? 0) > 0 && followed.has(row.leader)
-  const look = `check the network between brokers ${broker} and ${row.leader}, and the log of the controller`
-  return { ...stall, cause: 'unexplained', isProven: false, because, instead: mayHelp ? instead : look }
+  return { ...stall, cause: 'unexplained', isProven: false, because, instead: adviseOnStalledLinks([stall]) }
+}
+
+/** No cause within this replica is known, so the connection to its leader may be the cause. */
+export const mayBeCutOff = ({ cause }: ReplicaStall): boolean => cause === 'unexplained' || cause === 'fetch-error'
+
+/**
+ * Returns a lookup of the replicas that suggest that a follower cannot fetch from a leader. Only replicas outside the
+ * ISR tell: the follower of an idle partition stays in the ISR without fetching. A replica that a reassignment adds is
+ * outside it by design, and counts only until it has received records.
+ */
+export const indexStalledLinks = (now: Survey, lagging: readonly ReplicaStall[]) => {
+  const adding = new Set(
+    valueOr(now.reassigning, []).flatMap((move) => move.adding.map((id) => `${formatPartition(move)} ${id}`)),
+  )
+  const isBeingFilled = (stall: ReplicaStall) => adding.has(toReplicaKey(stall)) && (stall.end ?? 0) > 0
+  const byLink = groupBy(
+    lagging.filter((stall) => mayBeCutOff(stall) && !isBeingFilled(stall)),
+    ({ broker, row }) => `${broker} ${row.leader}`,
+  )
+  return (follower: number, leader: number): readonly ReplicaStall[] => byLink.get(`${follower} ${leader}`) ?? []
+}
+
+/** Replaces the deletion of a failed replica with advice, where more than this one replica is affected. */
+const withholdDeletions = (now: Survey, lagging: readonly ReplicaStall[]): readonly ReplicaStall[] => {
+  const listStalledOnLink = indexStalledLinks(now, lagging)
+  const isDeletable = ({ cause, instead }: ReplicaStall) => cause === 'failed-fetcher' && instead === null
+  const failed = groupBy(lagging.filter(isDeletable), ({ row }) => formatPartition(row))
+
+  return lagging.map((stall) => {
+    if (!isDeletable(stall)) return stall
+    const { broker, row } = stall
+    const others = listStalledOnLink(broker, row.leader)
+    if (others.length > 0) {
+      const wait = `let the other replicas on broker ${broker} catch up first`
+      return { ...stall, instead: `${wait}. If they make no progress, ${adviseOnStalledLinks(others)}` }
+    }
+
+    // Kafka cannot remove one of them alone, and the leader's copy may be the only one that is left.
+    if (failed.get(formatPartition(row))?.length === 1) return stall
+    const several = `several followers of ${formatPartition(row)} have failed, so kdr deletes none of their copies`
+    return {
+      ...stall,
+      instead: `${several}. Read the log of broker ${row.leader}, then ${adviseFollowerRestart(broker)}`,
+    }
+  })
 }
 
 /** Every live replica outside the ISR, with its cause. A failed log directory has a repair of its own. */
 export const explainLaggingReplicas = (now: Survey): readonly ReplicaStall[] => {
   if (valueOr(now.lagging, []).length === 0) return []
-  const [moving, rows] = [listMoving(now), listPartitionRows(now)]
-  return [...groupBy(valueOr(now.lagging, []), ({ broker }) => broker)].flatMap(([broker, replicas]) => {
+  const moving = listMoving(now)
+  const lagging = [...groupBy(valueOr(now.lagging, []), ({ broker }) => broker)].flatMap(([broker, replicas]) => {
     if (listFailedLogDirs(now, broker).length > 0) return []
     const events = new Map(
       listEvents(now, broker).flatMap((each) => (isCleanerEvent(each) ? [] : [[each.partition, each]])),
     )
-    const followed = new Set(rows.flatMap(({ isr, leader }) => (isr.includes(broker) ? [leader] : [])))
     return replicas.flatMap((each) => {
       const row = findRow(now, parsePartition(each.partition))
       if (row === undefined || row.leader < 0 || row.isr.includes(broker)) return []
-      return [
-        explainReplica(now, row, each, {
-          logged: events.get(each.partition),
-          isMoving: moving.has(each.partition),
-          followed,
-        }),
-      ]
+      const circumstances = { logged: events.get(each.partition), isMoving: moving.has(each.partition) }
+      return [explainReplica(now, row, each, circumstances)]
     })
   })
+  return withholdDeletions(now, lagging)
 }
 
 /** Copies that the log cleaner skips from now on: they grow until the disk is full. */
@@ -236,6 +292,31 @@ export const isHopeless = ({ cause }: ReplicaStall): boolean =>
 /** How long a replica may make little or no progress. One that cannot catch up needs only a second survey. */
 const STALL_TIMEOUT_MS = { slow: seconds(30), hopeless: seconds(10) }
 
+/** How long a wait goes on while no replica copies anything. A broker that has just started may need minutes. */
+const NO_PROGRESS_TIMEOUT_MS = { suspected: minutes(1), other: minutes(5) }
+/** A throttled follower pauses until it has paid for its last fetch: replica.fetch.response.max.bytes, with a margin. */
+const THROTTLED_FETCH_BYTES = 20 * MIB
+
+/** Returns a function that takes each survey of a wait, and says for how long the replicas that timed out stood still. */
+const createProgressTimer = (timeout: Millis) => {
+  let unmoved = new Map<string, { readonly end: number | null; readonly since: Instant }>()
+  return ({ lagging, takenAt }: Survey): ReadonlyMap<string, Millis> => {
+    const [before, timedOut] = [unmoved, new Map<string, Millis>()]
+    unmoved = new Map()
+    for (const { partition, broker, end, refusal, throttledTo } of valueOr(lagging, [])) {
+      // Without an answer of the broker, kdr cannot tell whether the replica copies.
+      if (end === null && refusal === undefined) continue
+      const key = `${partition} ${broker}`
+      const earlier = before.get(key)
+      const since = earlier?.end === end ? earlier.since : takenAt
+      unmoved.set(key, { end, since })
+      const pause = throttledTo === undefined ? 0 : seconds(THROTTLED_FETCH_BYTES / throttledTo)
+      if (takenAt - since >= timeout + pause) timedOut.set(key, timeout + pause)
+    }
+    return timedOut
+  }
+}
+
 interface StallSample {
   readonly at: Instant
   readonly ends: ReadonlyMap<string, number | null>
@@ -257,6 +338,7 @@ const takeStallSample = ({ takenAt }: Survey, lagging: readonly LaggingReplica[]
  */
 export const createStallDetector = (isSuspected: boolean): ((now: Survey) => readonly ReplicaStall[]) => {
   let samples: readonly StallSample[] = []
+  const listTimedOut = createProgressTimer(NO_PROGRESS_TIMEOUT_MS[isSuspected ? 'suspected' : 'other'])
   let last: { readonly lagging: Survey['lagging']; readonly stalls: readonly ReplicaStall[] } | null = null
   return (now) => {
     // A partial survey has the values of the full one before it.
@@ -267,8 +349,7 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
     )
     samples = [...samples.filter(({ at }) => at >= (slow?.at ?? 0)), sample]
     const all = explainLaggingReplicas(now)
-    const getEndBefore = ({ row, broker }: ReplicaStall, before: StallSample | undefined) =>
-      before?.ends.get(`${formatPartition(row)} ${broker}`)
+    const getEndBefore = (stall: ReplicaStall, before: StallSample | undefined) => before?.ends.get(toReplicaKey(stall))
     const standsStill = (stall: ReplicaStall, before: StallSample | undefined) =>
       getEndBefore(stall, before) === stall.end
     // A fetcher serves its partitions in turn, so one of thousands may stand still for a while.
@@ -291,134 +372,48 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
           instead: stall.instead ?? `broker ${stall.broker} still copies other partitions`,
         }),
       )
-    last = { lagging: now.lagging, stalls: [...stalls, ...waiting] }
+    const timedOut = listTimedOut(now)
+    const withTimeout = (stall: ReplicaStall): ReplicaStall => {
+      const timedOutAfter = timedOut.get(toReplicaKey(stall))
+      return timedOutAfter === undefined ? stall : { ...stall, timedOutAfter }
+    }
+    last = { lagging: now.lagging, stalls: [...stalls.map(withTimeout), ...waiting] }
     return last.stalls
   }
 }
 
-/** Adds the stalls to the progress of a wait. It fails once only replicas are left that cannot catch up. */
+/** Why a wait gives up on these replicas, and what to do by hand; null: none of them has timed out. */
+export const explainTimeout = (stalls: readonly ReplicaStall[]): { fatalReason: string; repair: string } | null => {
+  const timedOut = stalls.filter((stall) => stall.timedOutAfter !== undefined && !isHopeless(stall))
+  const [first] = timedOut
+  if (first === undefined) return null
+
+  const fatalReason = `no progress for ${formatDuration(first.timedOutAfter ?? 0)}: ${describeFindings(timedOut)}`
+  const hasOwnAdvice = first.cause === 'fetch-error' || first.cause === 'unopened'
+  return hasOwnAdvice && first.instead !== null
+    ? { fatalReason, repair: first.instead }
+    : { fatalReason: `${fatalReason}. ${describeStalledLinks(timedOut)}`, repair: adviseOnStalledLinks(timedOut) }
+}
+
+/** Adds the stalls to the progress of a wait. The wait fails once every replica left is hopeless or has timed out. */
 export const reportStalls = (
   now: Survey,
   progress: StepProgress,
   stalls: readonly ReplicaStall[],
   isAwaited: (stall: ReplicaStall) => boolean,
 ): StepProgress => {
-  const hopeless = stalls.filter(isHopeless)
-  const [first] = hopeless
   if (stalls.length === 0 || progress.state === 'done') return progress
+  const hopeless = stalls.filter(isHopeless)
   const named = unique([...hopeless, ...stalls])
   const advice = named[0]?.cause === 'unopened' && named[0].instead
   const detail = compact([progress.detail, describeFindings(named), advice]).join('; ')
-  if (first === undefined || hopeless.length < explainLaggingReplicas(now).filter(isAwaited).length)
-    return { ...progress, detail }
+
+  const givenUp = stalls.filter((stall) => isHopeless(stall) || stall.timedOutAfter !== undefined)
+  if (givenUp.length < explainLaggingReplicas(now).filter(isAwaited).length) return { ...progress, detail }
+  const [timeout, [first]] = [explainTimeout(stalls), hopeless]
+  if (timeout !== null || first === undefined) return { ...progress, detail, ...timeout }
   const instead = first.instead ?? `kdr has no further repair: read the log of broker ${first.broker}`
   return { ...progress, detail, fatalReason: `${describeFindings(hopeless)}; ${instead}` }
-}
-
-interface PartitionRepair extends TopicPartition {
-  /** Its replicas before any repair. */
-  readonly replicas: readonly number[]
-  readonly because: string
-}
-
-export interface LeaderMove extends PartitionRepair {
-  /** The broker with the damaged copy. */
-  readonly from: number
-  readonly to: number
-  /** Where a follower stood still; null: none did. */
-  readonly offset: number | null
-}
-
-export interface ReplicaRefetch extends PartitionRepair {
-  readonly brokers: readonly number[]
-  /** `behind`: these copies do not catch up. The others may well be in sync. */
-  readonly cause: 'behind' | 'damaged' | 'uncleanable'
-  /** Brokers whose copies are known to be damaged. They may stay, but do not count as copies. */
-  readonly damaged: readonly number[]
-}
-
-/** One round of repairs. A damaged leader loses its leadership in one round, and its copy in a later one. */
-export interface ReplicaRepairPlan {
-  /** Topics whose throttle is lifted. */
-  readonly throttled: readonly string[]
-  readonly moves: readonly LeaderMove[]
-  readonly refetches: readonly ReplicaRefetch[]
-}
-
-export const hasRepairs = ({ throttled, moves, refetches }: ReplicaRepairPlan): boolean =>
-  throttled.length + moves.length + refetches.length > 0
-
-const planPartition = (
-  now: Survey,
-  row: PartitionRow,
-  stalls: readonly ReplicaStall[],
-  earlier: Pick<ReplicaRepairPlan, 'moves' | 'refetches'>,
-): LeaderMove | ReplicaRefetch | null => {
-  const { topic, partition, leader } = row
-  const replicas = (earlier.moves[0] ?? row).replicas
-  const isNew = (broker: number) => !earlier.refetches.some(({ brokers }) => brokers.includes(broker))
-  const damaged = [
-    ...earlier.moves.map(({ from, because }) => ({ broker: from, because })),
-    ...stalls.filter(({ cause }) => cause === 'uncleanable'),
-  ].filter(({ broker }) => isNew(broker) && row.replicas.includes(broker))
-  const whole = listOtherCopies(now, row, [leader, ...damaged.map(({ broker }) => broker)])
-  const blocked = stalls.find(({ cause }) => cause === 'damaged-leader')
-  const because = (blocked ?? damaged.find(({ broker }) => broker === leader))?.because
-  if (because !== undefined) {
-    // Two copies may be damaged in different places. The follower then gets a part from each.
-    const [to] = blocked === undefined ? whole : [...whole, ...listOtherCopies(now, row, [leader])]
-    const offset = blocked?.end ?? null
-    const wasTried = earlier.moves.some((move) => move.from === leader && move.offset === offset)
-    return to === undefined || wasTried ? null : { topic, partition, replicas, because, from: leader, to, offset }
-  }
-  const failed = stalls.filter(
-    ({ cause, broker }) => ['failed-fetcher', 'unexplained'].includes(cause) && isNew(broker),
-  )
-  // A copy in sync goes last, and alone.
-  const chosen = failed.length > 0 ? failed : damaged.slice(0, 1)
-  const brokers = chosen.map(({ broker }) => broker)
-  const [first] = chosen
-  // Kafka ends a reassignment only when the replicas that stay are in sync.
-  if (first === undefined || !row.replicas.every((id) => brokers.includes(id) || row.isr.includes(id))) return null
-  const isUncleanable = stalls.some(({ cause, broker }) => cause === 'uncleanable' && brokers.includes(broker))
-  const damage = isUncleanable ? 'uncleanable' : 'damaged'
-  const cause = failed.length > 0 ? 'behind' : damage
-  // The old order comes back with the last damaged copy: until then it could make one of them leader.
-  const isLast = damaged.every(({ broker }) => brokers.includes(broker))
-  const refetch = { topic, partition, replicas: isLast ? replicas : row.replicas, because: first.because }
-  return { ...refetch, brokers, cause, damaged: damaged.map(({ broker }) => broker) }
-}
-
-/** The repairs that can be made now. None that an earlier round has tried is planned again. */
-export const planReplicaRepairs = (
-  now: Survey,
-  stalls: readonly ReplicaStall[],
-  earlier: readonly ReplicaRepairPlan[],
-): ReplicaRepairPlan => {
-  const curable = stalls.filter(({ instead }) => instead === null)
-  const lifted = new Set(earlier.flatMap(({ throttled }) => throttled))
-  const throttled = unique(curable.flatMap(({ cause, row }) => (cause === 'throttle' ? [row.topic] : [])))
-  const stallsOf = groupBy(curable, ({ row }) => formatPartition(row))
-  const movesOf = groupBy(
-    earlier.flatMap(({ moves }) => moves),
-    formatPartition,
-  )
-  const refetchesOf = groupBy(
-    earlier.flatMap(({ refetches }) => refetches),
-    formatPartition,
-  )
-  const repairs = compact(
-    unique([...stallsOf.keys(), ...movesOf.keys()]).map((name) => {
-      const row = findRow(now, parsePartition(name))
-      const done = { moves: movesOf.get(name) ?? [], refetches: refetchesOf.get(name) ?? [] }
-      return row === undefined || row.leader < 0 ? null : planPartition(now, row, stallsOf.get(name) ?? [], done)
-    }),
-  )
-  return {
-    throttled: throttled.filter((topic) => !lifted.has(topic)),
-    moves: repairs.filter((each) => 'to' in each),
-    refetches: repairs.filter((each) => 'brokers' in each),
-  }
 }
 
 /** A change of settings by key; null deletes one. */

@@ -11,7 +11,12 @@ import {
 } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus } from '../../judgement/brokers/status.ts'
-import { createStallDetector, describeFindings, isHopeless } from '../../judgement/plans/stalled-replicas.ts'
+import {
+  createStallDetector,
+  describeFindings,
+  explainTimeout,
+  isHopeless,
+} from '../../judgement/plans/stalled-replicas.ts'
 import {
   buildIsNoWorseThanBefore,
   NO_PREEXISTING_PROBLEMS,
@@ -146,13 +151,17 @@ const createStuckReplicaFinder = ({ priorProblems }: RunSubjects) => {
   const detectStalls = createStallDetector(false)
   return (now: Survey): NodeFailure | null => {
     const stalls = detectStalls(now).filter(
-      (stall) => isHopeless(stall) || (stall.cause === 'throttle' && stall.instead === null),
+      (stall) =>
+        isHopeless(stall) ||
+        stall.timedOutAfter !== undefined ||
+        (stall.cause === 'throttle' && stall.instead === null),
     )
     if (stalls.length === 0) return null
     const wasBrokenBefore = buildIsNoWorseThanBefore(priorProblems.valueOrNull() ?? NO_PREEXISTING_PROBLEMS)
     const stuck = stalls.filter(({ row }) => !wasBrokenBefore(row))
     // The detector has watched them already.
-    return stuck.length === 0 ? null : asSecondFailure({ fatalReason: describeFindings(stuck), grace: 0 })
+    const fatalReason = explainTimeout(stuck)?.fatalReason ?? describeFindings(stuck)
+    return stuck.length === 0 ? null : asSecondFailure({ fatalReason, grace: 0 })
   }
 }
 

@@ -129,8 +129,9 @@ const createMoveStallReporter = () => {
   return (now: Survey, moves: readonly ReplicaMove[], progress: StepProgress): StepProgress => {
     const names = new Set(moves.map(formatPartition))
     const isAwaited = ({ row }: ReplicaStall) => names.has(formatPartition(row))
-    // Moves are throttled on purpose.
-    const stalls = detectStalls(now).filter((stall) => isAwaited(stall) && stall.cause !== 'throttle')
+    // Moves are throttled on purpose, but a throttle does not explain that nothing arrives at all.
+    const isStalled = ({ cause, timedOutAfter }: ReplicaStall) => cause !== 'throttle' || timedOutAfter !== undefined
+    const stalls = detectStalls(now).filter((stall) => isAwaited(stall) && isStalled(stall))
     return reportStalls(now, progress, stalls, isAwaited)
   }
 }

@@ -9,18 +9,19 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } fro
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
 import {
-  describeFindings,
+  createDeletionCheck,
   type LeaderMove,
-  listDeadCleaners,
   type ReplicaRefetch,
   type ReplicaRepairPlan,
-} from '../../judgement/plans/stalled-replicas.ts'
+} from '../../judgement/plans/replica-repairs.ts'
+import { adviseOnStalledLinks } from '../../judgement/plans/stalled-links.ts'
+import { describeFindings, findRow, listDeadCleaners } from '../../judgement/plans/stalled-replicas.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
-import { formatPartition, getEffectiveMinIsr, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
+import { findBrokerNode, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
@@ -44,9 +45,6 @@ const PROPAGATION = { every: seconds(0.2), timeout: seconds(30) }
 const MAX_LISTED = 20
 
 type ReplicaAssignment = TopicPartition & { readonly replicas: readonly number[] }
-
-const findRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
-  valueOr(partitions, null)?.find(at)
 
 const toAssignment = ({ topic, partition }: TopicPartition, replicas: readonly number[]): ReplicaAssignment => ({
   topic,
@@ -337,6 +335,9 @@ const toPlannedRefetch = (now: Survey, refetch: ReplicaRefetch): PlannedRefetch 
 const describeRefetch = (each: PlannedRefetch): string =>
   `${formatPartition(each)} on broker ${joinTruncated(each.brokers)}`
 
+const describePostponed = (count: number): readonly string[] =>
+  count === 0 ? [] : [`kdr deletes ${plural(count, 'more copy', 'more copies')} only after records have arrived here`]
+
 /**
  * Removal and return are one step, so that no question stands between them. The cluster looks the same before and
  * after it: after a crash, kdr offers the step again for what is left.
@@ -355,18 +356,32 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
     guards: [hasQuorumGuard(), noReassignmentGuard(({ refetches }) => refetches.map(formatPartition)), keptCopiesGuard],
     resolve: async (world) => {
       if (plan.value().refetches.length === 0) return { nothing: 'no replica has to be fetched again' }
-      const now = await world.survey()
+      const now = await world.survey([...STANDARD_ASPECTS, 'lagging', 'stalls', 'all-signals'])
       if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
       const returning = new Set(
         valueOr(now.reassigning, []).flatMap((each) => each.adding.map((id) => `${formatPartition(each)} ${id}`)),
       )
-      const refetches = compact(plan.value().refetches.map((each) => toPlannedRefetch(now, each))).filter(
+      const planned = compact(plan.value().refetches.map((each) => toPlannedRefetch(now, each))).filter(
         (each) => !each.brokers.every((id) => returning.has(`${formatPartition(each)} ${id}`)),
       )
-      if (refetches.length === 0) return { nothing: 'these replicas have caught up, or were reassigned' }
+      if (planned.length === 0) return { nothing: 'these replicas have caught up, or were reassigned' }
+      // A dry run cannot predict logs and offsets.
+      if (isProjected(now)) return { target: { refetches: planned } }
+      if (!now.lagging.known) return { unknown: `the replicas that lag could not be read: ${now.lagging.why}` }
+
+      const checkDeletion = createDeletionCheck(now)
+      const refetches = planned.filter((each) => checkDeletion(each).hasCause)
+      if (refetches.length === 0) return { nothing: 'no log shows a cause within these replicas any more' }
       for (const each of refetches) {
         const row = findRow(now, each)
-        if (row?.replicas.length === each.kept.length || isProjected(now)) continue
+        if (row?.replicas.length === each.kept.length) continue
+        const { stalled } = checkDeletion(each)
+        if (stalled.length > 0)
+          return {
+            blocked: `kdr keeps ${describeRefetch(each)}, which it may be unable to fetch again: ${describeFindings(stalled)}`,
+            hint: adviseOnStalledLinks(stalled),
+          }
+
         const key = `${formatPartition(each)} ${row?.leader}`
         const isOnlyCopy = without(each.kept, each.damaged).length <= 1 && !checked.has(key)
         const doubt =
@@ -384,12 +399,15 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
     challenge: ({ refetches }) => refetches.slice(0, 1).map(formatPartition).join(),
     preview: ({ refetches }, commands) => ({
       sentence: `delete ${joinTruncatedBy(refetches, describeRefetch, 3)}, and fetch it again`,
-      changes: refetches
-        .slice(0, MAX_LISTED)
-        .flatMap((each) => [
-          each.because,
-          `${formatPartition(each)} stays in sync on broker ${joinTruncated(each.kept)}`,
-        ]),
+      changes: [
+        ...refetches
+          .slice(0, MAX_LISTED)
+          .flatMap((each) => [
+            each.because,
+            `${formatPartition(each)} stays in sync on broker ${joinTruncated(each.kept)}`,
+          ]),
+        ...describePostponed(plan.valueOrNull()?.postponed ?? 0),
+      ],
       commands: (['kept', 'replicas'] as const).map((list) =>
         formatReassignCommand(
           commands,

@@ -3,11 +3,8 @@
 import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import {
-  planThrottleRemoval,
-  type ReplicaRepairPlan,
-  type ThrottleRemoval,
-} from '../../judgement/plans/stalled-replicas.ts'
+import type { ReplicaRepairPlan } from '../../judgement/plans/replica-repairs.ts'
+import { planThrottleRemoval, type ThrottleRemoval } from '../../judgement/plans/stalled-replicas.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isKnownTrue, valueOr } from '../../model/known.ts'
 import type { ReplicationThrottle, Survey } from '../../model/survey.ts'

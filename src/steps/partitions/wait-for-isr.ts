@@ -21,13 +21,15 @@ import {
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import {
-  createStallDetector,
-  describeFindings,
   hasRepairs,
-  listUncleanableReplicas,
   planReplicaRepairs,
   type ReplicaRefetch,
   type ReplicaRepairPlan,
+} from '../../judgement/plans/replica-repairs.ts'
+import {
+  createStallDetector,
+  describeFindings,
+  listUncleanableReplicas,
   type ReplicaStall,
   reportStalls,
 } from '../../judgement/plans/stalled-replicas.ts'
@@ -67,7 +69,7 @@ interface ReplicaWait {
   readonly check: (now: Survey) => StepProgress
   /** Whether `check` waits for this replica. */
   readonly isAwaited: (stall: ReplicaStall) => boolean
-  /** The run is about stuck partitions: kdr acts on a proven cause at once, and also on a replica that stands still. */
+  /** The run is about stuck partitions: kdr acts on a proven cause at once, and gives up sooner without one. */
   readonly isSuspected: boolean
 }
 
@@ -96,9 +98,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       const progress = includeRefetched(now, wait.check(now), refetched())
       if (progress.state === 'unknown' || progress.fatalReason !== undefined) return progress
       const stalls = progress.state === 'done' ? [] : detectStalls(now).filter(isAwaited)
-      const repairable = isSuspected
-        ? [...stalls, ...listUncleanableReplicas(now)]
-        : stalls.filter(({ cause }) => cause !== 'unexplained')
+      const repairable = isSuspected ? [...stalls, ...listUncleanableReplicas(now)] : stalls
       const plan = planReplicaRepairs(now, repairable, earlier())
       next = hasRepairs(plan) && round < MAX_REPAIR_ROUNDS ? plan : null
       if (next === null || progress.state === 'done') return reportStalls(now, progress, stalls, isAwaited)
@@ -144,6 +144,8 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       budget: { expected: seconds(1), deadline: minutes(1) },
       resolve: async () => (next === null ? { nothing: 'no replica is stuck' } : { target: next }),
       summary: describeRepairPlan,
+      // An older kdr deleted all copies in one round.
+      migrate: (journalled) => ({ postponed: 0, ...journalled }),
     })
     plans[round] = plan
     return [step, plan.step]

@@ -1,0 +1,197 @@
+// Plans the repairs of stalled replicas, one round at a time: lift a throttle, move leadership off a damaged copy, or
+// delete a copy so that its broker fetches it again. A deletion helps only if the broker can fetch, so:
+//
+// 1. kdr deletes a copy only for a cause within that copy: it is damaged, or the leader's records do not fit it.
+// 2. It deletes none while other replicas that the same broker fetches from the same leader lag without a cause.
+// 3. It deletes one copy first, and no other until that one receives records. That proves one link between a follower
+//    and a leader. Each further link is tried with one copy too.
+import { compact, groupBy, unique } from '../../collections.ts'
+import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import {
+  explainLaggingReplicas,
+  findRow,
+  indexStalledLinks,
+  listOtherCopies,
+  listUncleanableReplicas,
+  mayBeCutOff,
+  type ReplicaStall,
+  toReplicaKey,
+} from './stalled-replicas.ts'
+
+interface PartitionRepair extends TopicPartition {
+  /** Its replicas before any repair. */
+  readonly replicas: readonly number[]
+  readonly because: string
+}
+
+export interface LeaderMove extends PartitionRepair {
+  /** The broker with the damaged copy. */
+  readonly from: number
+  readonly to: number
+  /** Where a follower stood still; null: none did. */
+  readonly offset: number | null
+}
+
+export interface ReplicaRefetch extends PartitionRepair {
+  readonly brokers: readonly number[]
+  /** `behind`: the fetcher has given this copy up. The others may well be in sync. */
+  readonly cause: 'behind' | 'damaged' | 'uncleanable'
+  /** Brokers whose copies are known to be damaged. They may stay, but do not count as copies. */
+  readonly damaged: readonly number[]
+}
+
+/** One round of repairs. A damaged leader loses its leadership in one round, and its copy in a later one. */
+export interface ReplicaRepairPlan {
+  /** Topics whose throttle is lifted. */
+  readonly throttled: readonly string[]
+  readonly moves: readonly LeaderMove[]
+  readonly refetches: readonly ReplicaRefetch[]
+  /** How many further copies kdr deletes once those of this round receive records. */
+  readonly postponed: number
+}
+
+export const hasRepairs = ({ throttled, moves, refetches }: ReplicaRepairPlan): boolean =>
+  throttled.length + moves.length + refetches.length > 0
+
+const planPartition = (
+  now: Survey,
+  row: PartitionRow,
+  stalls: readonly ReplicaStall[],
+  earlier: Pick<ReplicaRepairPlan, 'moves' | 'refetches'>,
+): LeaderMove | ReplicaRefetch | null => {
+  const { topic, partition, leader } = row
+  const replicas = (earlier.moves[0] ?? row).replicas
+  const isNew = (broker: number) => !earlier.refetches.some(({ brokers }) => brokers.includes(broker))
+  const damaged = [
+    ...earlier.moves.map(({ from, because }) => ({ broker: from, because })),
+    ...stalls.filter(({ cause }) => cause === 'uncleanable'),
+  ].filter(({ broker }) => isNew(broker) && row.replicas.includes(broker))
+  const whole = listOtherCopies(now, row, [leader, ...damaged.map(({ broker }) => broker)])
+  const blocked = stalls.find(({ cause }) => cause === 'damaged-leader')
+  const because = (blocked ?? damaged.find(({ broker }) => broker === leader))?.because
+  if (because !== undefined) {
+    // Two copies may be damaged in different places. The follower then gets a part from each.
+    const [to] = blocked === undefined ? whole : [...whole, ...listOtherCopies(now, row, [leader])]
+    const offset = blocked?.end ?? null
+    const wasTried = earlier.moves.some((move) => move.from === leader && move.offset === offset)
+    return to === undefined || wasTried ? null : { topic, partition, replicas, because, from: leader, to, offset }
+  }
+  const failed = stalls.filter(({ cause, broker }) => cause === 'failed-fetcher' && isNew(broker))
+  // A partition loses one copy at a time, and a copy in sync goes last.
+  const chosen = [...failed, ...damaged].slice(0, 1)
+  const brokers = chosen.map(({ broker }) => broker)
+  const [first] = chosen
+  // Kafka ends a reassignment only when the replicas that stay are in sync.
+  if (first === undefined || !row.replicas.every((id) => brokers.includes(id) || row.isr.includes(id))) return null
+  const isUncleanable = stalls.some(({ cause, broker }) => cause === 'uncleanable' && brokers.includes(broker))
+  const damage = isUncleanable ? 'uncleanable' : 'damaged'
+  const cause = failed.length > 0 ? 'behind' : damage
+  // The old order comes back with the last damaged copy: until then it could make one of them leader.
+  const isLast = damaged.every(({ broker }) => brokers.includes(broker))
+  const refetch = { topic, partition, replicas: isLast ? replicas : row.replicas, because: first.because }
+  return { ...refetch, brokers, cause, damaged: damaged.map(({ broker }) => broker) }
+}
+
+/** The follower and the leader of each copy. */
+const listLinks = (now: Survey, refetch: ReplicaRefetch): readonly (readonly [follower: number, leader: number])[] =>
+  refetch.brokers.map((broker) => [broker, findRow(now, refetch)?.leader ?? -1])
+
+/** Whether a copy that an earlier round has deleted is in sync again, or has received records. */
+const hasReceivedRecords = (
+  now: Survey,
+  refetch: ReplicaRefetch,
+  lagging: ReadonlyMap<string, ReplicaStall>,
+): boolean =>
+  refetch.brokers.every((broker) => {
+    const row = findRow(now, refetch)
+    if (row === undefined || !row.replicas.includes(broker) || row.isr.includes(broker)) return true
+    const stall = lagging.get(toReplicaKey({ row, broker }))
+    return stall !== undefined && stall.cause !== 'failed-fetcher' && (stall.end ?? 0) > 0
+  })
+
+/** Chooses the copies that this round may delete, by rules 2 and 3 of the header. */
+const limitDeletions = (
+  now: Survey,
+  wanted: readonly ReplicaRefetch[],
+  stalls: readonly ReplicaStall[],
+  earlier: readonly ReplicaRefetch[],
+): Pick<ReplicaRepairPlan, 'refetches' | 'postponed'> => {
+  if (wanted.length === 0) return { refetches: [], postponed: 0 }
+  const lagging = explainLaggingReplicas(now)
+  const byReplica = new Map(lagging.map((stall) => [toReplicaKey(stall), stall]))
+  if (!earlier.every((refetch) => hasReceivedRecords(now, refetch, byReplica))) return { refetches: [], postponed: 0 }
+
+  // One survey cannot tell that a replica stands still while a reassignment fills it. The wait has seen that.
+  const listStalledOnLink = indexStalledLinks(now, lagging)
+  const standing = new Set(stalls.filter(mayBeCutOff).map(({ broker, row }) => `${[broker, row.leader]}`))
+  const possible = wanted.filter((refetch) =>
+    listLinks(now, refetch).every((link) => listStalledOnLink(...link).length === 0 && !standing.has(`${link}`)),
+  )
+
+  const proven = new Set(earlier.flatMap((refetch) => listLinks(now, refetch)).map(String))
+  const byLink = groupBy(possible, (refetch) => String(listLinks(now, refetch)))
+  const allowed = [...byLink].flatMap(([link, own]) => (proven.has(link) ? own : own.slice(0, 1)))
+  const refetches = earlier.length === 0 ? allowed.slice(0, 1) : allowed
+  return { refetches, postponed: possible.length - refetches.length }
+}
+
+/** The repairs that can be made now. None that an earlier round has tried is planned again. */
+export const planReplicaRepairs = (
+  now: Survey,
+  stalls: readonly ReplicaStall[],
+  earlier: readonly ReplicaRepairPlan[],
+): ReplicaRepairPlan => {
+  const curable = stalls.filter(({ instead }) => instead === null)
+  const lifted = new Set(earlier.flatMap(({ throttled }) => throttled))
+  const throttled = unique(curable.flatMap(({ cause, row }) => (cause === 'throttle' ? [row.topic] : [])))
+  const stallsOf = groupBy(curable, ({ row }) => formatPartition(row))
+  const movesOf = groupBy(
+    earlier.flatMap(({ moves }) => moves),
+    formatPartition,
+  )
+  const refetched = earlier.flatMap(({ refetches }) => refetches)
+  const refetchesOf = groupBy(refetched, formatPartition)
+  const repairs = compact(
+    unique([...stallsOf.keys(), ...movesOf.keys()]).map((name) => {
+      const row = findRow(now, parsePartition(name))
+      const done = { moves: movesOf.get(name) ?? [], refetches: refetchesOf.get(name) ?? [] }
+      return row === undefined || row.leader < 0 ? null : planPartition(now, row, stallsOf.get(name) ?? [], done)
+    }),
+  )
+  return {
+    throttled: throttled.filter((topic) => !lifted.has(topic)),
+    moves: repairs.filter((each) => 'to' in each),
+    ...limitDeletions(
+      now,
+      repairs.filter((each) => 'brokers' in each),
+      stalls,
+      refetched,
+    ),
+  }
+}
+
+/**
+ * Returns a check of planned deletions against a newer survey. `hasCause`: the survey still shows the cause; damage that
+ * only a follower could see cannot be seen again, and does not heal. `stalled`: the replicas that forbid it by rule 2.
+ */
+export const createDeletionCheck = (now: Survey) => {
+  const lagging = explainLaggingReplicas(now)
+  const listStalledOnLink = indexStalledLinks(now, lagging)
+  const shown = {
+    behind: new Set(lagging.filter(({ cause }) => cause === 'failed-fetcher').map(toReplicaKey)),
+    uncleanable: new Set(listUncleanableReplicas(now).map(toReplicaKey)),
+  }
+
+  return (refetch: ReplicaRefetch): { readonly hasCause: boolean; readonly stalled: readonly ReplicaStall[] } => {
+    const { cause, brokers } = refetch
+    const row = findRow(now, refetch)
+    // A run that was killed after the removal has only to assign the replica again.
+    if (row === undefined || !brokers.some((id) => row.replicas.includes(id))) return { hasCause: true, stalled: [] }
+    return {
+      hasCause: cause === 'damaged' || brokers.every((broker) => shown[cause].has(toReplicaKey({ row, broker }))),
+      stalled: listLinks(now, refetch).flatMap((link) => listStalledOnLink(...link)),
+    }
+  }
+}

@@ -1,0 +1,57 @@
+// Where to look when replicas copy nothing and no replica shows a cause. A link is the connection over which one
+// follower fetches from one leader. If a firewall or a route has cut a broker off, it is at one end of every such link.
+import { unique } from '../../collections.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { joinTruncated, sortIds } from '../findings.ts'
+
+interface StalledReplica {
+  /** The follower. */
+  readonly broker: number
+  readonly row: { readonly leader: number }
+}
+
+const listEnds = ({ broker, row }: StalledReplica): readonly number[] => [broker, row.leader]
+
+/** The broker that is at one end of every link, and the follower if both ends are; null: there is none. */
+export const findCommonBroker = (stalls: readonly StalledReplica[]): number | null =>
+  stalls
+    .slice(0, 1)
+    .flatMap(listEnds)
+    .find((id) => stalls.every((stall) => listEnds(stall).includes(id))) ?? null
+
+/** The followers, beginning with the common broker if it is one of them. */
+export const listStalledFollowers = (stalls: readonly StalledReplica[]): readonly number[] => {
+  const common = findCommonBroker(stalls)
+  return sortIds(unique(stalls.map(({ broker }) => broker))).toSorted(
+    (a, b) => Number(b === common) - Number(a === common),
+  )
+}
+
+const listOtherEnds = (stalls: readonly StalledReplica[], common: number | null): readonly number[] =>
+  sortIds(unique(stalls.flatMap(listEnds))).filter((id) => id !== common)
+
+/** A sentence that says which brokers the links have in common. */
+export const describeStalledLinks = (stalls: readonly StalledReplica[]): string => {
+  const common = findCommonBroker(stalls)
+  const others = listOtherEnds(stalls, common)
+  if (common === null) return 'No single broker is the follower or the leader of every replica that lags'
+  if (stalls.every(({ broker }) => broker === common))
+    return `Every replica that lags is on broker ${common}, and copies from broker ${joinTruncated(others)}`
+  return stalls.every(({ row }) => row.leader === common)
+    ? `Every replica that lags copies from broker ${common}`
+    : `Broker ${common} is at one end of every replica that lags, as its follower or its leader`
+}
+
+export const adviseNetworkCheck = (stalls: readonly StalledReplica[]): string => {
+  const common = findCommonBroker(stalls)
+  const others = joinTruncated(listOtherEnds(stalls, common))
+  const between = common === null ? `brokers ${others}` : `broker ${common} and broker ${others}`
+  return `check the network between ${between} (firewall, routes, DNS, the inter-broker listener)`
+}
+
+/** A new process has new fetchers and new connections, and keeps its copies. */
+export const adviseFollowerRestart = (broker: number): string =>
+  `restart broker ${broker}: ${kdr('recover', 'single-broker', '--broker', String(broker))}`
+
+export const adviseOnStalledLinks = (stalls: readonly StalledReplica[]): string =>
+  `${adviseNetworkCheck(stalls)}. If the network works, ${adviseFollowerRestart(listStalledFollowers(stalls)[0] ?? -1)}`

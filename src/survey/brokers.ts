@@ -65,7 +65,12 @@ const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
 
 /** Advertised addresses, from the registration and from Metadata. */
 const listAdvertisedAddresses = (id: number, sources: BrokerSources): readonly string[] =>
-  unique(compact([findListedBroker(id, sources)?.endpoint, ...(findRegistration(id, sources)?.endpoints ?? [])]))
+  unique(
+    compact([
+      findListedBroker(id, sources)?.endpoint,
+      ...(findRegistration(id, sources)?.listeners ?? []).map(({ endpoint }) => endpoint),
+    ]),
+  )
 
 const joinTruncatedNames = (nodes: readonly ClusterNode[], separator: string): string =>
   nodes.map(({ name }) => name).join(separator)
@@ -301,14 +306,30 @@ export const buildSurveyedBrokers = (sources: BrokerSources): Known<readonly Sur
     [...matchBrokersToNodes(ids, sources)].map(([id, match]) => buildBroker(id, match, sources)),
   )
 
-/** Advertised addresses: endpoints to connect to in addition to those of `listBrokerNodeAddresses`. */
+/**
+ * The advertised addresses to ping, each of the listener that kdr uses. A broker's other listeners are for other
+ * networks, and from here something else may answer at their addresses.
+ *
+ * Metadata names only the listener through which kdr asks. ZooKeeper names them all, so kdr looks there for the
+ * listener that has an address from Metadata or, failing that, one of `ownEndpoints`. A broker that lacks this listener
+ * can only be asked at its others.
+ */
 export const listAdvertisedEndpoints = (
   sources: Pick<BrokerSources, 'metadata' | 'registrations'>,
-): readonly string[] =>
-  unique([
-    ...getListedBrokers(sources).map(({ endpoint }) => endpoint),
-    ...getRegistrations(sources).flatMap(({ endpoints }) => endpoints),
-  ])
+  ownEndpoints: readonly string[],
+): readonly string[] => {
+  const listed = getListedBrokers(sources).map(({ endpoint }) => endpoint)
+  const registrations = getRegistrations(sources)
+  const names = new Map(
+    registrations.flatMap(({ listeners }) => listeners.map(({ name, endpoint }) => [endpoint, name])),
+  )
+  const [usedName] = compact([...listed, ...ownEndpoints].map((endpoint) => names.get(endpoint)))
+
+  const registered = registrations.flatMap(
+    ({ listeners }) => listeners.find(({ name }) => name === usedName) ?? listeners,
+  )
+  return unique([...listed, ...registered.map(({ endpoint }) => endpoint)])
+}
 
 /** The addresses of broker nodes, with the first of their names. */
 export const listBrokerNodeAddresses = (nodes: Known<readonly ClusterNode[]>): readonly string[] =>

@@ -308,7 +308,10 @@ const readBrokers = async (
   if (!context.wants('brokers', 'log-dirs')) return context.base?.brokers ?? unknownNotAsked('brokers')
   const registrations = first.zookeeper?.registrations ?? null
   const nodeEndpoints = listBrokerNodeAddresses(first.members)
-  const advertised = listAdvertisedEndpoints({ metadata: first.metadata, registrations })
+  const advertised = listAdvertisedEndpoints({ metadata: first.metadata, registrations }, [
+    ...context.settings.endpoints,
+    ...nodeEndpoints,
+  ])
   const late = listUnconfiguredEndpoints(context, advertised).filter((endpoint) => !nodeEndpoints.includes(endpoint))
   const [early, latest, logDirs] = await Promise.all([
     first.earlyPings,

@@ -161,8 +161,8 @@ const chooseChroot = (
 export interface BrokerRegistration {
   readonly id: number
   readonly czxid: bigint
-  /** `host:port` of every listener. */
-  readonly endpoints: readonly string[]
+  /** Every advertised listener, by its name and its `host:port`. */
+  readonly listeners: readonly { readonly name: string; readonly endpoint: string }[]
   readonly rack: string | null
   /** When it registered, by ZooKeeper's clock. */
   readonly since?: Instant | undefined
@@ -188,19 +188,19 @@ const parseZnodeJson = ({ data }: ZNode): Readonly<Record<string, unknown>> => {
   return value
 }
 
-const LISTENER_PATTERN = /^[^:]*:\/\/(.+):(\d+)$/
+const LISTENER_PATTERN = /^([^:]*):\/\/(.+):(\d+)$/
 
 const parseRegistration = (id: number, node: ZNode): BrokerRegistration => {
   const data = parseZnodeJson(node)
-  const listeners = Array.isArray(data.endpoints) ? data.endpoints.map(String) : []
-  const endpoints = listeners.flatMap((listener) => {
-    const [, host, port] = LISTENER_PATTERN.exec(listener) ?? []
-    return host === undefined || port === undefined ? [] : [formatHostPort(host, port)]
+  const urls = Array.isArray(data.endpoints) ? data.endpoints.map(String) : []
+  const listeners = urls.flatMap((url) => {
+    const [, name = '', host, port] = LISTENER_PATTERN.exec(url) ?? []
+    return host === undefined || port === undefined ? [] : [{ name, endpoint: formatHostPort(host, port) }]
   })
   return {
     id,
     czxid: node.czxid,
-    endpoints,
+    listeners,
     rack: typeof data.rack === 'string' ? data.rack : null,
     since: node.modified?.at,
   }

@@ -145,6 +145,9 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   }
   if (isKnownFalse(broker.reachable) && (isJustStarted || isRecoveringLogs(node)))
     return { status: 'starting', because: `${name} runs and does not listen yet` }
+  // A broker registers and opens its port before it answers there.
+  if (isJustStarted && isUnknownBecause(broker.reachable, 'timeout') && isKnownTrue(broker.registered))
+    return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and does not answer yet` }
   const missing = !broker.registered.known ? broker.registered : broker.reachable
   const why = missing.known ? 'it is registered but refuses connections' : missing.why
   return {

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { type Known, known, unknown, valueOr } from '../../../src/model/known.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import type { BrokerPing, MetadataView, QuorumState } from '../../../src/ports/kafka.ts'
-import { type BrokerSources, buildSurveyedBrokers } from '../../../src/survey/brokers.ts'
+import { type BrokerSources, buildSurveyedBrokers, listAdvertisedEndpoints } from '../../../src/survey/brokers.ts'
 import { buildKraftView } from '../../../src/survey/kraft.ts'
 import { buildPartitionTable } from '../../../src/survey/partitions.ts'
 import { buildZooKeeperView } from '../../../src/survey/zookeeper.ts'
@@ -33,12 +33,16 @@ const ping = (id: number, answer: BrokerPing['answer'], told: number | null = id
   id: answer === 'ready' ? told : null,
   detail: answer,
 })
+const register = (id: number, listeners: Readonly<Record<string, string>>) => ({
+  id,
+  czxid: BigInt(100 + id),
+  listeners: Object.entries(listeners).map(([name, endpoint]) => ({ name, endpoint })),
+  rack: null,
+})
 const sightings = (change: Partial<BrokerSources> = {}): BrokerSources => ({
   members: members(),
   metadata: metadata(),
-  registrations: asKnown(
-    [1, 2, 3].map((id) => ({ id, czxid: BigInt(100 + id), endpoints: [`127.0.0.1:${19_000 + id}`], rack: null })),
-  ),
+  registrations: asKnown([1, 2, 3].map((id) => register(id, { PLAINTEXT: `127.0.0.1:${19_000 + id}` }))),
   quorum: asKnown(true),
   pings: [1, 2, 3].map((id) => ping(id, 'ready')),
   logDirs: new Map(),
@@ -379,5 +383,33 @@ describe('the controller quorum', () => {
   ] as const)('%s', (_, told, members, held) => {
     const { quorum } = buildKraftView(told, members)
     expect(quorum.known ? quorum.value : null).toBe(held)
+  })
+})
+
+describe('the addresses that a survey pings', () => {
+  const both = (id: number) => register(id, { OUTSIDE: `node${id}:32400`, INSIDE: `kafka-${id}:9092` })
+  const registrations = asKnown([both(1), both(2)])
+
+  it('leaves out the listeners that kdr does not use, also of a broker that Metadata does not list yet', () => {
+    const listed = metadata({ brokers: [{ id: 1, endpoint: 'kafka-1:9092', rack: null }] })
+    expect(listAdvertisedEndpoints({ metadata: listed, registrations }, ['node2:32400'])).toEqual([
+      'kafka-1:9092',
+      'kafka-2:9092',
+    ])
+  })
+
+  it("takes the listener of kdr's own addresses if no broker answers Metadata", () => {
+    expect(listAdvertisedEndpoints({ metadata: UNKNOWN_VALUE, registrations }, ['proxy:9', 'node2:32400'])).toEqual([
+      'node1:32400',
+      'node2:32400',
+    ])
+  })
+
+  it('has the other listeners of a broker that lacks the one that kdr uses', () => {
+    const lacking = asKnown([both(1), register(2, { REPLICATION: 'kafka-2:9091' })])
+    expect(listAdvertisedEndpoints({ metadata: UNKNOWN_VALUE, registrations: lacking }, ['kafka-1:9092'])).toEqual([
+      'kafka-1:9092',
+      'kafka-2:9091',
+    ])
   })
 })

@@ -161,7 +161,9 @@ describe('a broker that registered an IPv6 address', () => {
       '/brokers/ids/1': JSON.stringify({ endpoints: ['PLAINTEXT://[fd00::7]:9092'] }),
     }
     const { registrations } = await readZooKeeper(stage, zooKeeper(data), SERVERS, 1000)
-    expect(registrations).toMatchObject({ value: [{ id: 1, endpoints: ['[fd00::7]:9092'] }] })
+    expect(registrations).toMatchObject({
+      value: [{ id: 1, listeners: [{ name: 'PLAINTEXT', endpoint: '[fd00::7]:9092' }] }],
+    })
   })
 })
 

@@ -6,6 +6,7 @@ import type { Duplex } from 'node:stream'
 import { KdrError } from '../../../errors.ts'
 import { MIB, type Millis } from '../../../units.ts'
 import { isTlsAlert, NEEDS_TLS } from '../../system/tls.ts'
+import { frameLengthError, LENGTH_FIELD_BYTES } from './raw-frames.ts'
 
 const require = createRequire(import.meta.url)
 
@@ -165,7 +166,6 @@ const catchMalformedResponses = (
     } catch (error) {
       return fail(error)
     }
-    if (connection.bytesNeeded > MAX_RESPONSE_BYTES)
-      fail(new RangeError(`an answer of ${connection.bytesNeeded} bytes`))
+    if (connection.bytesNeeded > MAX_RESPONSE_BYTES) fail(frameLengthError(connection.bytesNeeded - LENGTH_FIELD_BYTES))
   }
 }

@@ -74,10 +74,23 @@ export const encodeRequestHeader = ({ kind, buffers, correlationId }: RawRequest
 
 /** Between two answers, the length of the next one is unknown, so kdr reads a little and copies it. */
 const READ_AHEAD_BYTES = 4 * KIB
-const LENGTH_FIELD_BYTES = 4
+export const LENGTH_FIELD_BYTES = 4
 const CORRELATION_ID_BYTES = 4
 /** kdr never asks for more, so a longer response does not come from a Kafka broker. */
 const MAX_FRAME_BYTES = GIB
+
+/** The letters `HTTP`, read as the length of an answer. */
+const HTTP_AS_LENGTH = 0x48_54_54_50
+
+export class HttpAnswerError extends RangeError {
+  constructor() {
+    super('the answer is HTTP, so a web server or a proxy listens there, not Kafka')
+  }
+}
+
+/** The error for an answer whose length field cannot be that of Kafka. */
+export const frameLengthError = (frameBytes: number): RangeError =>
+  frameBytes === HTTP_AS_LENGTH ? new HttpAnswerError() : new RangeError(`an answer of ${frameBytes} bytes`)
 
 /** An answer without its length, but with its correlation id. Valid until `release`. */
 export interface ResponseFrame {
@@ -139,8 +152,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
     this.#lengthHeld += copied
     if (this.#lengthHeld < LENGTH_FIELD_BYTES) return copied
     const frameBytes = this.#length.readInt32BE(0)
-    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_FRAME_BYTES)
-      throw new RangeError(`an answer of ${frameBytes} bytes`)
+    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_FRAME_BYTES) throw frameLengthError(frameBytes)
     this.#lengthHeld = 0
     this.#receivedBytes = 0
     this.#frameBytes = frameBytes

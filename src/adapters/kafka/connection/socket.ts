@@ -5,8 +5,11 @@ import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { adviseLongerTimeout, kdr } from '../../../model/kdr-command.ts'
 import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
+import { HttpAnswerError } from './raw-frames.ts'
 
 const REFUSED_ERROR_CODES = ['ECONNREFUSED', 'ECONNRESET', 'EPIPE']
+
+const HTTP_ANSWER_HINT = 'check that the address and the port are those of a Kafka listener'
 
 /** `host:port`, also `[::1]:9092`. */
 export const parseBrokerEndpoint = (endpoint: string): { readonly host: string; readonly port: number } => {
@@ -14,14 +17,13 @@ export const parseBrokerEndpoint = (endpoint: string): { readonly host: string; 
   return { host: endpoint.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(endpoint.slice(colon + 1)) }
 }
 
-export const unreadableDataError = (endpoint: string, cause: unknown): KdrError =>
-  new KdrError(
-    `${endpoint}${hasCode(cause, NEEDS_TLS.kind) ? '' : ' sent data that kdr cannot read'}: ${errorMessage(cause)}`,
-    {
-      code: 'malformed-answer',
-      cause,
-    },
-  )
+export const unreadableDataError = (endpoint: string, cause: unknown): KdrError => {
+  const code = 'malformed-answer'
+  if (cause instanceof HttpAnswerError)
+    return new KdrError(`${endpoint}: ${cause.message}`, { code, cause, hint: HTTP_ANSWER_HINT })
+  const what = hasCode(cause, NEEDS_TLS.kind) ? endpoint : `${endpoint} sent data that kdr cannot read`
+  return new KdrError(`${what}: ${errorMessage(cause)}`, { code, cause })
+}
 
 export const brokerHungUpError = (endpoint: string): KdrError =>
   new KdrError(`${endpoint} closed the connection`, { code: 'broker-refused' })

@@ -113,6 +113,16 @@ describe('a broker that', () => {
     await kafka.close()
   })
 
+  test('answers in HTTP is named as a web server', async () => {
+    const { endpoint } = await listen((socket) => socket.on('data', () => socket.write('HTTP/1.1 400 Bad Request\r\n')))
+    const kafka = open(endpoint)
+    await expect(kafka.metadata(patient())).rejects.toMatchObject({
+      message: expect.stringContaining(`${endpoint}: the answer is HTTP, so a web server or a proxy listens there`),
+      hint: expect.stringContaining('those of a Kafka listener'),
+    })
+    await kafka.close()
+  })
+
   test('hangs up is refused', async () => {
     const { endpoint } = await rude()
     const kafka = open(endpoint)

@@ -35,6 +35,10 @@ const unregistered = (reachable: boolean | null): Survey =>
   })
 const registered = (reachable: boolean | null): Survey =>
   changeBroker(makeHealthySurvey(), 2, { reachable: reachable === null ? UNKNOWN_VALUE : asKnown(reachable) })
+const timedOut = (): Survey =>
+  changeBroker(makeHealthySurvey(), 2, {
+    reachable: { known: false, why: 'no answer in time', by: 'test', code: 'timeout' },
+  })
 const LONG = BROKER_STARTUP_MS * 10
 const uninformed = (): Survey => changeBroker(makeHealthySurvey(), 2, { uninformed: true })
 
@@ -51,6 +55,8 @@ const CASES: readonly (readonly [string, Survey, BrokerState, boolean])[] = [
   ],
   ['runs, registered, silent', registered(null), 'unknown', false],
   ['runs for long, registered, refuses', registered(false), 'unknown', false],
+  ['just started, registered, no answer in time', running(timedOut(), 1000), 'starting', false],
+  ['started long ago, registered, no answer in time', running(timedOut(), LONG), 'unknown', false],
   ['just started, registered by its predecessor, refuses', running(registered(false), 1000), 'starting', false],
   ['runs for long, unregistered, silent', running(unregistered(null), LONG), 'hung', true],
   ['runs for long, unregistered, refuses', running(unregistered(false), LONG), 'down', true],

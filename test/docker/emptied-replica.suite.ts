@@ -1,16 +1,13 @@
 // A removed partition folder on brokers in containers.
-import { once } from 'node:events'
 import { rmSync } from 'node:fs'
-import { type AddressInfo, connect, createServer } from 'node:net'
 import path from 'node:path'
-import { pipeline } from 'node:stream'
 import { afterAll, beforeAll, describe, expect } from 'vitest'
 import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
-import { openDocker } from '../../src/adapters/docker/open-docker.ts'
 import type { ReplicaOnDisk } from '../../src/model/disks.ts'
 import { testEmptiedReplica } from '../lab/emptied-replica.suite.ts'
 import { newDeadline } from '../real/waiting.ts'
 import { type DockerLabClients, openDockerLabClients, openTestEngine } from './harness.ts'
+import { readAsRemote } from './remote-engine.ts'
 import type { SharedDockerLab } from './shared-lab.ts'
 
 /** A tar archive rounds the times, and a remote engine does not report them. */
@@ -21,27 +18,6 @@ const indexWithoutTimes = (replicas: readonly ReplicaOnDisk[]) =>
       replica,
     ]),
   )
-
-/** Over TCP, kdr treats the engine as remote and reads its volumes through the Docker API. */
-const readReplicasOverTcp = async (
-  { endpoint }: DockerEngine,
-  project: string,
-  nodeName: string,
-): Promise<readonly ReplicaOnDisk[]> => {
-  const server = createServer((client) => {
-    const engine = endpoint.socket === null ? connect(endpoint.port ?? 0, endpoint.hostname) : connect(endpoint.socket)
-    pipeline(client, engine, client, () => undefined)
-  }).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const host = `tcp://127.0.0.1:${(server.address() as AddressInfo).port}`
-  const platform = openDocker({ cluster: 'far', project, host, context: null, files: [], env: process.env })
-  try {
-    return await platform.replicas(nodeName, newDeadline())
-  } finally {
-    await platform.close()
-    server.close()
-  }
-}
 
 export const describeDockerEmptiedReplica = (lab: SharedDockerLab) =>
   describe(`containers of Kafka ${lab.kafka}`, () => {
@@ -79,7 +55,8 @@ export const describeDockerEmptiedReplica = (lab: SharedDockerLab) =>
             nodes.find(({ id, roles }) => roles.includes('broker') && id.known && id.value === 1)?.name ?? ''
           const direct = indexWithoutTimes(await clients.platform.replicas(nodeName, newDeadline()))
           expect(direct.size).toBeGreaterThan(1)
-          expect(indexWithoutTimes(await readReplicasOverTcp(engine, clients.project, nodeName))).toEqual(direct)
+          const remote = await readAsRemote(clients.project, (platform) => platform.replicas(nodeName, newDeadline()))
+          expect(indexWithoutTimes(remote.result)).toEqual(direct)
         },
       }),
       2,

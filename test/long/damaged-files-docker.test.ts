@@ -50,7 +50,7 @@ const testContainers = (getLab: () => DockerTestLab): void => {
       const entries = [{ dir: '/bound', names: ['lost+found'] }]
       await withContainerShell(engine, stopped, 'rw', (run) => moveAsideByShell(run, entries), signal)
       expect(existsSync(path.join(folder, KEPT_FILES_DIR, 'kept-1', 'lost+found'))).toBe(true)
-      expect(await engine.docker.listContainers({ filters: { label: ['kdr.dev/purpose=damaged-files'] } })).toEqual([])
+      expect(await engine.docker.listContainers({ filters: { label: ['kdr.dev/purpose=disks'] } })).toEqual([])
     } finally {
       await created.remove({ force: true, v: true })
     }

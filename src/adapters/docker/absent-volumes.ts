@@ -1,24 +1,28 @@
 // Where the data of a service is after its container was removed: on a named volume, in a folder of the host, on a
 // volume without a name, or gone with the container.
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { join, relative } from 'node:path'
+import { compact } from '../../collections.ts'
+import { errorMessage, KdrError, unlessAborted } from '../../errors.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { type DataFolder, measureFolderSpace, readDataFolder } from '../nodes/data-folders.ts'
-import { listNodeDataPaths } from '../nodes/environment.ts'
+import { getMetadataLogDir, listNodeDataPaths, sortMetadataDirFirst } from '../nodes/environment.ts'
 import { isInsideFolder } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
-import { type DockerEngine, getEngineStatus } from './engine.ts'
-import { type ComposeSnapshot, openVolumeReader } from './volumes.ts'
+import { type DockerEngine, getEngineStatus, onEngineStatus } from './engine.ts'
+import { type ComposeSnapshot, findVolumeFolder, openVolumeReader } from './volumes.ts'
 
 type AbsentVolume = NodeVolume & DataFolder
 
 const VOLUME_SOURCE = 'docker volume inspect'
 const FILES_SOURCE = 'docker compose config'
 
+const CREATE_CONTAINERS_HINT = 'create the containers with docker compose up --no-start, then run this again'
+
 const NEEDS_CONTAINER = unknown<never>(
   'its container is gone: kdr can read this volume once a container mounts it again',
   VOLUME_SOURCE,
-  'create the containers with docker compose up --no-start, then run this again',
+  CREATE_CONTAINERS_HINT,
 )
 
 const MAY_BE_ANONYMOUS = unknown<never>(
@@ -70,15 +74,10 @@ const readImageVolumes = ({ docker, call }: DockerEngine, image: string, signal:
     .then(({ Config }) => Object.keys(Config.Volumes ?? {}))
     .catch(unlessAborted(signal, () => null))
 
-/** Without a configured path, only the usual paths that have a mount count. */
-export const readAbsentVolumes = async (
-  snapshot: ComposeSnapshot,
-  service: ComposeService,
-  signal: AbortSignal,
-): Promise<readonly AbsentVolume[]> => {
+/** The data folders of a service, with its mounts. Without a configured path, only the usual paths with a mount count. */
+const locateDataFolders = async (engine: DockerEngine, service: ComposeService, signal: AbortSignal) => {
   const { configured, defaults } = listNodeDataPaths(service.env, service.roles)
-  if (defaults.length === 0) return []
-  const ofImage = await readImageVolumes(snapshot.engine, service.image, signal)
+  const ofImage = defaults.length === 0 ? [] : await readImageVolumes(engine, service.image, signal)
   // The deepest mount hides the others, and a mount of the files replaces that of the image.
   const mounts = [
     ...service.volumes,
@@ -88,15 +87,57 @@ export const readAbsentVolumes = async (
     .map((mount) => ({ ...mount, path: mount.path.replace(/(?<=.)\/+$/, '') }))
     .sort((a, b) => b.path.length - a.path.length)
   const findMount = (path: string) => mounts.find((mount) => isInsideFolder(path, mount.path))
-  const read = async (path: string): Promise<AbsentVolume> => {
-    const mount = findMount(path)
+  const paths = defaults.length > 0 && configured.length > 0 ? configured : defaults.filter(findMount)
+  return { folders: paths.map((path) => ({ path, mount: findMount(path) })), mounts, isImageKnown: ofImage !== null }
+}
+
+/** The state of each data folder of a service that has no container. */
+export const readAbsentVolumes = async (
+  snapshot: ComposeSnapshot,
+  service: ComposeService,
+  signal: AbortSignal,
+): Promise<readonly AbsentVolume[]> => {
+  const { folders, mounts, isImageKnown } = await locateDataFolders(snapshot.engine, service, signal)
+  const read = async ({ path, mount }: (typeof folders)[number]): Promise<AbsentVolume> => {
     if (mount !== undefined && 'volume' in mount) return readNamedVolume(snapshot, service, mount, path, signal)
     if (mount?.source) return buildUnreadVolume(mount.source, path, NEEDS_CONTAINER)
     // The volumes of another container, which may have names.
     if (mounts.some((each) => each.path === '/')) return buildUnreadVolume(path, path, MAY_BE_ANONYMOUS)
-    if (mount !== undefined || ofImage === null)
+    if (mount !== undefined || !isImageKnown)
       return { ...buildUnreadVolume(path, path, MAY_BE_ANONYMOUS), anonymousMount: mount?.path ?? null }
     return buildUnreadVolume(path, path, known('gone', `${FILES_SOURCE}: ${path} was inside the removed container`))
   }
-  return Promise.all((configured.length > 0 ? configured : defaults.filter(findMount)).map(read))
+  return Promise.all(folders.map(read))
 }
+
+/**
+ * Where the data folders of a service without a container are on this machine, beginning with that of the metadata
+ * log. Throws `data-unreachable` unless all of them are on named volumes that kdr may enter.
+ */
+export const resolveAbsentHostPaths = async (
+  engine: DockerEngine,
+  service: ComposeService,
+  signal: AbortSignal,
+): Promise<readonly [string, ...string[]]> => {
+  const { folders } = await locateDataFolders(engine, service, signal)
+  const paths = sortMetadataDirFirst(
+    folders.map(({ path }) => path),
+    getMetadataLogDir(service.env),
+  )
+  const resolve = async (path: string): Promise<string | null> => {
+    const mount = folders.find((each) => each.path === path)?.mount
+    if (mount === undefined || !('volume' in mount)) return null
+    const root = await findVolumeFolder(engine, mount.volume, signal).catch(onEngineStatus(404))
+    return root && join(root, relative(mount.path, path))
+  }
+
+  const [first, ...others] = compact(await Promise.all(paths.map(resolve)))
+  if (first === undefined || others.length + 1 < paths.length) throw needsContainerError(service.name)
+  return [first, ...others]
+}
+
+export const needsContainerError = (name: string): KdrError =>
+  new KdrError(`${name} has no container, and kdr can read its volumes only through one`, {
+    code: 'data-unreachable',
+    hint: CREATE_CONTAINERS_HINT,
+  })

@@ -19,7 +19,7 @@ import { type DockerEngine, demuxFrames, onEngineStatus, readStreamUpTo } from '
 export const COMPOSE_PROJECT_LABEL = 'com.docker.compose.project'
 const COMPOSE_SERVICE_LABEL = 'com.docker.compose.service'
 /** `docker compose run` makes such containers; they are no nodes of the cluster. */
-const COMPOSE_ONE_OFF_LABEL = 'com.docker.compose.oneoff'
+export const COMPOSE_ONE_OFF_LABEL = 'com.docker.compose.oneoff'
 
 export interface DockerContainer {
   readonly id: string

@@ -8,13 +8,16 @@ import { mapKnown, valueOr } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
-import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
-import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
+import { type BrokerDisks, copyReplicasByShell } from '../log-dir/copy-replicas.ts'
+import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
+import { listLocalMetadataDir, readMetadataLog } from '../log-dir/metadata-log.ts'
+import { readLogDirReplicas } from '../log-dir/replicas.ts'
 import { isLoopbackAddress, listNodeAddresses } from '../nodes/environment.ts'
 import { createListenerChoice, type ListenerChoice } from '../nodes/listeners.ts'
 import { addServerArgs, rejectUnsupported, toGraceSeconds, unknownNodeNameError } from '../system/platforms.ts'
 import type { ProgramEnv } from '../system/programs.ts'
+import { needsContainerError, resolveAbsentHostPaths } from './absent-volumes.ts'
 import {
   type DockerRebuild,
   holdDockerApplication,
@@ -38,8 +41,6 @@ import {
   installContainerMetadataLog,
   measureContainerDisks,
   placeFilesInContainer,
-  readContainerMetadataLog,
-  readContainerReplicas,
   resolveDataHostPaths,
   withBrokerDisks,
   withContainerShell,
@@ -53,6 +54,7 @@ import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findLooseDockerVolumes } from './loose-volumes.ts'
 import { findAbsentServices, listDockerNodes, listDockerPrecautions, listServiceAddresses } from './nodes.ts'
 import { findComposeObstacles } from './obstacles.ts'
+import { readContainerMetadataLog, readContainerReplicas } from './read-logs.ts'
 import { deployComposeCluster, readComposeDeployment } from './rebuild.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
@@ -275,10 +277,26 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
 
   const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
     const container = await findSurveyed(name, signal)
-    if (container !== null) return container
-    throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, {
-      code: 'data-unreachable',
-    })
+    if (container === null) throw needsContainerError(name)
+    return container
+  }
+
+  /** The folders on this machine that hold the data of a node whose container was removed. */
+  const findLeftFolders = (name: string, signal: AbortSignal) => {
+    const service = last.absent.find((each) => each.name === name)
+    if (service === undefined) throw needsContainerError(name)
+    return resolveAbsentHostPaths(engine, service, signal)
+  }
+
+  const withDisks = async <T>(
+    name: string,
+    mode: 'ro' | 'rw',
+    signal: AbortSignal,
+    work: (disks: BrokerDisks) => Promise<T>,
+  ): Promise<T> => {
+    const container = await findSurveyed(name, signal)
+    if (container !== null) return withBrokerDisks(engine, container, mode, signal, work)
+    return work({ run: openLocalShell(signal), paths: await findLeftFolders(name, signal) })
   }
 
   const findUnchanged = async (ref: NodeRef, signal: AbortSignal) =>
@@ -315,8 +333,11 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     archiveDataDirs: async (nodeName, signal) =>
       copyContainerData(engine, await requireContainer(nodeName, signal), signal),
-    replicas: async (nodeName, signal) =>
-      readContainerReplicas(engine, await requireContainer(nodeName, signal), signal),
+    replicas: async (nodeName, signal) => {
+      const container = await findSurveyed(nodeName, signal)
+      if (container !== null) return readContainerReplicas(engine, container, signal)
+      return (await Promise.all((await findLeftFolders(nodeName, signal)).map(readLogDirReplicas))).flat()
+    },
     dataFiles: createFileReader(null),
     inspectDataFiles: createFileReader('ro'),
     moveAside: async (ref, entries, signal) => {
@@ -332,15 +353,16 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     copyReplicas: async ({ from, to, ...request }, signal) => {
       const requireStopped = () => Promise.all([from, to].map((ref) => findUnchanged(ref, signal)))
-      const [source, target] = [await requireContainer(from.name, signal), await requireContainer(to.name, signal)]
-      return withBrokerDisks(engine, source, 'ro', signal, (read) =>
-        withBrokerDisks(engine, target, 'rw', signal, (write) =>
-          copyReplicasByShell(read, { ...write, requireStopped }, request),
-        ),
+      return withDisks(from.name, 'ro', signal, (read) =>
+        withDisks(to.name, 'rw', signal, (write) => copyReplicasByShell(read, { ...write, requireStopped }, request)),
       )
     },
-    metadataLog: async (nodeName, previous, signal) =>
-      readContainerMetadataLog(engine, await requireContainer(nodeName, signal), previous, signal),
+    metadataLog: async (nodeName, previous, signal) => {
+      const container = await findSurveyed(nodeName, signal)
+      if (container !== null) return readContainerMetadataLog(engine, container, previous, signal)
+      const [folder] = await findLeftFolders(nodeName, signal)
+      return readMetadataLog(() => listLocalMetadataDir(folder), previous, signal)
+    },
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, routes, absentNames),
     dialAdvertised: createDockerDialer(engine, routes, absentNames, settings.bootstrap ?? []),

@@ -56,7 +56,11 @@ const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean =
  * are left out: where kdr itself runs in a container, the same path may be another folder. Throws what `Engine.call`
  * throws: 404 when there is no such volume.
  */
-const findVolumeFolder = async (engine: DockerEngine, volume: string, signal: AbortSignal): Promise<string | null> => {
+export const findVolumeFolder = async (
+  engine: DockerEngine,
+  volume: string,
+  signal: AbortSignal,
+): Promise<string | null> => {
   const inspected = await inspectVolume(engine, volume, signal)
   const { reachesContainers: ownHost } = await engine.info(signal)
   if (!ownHost || !isLocalVolume(inspected)) return null

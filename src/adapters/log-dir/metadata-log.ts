@@ -9,7 +9,7 @@ import { METADATA_LOG_DIR, type NodeFile } from '../../model/disks.ts'
 import { parseServerProperties } from '../../model/formats/java-properties.ts'
 import type { MetadataLogCopy, MetadataLogInstall, StorageIdentity } from '../../model/formats/metadata-log.ts'
 import { MIB } from '../../units.ts'
-import { createChunkCollector, readTarEntries } from '../system/tar.ts'
+import { createChunkCollector, type TarEntrySource } from '../system/tar.ts'
 import type { FileInstaller, InstallEntry } from './install-files.ts'
 import { encodeSealSegment, parseMetadataFiles, selectMetadataFiles } from './metadata-records.ts'
 import type { DiskShell } from './shell.ts'
@@ -86,17 +86,15 @@ export const listMetadataDirByShell = async (
   return { dir, meta: linesWith('+').join('\n') || null, files, read }
 }
 
-/** `tar`: of the folder of the log; null: there is no such folder. */
+/** Lists the folder of the log from its archive. `readEntries` is null if there is no such folder. */
 export const listArchivedMetadataDir = async (
   meta: string | null,
-  tar: AsyncIterable<Uint8Array> | null,
+  readEntries: TarEntrySource | null,
 ): Promise<MetadataDirListing> => {
   const contents = new Map<string, Buffer>()
   const chooseCollector = (name: string) =>
     /^[^/]+\/(?:[\d-]+\.(?:log|checkpoint)|quorum-state)$/.test(name) ? createChunkCollector() : null
-  for await (const { name, content } of tar === null
-    ? []
-    : readTarEntries(tar, { chooseCollector, requireEndMark: true }))
+  for await (const { name, content } of readEntries?.({ chooseCollector, requireEndMark: true }) ?? [])
     if (content.length > 0) contents.set(basename(name), content)
   return {
     meta,

@@ -11,7 +11,7 @@ import { EPOCH_ENTRY_PATTERN, OFFSET_ENTRY_PATTERN } from '../../model/damaged-f
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { KIB, MIB } from '../../units.ts'
-import { type ChunkCollector, createChunkCollector, readTarEntries } from '../system/tar.ts'
+import { type ChunkCollector, createChunkCollector, type TarEntrySource } from '../system/tar.ts'
 import { EMPTY_SEGMENT_END, SEGMENT_FILE_PATTERN, type SegmentEnd, SegmentScanner } from './segments.ts'
 
 /** `topic-3`; directories that are being deleted or moved have another ending (LocalLog). */
@@ -196,12 +196,11 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
 }
 
 /**
- * Replicas in a tar of one log directory, whose entries are below the directory's own name. Streams every byte of the
- * directory. `checkpoint`: the text of its high watermark file, read earlier. Throws on a truncated archive, and
- * `data-unreachable` for unknown formats.
+ * Replicas in a tar of one log directory, whose entries are below the directory's own name. `checkpoint`: the text of
+ * its high watermark file, read earlier. Throws on a truncated archive, and `data-unreachable` for unknown formats.
  */
 export const readTarReplicas = async (
-  tar: AsyncIterable<Uint8Array>,
+  readEntries: TarEntrySource,
   checkpoint: string | null,
   machineSince: number | null,
 ): Promise<readonly ReplicaOnDisk[]> => {
@@ -221,7 +220,7 @@ export const readTarReplicas = async (
     scanner = new SegmentScanner(path, size)
     return { add: (part) => scanner.add(part), finish: () => Buffer.alloc(0) }
   }
-  for await (const { name: path, content, modifiedAt } of readTarEntries(tar, {
+  for await (const { name: path, content, modifiedAt } of readEntries({
     chooseCollector,
     requireEndMark: true,
   })) {

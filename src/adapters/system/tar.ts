@@ -35,6 +35,9 @@ export interface TarReadOptions {
   readonly requireEndMark?: boolean
 }
 
+/** Reads the entries of one folder with the given options, as `readTarEntries` does for one archive. */
+export type TarEntrySource = (options: Required<TarReadOptions>) => AsyncIterable<TarEntry>
+
 const collectIfSmall: NonNullable<TarReadOptions['chooseCollector']> = (_, size) =>
   size <= SMALL_FILE_BYTES ? createChunkCollector() : null
 const EMPTY_BUFFER = Buffer.alloc(0)

@@ -15,6 +15,7 @@ import {
 } from '../../../../src/adapters/log-dir/metadata-log.ts'
 import { encodeSealSegment, selectMetadataFiles } from '../../../../src/adapters/log-dir/metadata-records.ts'
 import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
+import { readTarEntries } from '../../../../src/adapters/system/tar.ts'
 import { KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
 import { METADATA_LOG_DIR } from '../../../../src/model/disks.ts'
 
@@ -45,9 +46,8 @@ const FIRST_SEGMENT = join(METADATA_LOG_DIR, '00000000000000000000.log')
 const LAST_SEGMENT = join(METADATA_LOG_DIR, '00000000000000000002.log')
 
 const listTar = (dir: string) =>
-  listArchivedMetadataDir(
-    readFileSync(join(dir, 'meta.properties'), 'utf8'),
-    Readable.from([execFileSync('tar', ['-cf', '-', '-C', dir, METADATA_LOG_DIR])]),
+  listArchivedMetadataDir(readFileSync(join(dir, 'meta.properties'), 'utf8'), (options) =>
+    readTarEntries(Readable.from([execFileSync('tar', ['-cf', '-', '-C', dir, METADATA_LOG_DIR])]), options),
   )
 
 describe.each([

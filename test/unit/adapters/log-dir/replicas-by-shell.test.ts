@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { readLogDirReplicas, readTarReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
 import { readReplicasByShell } from '../../../../src/adapters/log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
+import { readTarEntries } from '../../../../src/adapters/system/tar.ts'
 import { updateBatchCrc } from '../../../helpers/batches.ts'
 
 let root: string
@@ -108,7 +109,9 @@ describe('a log directory in a pod', () => {
       const directory = path.join(root, folder)
       const tar = spawn('tar', ['--format=posix', '-cf', '-', '-C', path.dirname(directory), path.basename(directory)])
       const checkpoint = readFileSync(path.join(directory, 'replication-offset-checkpoint'), 'utf8')
-      expect(sorted(await readTarReplicas(tar.stdout, checkpoint, null))).toEqual(expected)
+      expect(sorted(await readTarReplicas((options) => readTarEntries(tar.stdout, options), checkpoint, null))).toEqual(
+        expected,
+      )
       const [onHost] = await readReplicasByShell(here, [root], true)
       expect(Math.abs((onHost?.machineSince ?? 0) - (Date.now() - uptime() * 1000))).toBeLessThan(5000)
     },

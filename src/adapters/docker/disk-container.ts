@@ -1,0 +1,73 @@
+// A short-lived container of kdr that mounts the volumes of a node. It gives kdr a shell on the disks of a node that
+// does not run. It has no network, and removes itself even if kdr is killed.
+import type Docker from 'dockerode'
+import type { DiskShell } from '../log-dir/shell.ts'
+import { buildOneFileTar } from '../system/tar.ts'
+import { COMPOSE_ONE_OFF_LABEL, type DockerContainer, execInContainerRaw } from './containers.ts'
+import type { DockerEngine } from './engine.ts'
+
+const DEFAULT_LIFETIME_SECONDS = 900
+
+/** The file that holds the standard input of the next command, because an exec has none. */
+const INPUT_FILE = 'kdr-input'
+
+/**
+ * The node's volumes and bind mounts, each by its name. `VolumesFrom` would inherit an anonymous volume instead, and
+ * the engine deletes such a volume together with the last container that has it.
+ */
+const listMounts = ({ inspected }: DockerContainer, mode: 'ro' | 'rw'): Docker.MountSettings[] =>
+  inspected.Mounts.flatMap(({ Type, Name, Source, Destination, RW }): Docker.MountSettings[] => {
+    const mount = { Target: Destination, ReadOnly: mode === 'ro' || !RW }
+    if (Type === 'bind') return [{ ...mount, Type, Source }]
+    if (Type !== 'volume' || Name === undefined) return []
+
+    // The options may name a subfolder of the volume. Without NoCopy, the engine fills an empty volume from the image.
+    const declared = inspected.HostConfig.Mounts?.find(({ Target }) => Target === Destination)?.VolumeOptions
+    const options = { ...declared, NoCopy: true } as NonNullable<Docker.MountSettings['VolumeOptions']>
+    return [{ ...mount, Type, Source: Name, VolumeOptions: options }]
+  })
+
+/** Runs `work` in a container that has the node's image, user and mounts. Throws what the engine refuses. */
+export const withDiskContainer = async <T>(
+  engine: DockerEngine,
+  container: DockerContainer,
+  mode: 'ro' | 'rw',
+  work: (run: DiskShell) => Promise<T>,
+  signal: AbortSignal,
+  lifetimeSeconds = DEFAULT_LIFETIME_SECONDS,
+): Promise<T> => {
+  const { name, inspected } = container
+  const what = `mount the volumes of ${name}`
+  const own = await engine.call(what, signal, (abortSignal) =>
+    engine.docker.createContainer({
+      Image: inspected.Image,
+      Entrypoint: ['sleep', String(lifetimeSeconds)],
+      Cmd: [],
+      User: inspected.Config.User,
+      // An image that compose has built carries the project's label, but a one-off container is no node.
+      Labels: { 'kdr.dev/purpose': 'disks', [COMPOSE_ONE_OFF_LABEL]: 'True' },
+      Healthcheck: { Test: ['NONE'] },
+      HostConfig: {
+        Mounts: listMounts(container, mode),
+        GroupAdd: inspected.HostConfig.GroupAdd ?? [],
+        NetworkMode: 'none',
+        AutoRemove: true,
+      },
+      abortSignal,
+    }),
+  )
+
+  try {
+    await engine.call(what, signal, (abortSignal) => own.start({ abortSignal }))
+    const exec = (argv: readonly string[]) =>
+      execInContainerRaw(engine, { id: own.id, name: `a container for ${name}` }, argv, signal)
+    return await work(async (argv, input) => {
+      if (input === undefined) return exec(argv)
+      const tar = buildOneFileTar(INPUT_FILE, input)
+      await engine.call(what, signal, (abortSignal) => own.putArchive(tar, { path: '/', abortSignal }))
+      return exec(['sh', '-c', `exec "$@" < /${INPUT_FILE}`, 'kdr', ...argv])
+    })
+  } finally {
+    await own.remove({ force: true }).catch(() => undefined)
+  }
+}

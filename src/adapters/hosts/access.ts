@@ -24,6 +24,7 @@ import { isMasked } from './unused-units.ts'
 const TRY_NODE_SCRIPT = `${SYSTEMCTL_FUNCTIONS}n=$1; l=$2; c=$3; shift 3
 id -un | say user
 is_root && echo yes | say root
+# shellcheck disable=SC2086 # Each line has a verb and its options.
 echo "$c" | while read -r v; do may $v || echo "$v"; done | say denied
 systemctl -q is-active polkit 2> /dev/null && echo yes | say polkit
 { [ -n "$(journalctl --system --no-pager -q -n 1 2> /dev/null)" ] || [ -r "$l" ]; } && echo yes | say log

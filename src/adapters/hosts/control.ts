@@ -32,6 +32,7 @@ case $a in *=inactive | *=failed) i= ;; esac
  */
 const ASKS_PASSWORD_FUNCTION = `asks_password() {
   sudo -n -l 2> /dev/null | grep -E '^ *\\([^):]*(root|ALL)|!authenticate' | tr , '\\n' | { r=1; t=0
+    # shellcheck disable=SC2162,SC2254 # sudo escapes with backslashes, and its rules are patterns.
     while read p; do
       case $p in *'!authenticate'*) exit 1 ;; *NOPASSWD:*) t=1 ;; '('* | *PASSWD:*) t=0 ;; esac
       case $p in ALL | *' ALL' | */systemctl | *'/systemctl ^'*) a='*' ;; *'/systemctl '*) a=\${p#*/systemctl } ;; *) continue ;; esac
@@ -60,14 +61,14 @@ const deny = (what: string): string => `{ echo "$(id -un) may not ${what}" >&2; 
  * in /run, and removes it again. Only root can do that.
  */
 const STOP_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}${SYSTEMCTL_FUNCTIONS}if ! is_root; then
-  ! may stop $5 || may start || ${deny('start it again')}
+  ! may stop \${5:+"$5"} || may start || ${deny('start it again')}
   [ -z "$6" ] || ${deny('replace its ExecStop, which would also stop another node of the host')}
   [ "$4" != SIGKILL ] || ctl kill -s KILL 2> /dev/null || kill -KILL "$7" 2> /dev/null || ${deny('kill its frozen process')}
-  ctl stop $5; exit
+  ctl stop \${5:+"$5"}; exit
 fi
 d=/run/systemd/system/$n.d; f=$d/zz-kdr.conf
 mkdir -p "$d" && printf '[Service]\\nTimeoutStopSec=%s\\nKillSignal=%s\\n%s' "$3" "$4" "$6" > "$f" && systemctl daemon-reload
-ctl stop $5; r=$?
+ctl stop \${5:+"$5"}; r=$?
 rm -f "$f"; rmdir "$d" 2> /dev/null; systemctl daemon-reload
 exit "$r"`
 
@@ -76,7 +77,8 @@ exit "$r"`
  * does not start one that it still calls active.
  */
 const START_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}${SYSTEMCTL_FUNCTIONS}ctl reset-failed 2> /dev/null
-if [ -z "$i" ]; then ctl start $3; elif may restart $3; then ctl restart $3; else ctl stop $3 && ctl start $3; fi`
+set -- \${3:+"$3"}
+if [ -z "$i" ]; then ctl start "$@"; elif may restart "$@"; then ctl restart "$@"; else ctl stop "$@" && ctl start "$@"; fi`
 
 export const hostNodeChangedError = (name: string): KdrError =>
   refusedChangeError(`${name} has changed since kdr checked it`, `look again: ${kdrNext('diagnose')}`, 'member-changed')

@@ -119,6 +119,7 @@ const UNIT_FOLDERS = ['/etc', '/run', '/usr/local/lib', '/usr/lib', '/lib'].map(
 const READ_UNITS_SCRIPT = `hostname -f 2> /dev/null | say name; hostname | say name2
 while read -r k v; do [ "$k" = btime ] && echo "$v" | say booted; done < /proc/stat
 u=$1; shift
+# shellcheck disable=SC2046 # Each name of a unit is one word.
 [ "$u" != usual ] || set -- "$@" $( { systemctl list-units --all --type=service --plain --no-legend --no-pager; ls ${UNIT_FOLDERS.join(' ')} 2> /dev/null; } |
   while read -r n _; do case $n in *@.service) ;; *.service) case $n in ${DEFAULT_UNIT_GLOBS}) echo "$n" ;; esac ;; esac; done | sort -u)
 for n in "$@"; do

@@ -57,7 +57,7 @@ for l in . ./*; do
   [ -f "$l/meta.properties" ] || continue
   echo "@$l"; ls -ldnL "$l/meta.properties" || exit 1
   for p in "$l"/*-*; do [ ! -d "$p" ] || echo "/\${p##*/}"; done
-  [ ! -f "$l/${HIGH_WATERMARK_FILE}" ] || while read -r t p o; do echo "h$t-$p"; done < "$l/${HIGH_WATERMARK_FILE}"
+  [ ! -f "$l/${HIGH_WATERMARK_FILE}" ] || while read -r t p _; do echo "h$t-$p"; done < "$l/${HIGH_WATERMARK_FILE}"
 done
 `
 

@@ -162,6 +162,7 @@ export const readDataFilesByShell = async (
  */
 export const CREATE_KEPT_DIR_SCRIPT = `
 cd "$1" && k=$2 && mkdir -p "$k" || exit 1
+# shellcheck disable=SC2046 # The columns become the arguments.
 set -- $(ls -ldn meta.properties 2> /dev/null || ls -ldn .)
 chown "$3:$4" "$k" 2> /dev/null
 n=1; while [ -e "$k/kept-$n" ]; do n=$((n + 1)); done

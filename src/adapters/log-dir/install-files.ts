@@ -96,7 +96,7 @@ const writeFailedError = (text: string): KdrError =>
 /** The server's user must get through the folders above its directory. */
 const PREPARE_SCRIPT = `
 umask 022; mkdir -p "$(dirname "$1")" || exit 1
-umask 027; mkdir -p "$1" && rm -rf "$1/$2" && { [ "$3" = file ] || mkdir "$1/$2"; }
+umask 027; mkdir -p "$1" && rm -rf "\${1:?}/\${2:?}" && { [ "$3" = file ] || mkdir "$1/$2"; }
 `
 /** `head` stops after this many bytes: closing the input would end the connection before the answer. */
 const WRITE_SCRIPT = 'umask 027; head -c "$2" | dd of="$1" bs=65536 conv=fsync 2> /dev/null && sha256sum < "$1"'

@@ -31,7 +31,7 @@ const EXEC_LIMITS = { bytes: 16 * MIB, files: 50 }
  * segment was changed, in s> <first segment>. A folder that may not be read ends the script: it is not missing.
  */
 const LIST_SCRIPT = `
-{ read -r u x < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
+{ read -r u _ < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
 for d in "$@"; do
   for l in "$d" "$d"/*; do
     [ -f "$l/meta.properties" ] || continue

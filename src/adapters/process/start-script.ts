@@ -110,12 +110,12 @@ const buildFormatLines = ({ argv, dirs, guarded }: StorageFormat): readonly stri
     'new=',
     `for dir in ${dirs.map(shellQuote).join(' ')}; do`,
     '  [ -f "$dir/meta.properties" ] && continue',
-    `  if [ -n "$(ls -A "$dir" 2> /dev/null | grep -v ${ignored})" ]; then new=; break; fi`,
+    `  if ls -A "$dir" 2> /dev/null | grep -qv ${ignored}; then new=; break; fi`,
     '  new="$new $dir"',
     'done',
     `if [ -n "$new" ]${guarded ? ` && [ "$1" = ${GUARDED_START_ARG} ]` : ''}; then`,
     `  mkdir -p ${dirs.map(shellQuote).join(' ')}`,
-    `  ${argv.map(shellQuote).join(' ')} >> ${NODE_LOG_FILE} 2>&1 || { echo $? > exit; exit 1; }`,
+    `  ${argv.map(shellQuote).join(' ')} >> ${NODE_LOG_FILE} 2>&1 || { echo $? > ./exit; exit 1; }`,
     'fi',
   ]
 }
@@ -132,7 +132,7 @@ const renderStartScript = (node: ProcessNode, format: StorageFormat | null): str
     `: > ${NODE_LOG_FILE}`,
     ...(format === null ? [] : buildFormatLines(format)),
     `${node.argv.map(shellQuote).join(' ')} >> ${NODE_LOG_FILE} 2>&1`,
-    'echo $? > exit',
+    'echo $? > ./exit',
     '',
   ].join('\n')
 

@@ -283,6 +283,7 @@ export const completeCommandLine = async (
 // description, and `:files` where the shell completes names of files.
 
 const BASH_SCRIPT = `# kdr completion for bash: source <(kdr completion bash)
+# shellcheck disable=SC2207 # The bash of macOS has no mapfile.
 _kdr() {
   local IFS=$'\\n' word current="\${COMP_WORDS[COMP_CWORD]}"
   local line=("\${COMP_WORDS[@]:1:COMP_CWORD}") offered

@@ -246,7 +246,7 @@ const serveOneClaimResize = async (
 /** Beside the log directory, where Kafka does not look: otherwise its next start might delete it. */
 const FILLER_FILE = '/disk/kdr-lab'
 /** cat writes as much of each block as fits. The second one takes what the first one could not. */
-const FILL_SCRIPT = `for i in 1 2; do cat /dev/zero >> ${FILLER_FILE}; done 2> /dev/null; true`
+const FILL_SCRIPT = `for _ in 1 2; do cat /dev/zero >> ${FILLER_FILE}; done 2> /dev/null; true`
 
 const isReady = (pod: V1Pod | null): boolean => pod !== null && isPodReady(pod)
 

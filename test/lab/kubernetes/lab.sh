@@ -1,4 +1,5 @@
 # Sourced by the other scripts: paths, and functions to run commands in a machine.
+# shellcheck shell=bash disable=SC2034
 LAB=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 ROOT=$(cd "$LAB/../../.." && pwd)
 CACHE=${KDR_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kdr/kubernetes}   # what `build` makes; survives `down`
@@ -12,7 +13,7 @@ RANGES=("$LAN.0/24" "$PODS.0.0/16" "$SERVICES.0/24") # every address that a brok
 CGROUP=kdr-lab
 KUBE_VERSION=1.34.4
 # Paths that are fixed in the components; each machine mounts its own folder there.
-FIXED='/var/lib/kubelet /var/lib/cni /tmp/hostpath_pv'
+FIXED=(/var/lib/kubelet /var/lib/cni /tmp/hostpath_pv)
 export PATH=$CACHE/bin:$PATH
 
 say() { echo "kdr-lab: $*" >&2; }

@@ -106,5 +106,5 @@ export const buildPrintLoginCommand = (login: ToolLogin, kubectl: (command: stri
  */
 export const buildLoginScript = (tool: string, option: string, hasInput: boolean): string => {
   const copy = hasInput ? 'while read -r l && [ -n "$l" ]; do printf "%s\\n" "$l"; done' : 'cat'
-  return `umask 77; f=\${TMPDIR:-/tmp}/kdr-$$; trap "rm $f" EXIT; ${copy} >$f; ${tool} ${option} $f "$@"`
+  return `umask 77; f=\${TMPDIR:-/tmp}/kdr-$$; trap "rm \\"\\$f\\"" EXIT; ${copy} >"$f"; ${tool} ${option} "$f" "$@"`
 }

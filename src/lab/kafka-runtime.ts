@@ -68,7 +68,7 @@ export const requireJava = async (): Promise<string> => {
 }
 
 /** Throws `maven-missing`. */
-const requireMaven = (): string => {
+export const requireMaven = (): string => {
   const maven = findMaven()
   if (maven !== null) return maven
   const hint =
@@ -225,7 +225,8 @@ const ensureJars = async (jars: JarSet, task: LabTask): Promise<string> => {
   }
 }
 
-const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string => {
+/** The folder of its jars. Throws `kafka-home-unfit`. */
+export const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string => {
   const folder = join(kafkaHome, 'libs')
   const found = listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
   const expected = release.version.split('.').slice(0, release.version.startsWith('4') ? 1 : 2)

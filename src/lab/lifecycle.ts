@@ -44,7 +44,14 @@ import {
 } from './setup-claims.ts'
 import { getLabPairFile, listPairFolders, toStandbyName } from './standby/pair-file.ts'
 import { completeLabMirror, grantLabLogin, requireFreeStandbyName, requireSameStandby } from './standby/set-up.ts'
-import { buildPairProfile, getKafkaRelease, KAFKA_RELEASES, LAB_PROFILE_SPECS } from './versions.ts'
+import {
+  buildPairProfile,
+  getKafkaRelease,
+  KAFKA_RELEASES,
+  LAB_PROFILE_SPECS,
+  type LabProfileSpec,
+  SINGLE_BROKER_PROFILE,
+} from './versions.ts'
 
 /**
  * Recognises the lab's processes by a node's properties file or start script inside its folder, never by a stored
@@ -218,12 +225,18 @@ export const startLab = async (options: LabUpOptions): Promise<LabStatus> => {
   return readLabStatus(name, home)
 }
 
+const chooseProfile = ({ standby, isSingleBroker, profile = 'tidy' }: LabUpOptions): LabProfileSpec => {
+  if (standby !== undefined) return buildPairProfile(standby.brokers)
+  return isSingleBroker ? SINGLE_BROKER_PROFILE : LAB_PROFILE_SPECS[profile]
+}
+
 /** Fetches what the lab needs, and claims its ports. */
 const prepareProcessLab = async (name: string, options: LabUpOptions): Promise<ProcessLabInput> => {
   const { home, signal, standby } = options
-  const profile = standby ? buildPairProfile(standby.brokers) : LAB_PROFILE_SPECS[options.profile ?? 'tidy']
+  const profile = chooseProfile(options)
   const release = getKafkaRelease(options.kafka, profile.name)
-  const isCombined = standby !== undefined || (profile.name === 'messy' && release.mode === 'kraft')
+  const isCombined =
+    standby !== undefined || ((options.isSingleBroker || profile.name === 'messy') && release.mode === 'kraft')
   const topology = { release, profile, controllers: options.controllers ?? (isCombined ? 'combined' : 'own') }
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)

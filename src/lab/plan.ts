@@ -216,7 +216,7 @@ const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode =>
     name: `kafka${number}`,
     roles: input.controllers === 'combined' ? ['broker', 'controller'] : ['broker'],
     port: getLabPorts(input.base).broker(number),
-    command: buildServerCommand(input, '320m', 'kafka.Kafka'),
+    command: buildServerCommand(input, input.profile.heap ?? '320m', 'kafka.Kafka'),
     dirs: input.profile.logDirs,
     properties: (dirs) => buildBrokerProperties(input, number, dirs),
     // A combined node holds the quorum's log. Like a controller, it is formatted once, never at a start.

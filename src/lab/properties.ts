@@ -185,5 +185,6 @@ export const buildBrokerProperties = (
     'num.network.threads': 2,
     'num.io.threads': 4,
     'log.cleaner.dedupe.buffer.size': 4_194_304,
+    ...topology.profile.brokerProperties,
   }
 }

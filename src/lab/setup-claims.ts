@@ -9,7 +9,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs'
-import { tmpdir, userInfo } from 'node:os'
+import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { readProcessTable } from '../adapters/process/process-table.ts'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
@@ -33,6 +33,8 @@ export interface LabUpOptions extends LabTask {
   readonly profile?: LabProfile
   /** `combined`: KRaft brokers are also the voters. Default: by the profile. */
   readonly controllers?: LabControllerMode
+  /** One broker for the records of a real backup, instead of the profile. Only with processes. */
+  readonly isSingleBroker?: true
   /** Services in addition to brokers and their quorum; Connect only in Docker. */
   readonly with?: readonly LabService[]
   /** A second cluster, and a mirror to it. Not with ZooKeeper, and only for the tidy profile. */
@@ -140,7 +142,8 @@ const FIRST_PORT = 19_000
 const LAST_PORT = 29_000
 const PORTS_PER_BLOCK = 50
 
-const getClaimsFolder = (): string => join(tmpdir(), `kdr-ports-${userInfo().uid}`)
+/** Not by `os.userInfo`, which throws in a container whose user is not in the password file. */
+const getClaimsFolder = (): string => join(tmpdir(), `kdr-ports-${process.getuid?.() ?? 0}`)
 
 const arePortsFree = async (ports: readonly number[]): Promise<boolean> => {
   for (const port of ports) if ((await probeLoopbackPort(port).catch(() => null)) === null) return false

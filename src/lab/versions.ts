@@ -1,5 +1,6 @@
 // What a lab can run: the Kafka versions, the classes of their tools, and the profiles of its cluster.
 import type { LabProfile, LabVersion } from '../model/lab.ts'
+import { MIB } from '../units.ts'
 
 export interface KafkaRelease {
   /** As on Maven Central. */
@@ -67,6 +68,10 @@ export interface LabProfileSpec {
   readonly replicas: number
   /** Whether the brokers check ACLs, and have a second listener at which applications log in. */
   readonly logins?: true
+  /** The largest heap of a broker, as for -Xmx. Omitted: enough for sample data. */
+  readonly heap?: string
+  /** Settings of the brokers that replace the usual ones. */
+  readonly brokerProperties?: Readonly<Record<string, string | number>>
 }
 
 export const LAB_PROFILE_SPECS: Readonly<Record<LabProfile, LabProfileSpec>> = {
@@ -89,6 +94,23 @@ export const buildPairProfile = (brokers: number): LabProfileSpec => ({
   replicas: brokers,
   logins: true,
 })
+
+/** One copy of a real backup takes the least disk space. The broker must accept whatever a real cluster has accepted. */
+export const SINGLE_BROKER_PROFILE: LabProfileSpec = {
+  ...LAB_PROFILE_SPECS.tidy,
+  ids: [1],
+  replicas: 1,
+  heap: '1g',
+  brokerProperties: {
+    // No fault has to be noticed, and a long pause under the load must not end the broker's session.
+    'broker.session.timeout.ms': 120_000,
+    'zookeeper.session.timeout.ms': 20_000,
+    'offset.metadata.max.bytes': 32_767,
+    'message.max.bytes': 64 * MIB,
+    'share.coordinator.state.topic.replication.factor': 1,
+    'share.coordinator.state.topic.min.isr': 1,
+  },
+}
 
 /** `messy` runs with ZooKeeper where Kafka still supports it: clusters older than KRaft have often kept it. */
 export const getKafkaRelease = (kafka: LabVersion, profile: LabProfile): KafkaRelease =>

@@ -21,6 +21,12 @@ export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_
 const findExistingAncestor = (path: string): string =>
   fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path))
 
+/** The bytes that this user can still write to a folder, or to the parent in which it would be created. */
+export const readFreeBytes = (path: string): number => {
+  const { bavail, bsize } = fs.statfsSync(findExistingAncestor(path))
+  return bavail * bsize
+}
+
 /** Magic numbers of statfs(2): tmpfs and ramfs. */
 const IN_MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
 

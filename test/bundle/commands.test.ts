@@ -118,6 +118,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['drill topic --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated --protect', 0, 'kdr protect lost the records of'],
+  [`drill complete-loss ${CONFIG} --backup-of down --topic none`, 2, 'has no topic to restore'],
   ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],
   [`failover ${CONFIG} --dry-run`, 5, 'does not answer'],
   [`failback other ${CONFIG}`, 2, 'there is no pair other'],

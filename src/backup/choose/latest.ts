@@ -10,7 +10,7 @@ import type { NotRestoredItem } from '../restore/options.ts'
 import { type BackupCriteria, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
 import { findChainEndCovering, type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
 
-export interface TargetCluster extends Pick<BackupCriteria, 'endpoints' | 'command'> {
+export interface TargetCluster extends Pick<BackupCriteria, 'endpoints' | 'command' | 'isOwn'> {
   readonly id: string | null
 }
 

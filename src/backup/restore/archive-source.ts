@@ -7,7 +7,7 @@ import type { ArchiveKeyring } from '../format/encryption.ts'
 import { openIfLegacyArchive } from '../legacy/loose-archives.ts'
 import { type ArchiveExcerpt, findChainRoute, openBackupChain, verifyChainBytes } from '../read/chain.ts'
 import type { IndexedArchive } from '../read/read-archive.ts'
-import { createReadLease } from '../read/read-leases.ts'
+import { createReadLease, type ReadLease } from '../read/read-leases.ts'
 import { findVerifiedArchives } from '../verify/verified-archives.ts'
 import type { ArchiveSource, ChainPrecheck, PrecheckRequest, RestoreArchive } from './options.ts'
 
@@ -62,11 +62,12 @@ export const openArchiveSource = (
   keyring: ArchiveKeyring | null,
   clock: Pick<Clock, 'now' | 'randomHex'>,
   { dryRun = false } = {},
-): ArchiveSource => {
+): ArchiveSource & Pick<ReadLease, 'release'> => {
   const lease = createReadLease(store, clock)
   const opened = new Map<string, IndexedArchive>()
   const precheck = createPrecheck(lease.store, clock, opened)
   return {
+    release: lease.release,
     open: async (name, _progress, signal, before) => {
       const legacy = await openIfLegacyArchive(store, name, signal)
       if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }

@@ -106,13 +106,14 @@ export interface ChainCosts {
   readonly needs: readonly PartitionSpaceNeed[]
 }
 
-/** The costs of restoring a whole chain into an empty cluster, without flags. Reads no record. */
+/** The costs of restoring a chain into an empty cluster: all topics, or those that match `globs`. Reads no record. */
 export const measureChainCosts = async (
   archives: readonly RestoreArchive[],
   signal: AbortSignal,
+  globs: readonly string[] = [],
 ): Promise<ChainCosts> => {
   const saved = (await archives.at(-1)?.metadata(signal))?.topics ?? []
-  const { topics } = selectTopicsToRestore(saved, { topics: [], topicPrefix: null })
+  const { topics } = selectTopicsToRestore(saved, { topics: globs, topicPrefix: null })
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
   const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
   const costs = listStoredPartitions(archives, [...factors.keys()]).map((stored): PartitionCost => {

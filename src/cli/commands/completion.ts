@@ -35,7 +35,8 @@ const findFlagValue = (words: readonly string[], flag: string): string | undefin
 
 /** The invocation with the configuration, cluster and store that the typed words name. */
 const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invocation => {
-  const [cluster, config, store] = ['--cluster', '--config', '--store'].map((flag) => findFlagValue(words, flag))
+  const [config, store] = ['--config', '--store'].map((flag) => findFlagValue(words, flag))
+  const cluster = findFlagValue(words, '--cluster') ?? findFlagValue(words, '--backup-of')
   const globals = { ...invocation.globals, ...omitUndefined({ cluster, config }) }
   return {
     ...invocation,
@@ -44,8 +45,11 @@ const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invo
   }
 }
 
+const listConfiguredNames = (invocation: Invocation): readonly string[] =>
+  Object.keys(loadCommandConfig(invocation).settings.clusters ?? {})
+
 const listClusterNames = async (invocation: Invocation): Promise<readonly string[]> => [
-  ...Object.keys(loadCommandConfig(invocation).settings.clusters ?? {}),
+  ...listConfiguredNames(invocation),
   ...(await openLabLookup(invocation.env)).list(),
 ]
 
@@ -74,6 +78,7 @@ type NameLookup = (words: readonly string[]) => Promise<readonly CompletionWord[
 const createNameSource = (invocation: Invocation): CompletionNameSource => {
   const lookups: Readonly<Record<CompletionLookup, NameLookup>> = {
     clusters: async (words) => toCompletionWords(await listClusterNames(applyTypedFlags(invocation, words))),
+    configured: (words) => toCompletionWords(listConfiguredNames(applyTypedFlags(invocation, words))),
     backups: async (words) =>
       toCompletionWords(
         compact([
@@ -109,7 +114,16 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
 }
 
 /** Names that are looked up when Tab is pressed. */
-type CompletionLookup = 'clusters' | 'pairs' | 'backups' | 'runs' | 'faults' | 'guards' | 'effects' | 'scenarios'
+type CompletionLookup =
+  | 'clusters'
+  | 'configured'
+  | 'pairs'
+  | 'backups'
+  | 'runs'
+  | 'faults'
+  | 'guards'
+  | 'effects'
+  | 'scenarios'
 
 interface CompletionWord {
   readonly word: string
@@ -144,6 +158,7 @@ const LOOKUP_BY_PLACEHOLDER: Readonly<Record<string, CompletionLookup>> = {
 const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = {
   '--cluster': 'clusters',
   '--name': 'clusters',
+  '--backup-of': 'configured',
   '--backup': 'backups',
   '--fault': 'faults',
 }

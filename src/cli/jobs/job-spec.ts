@@ -77,6 +77,11 @@ export interface KdrPodCommand {
   readonly needsCluster: boolean
   /** How many pods share the work; null: the command runs in one pod. */
   readonly workers: number | null
+  /** The arguments name the cluster in their own way, and must not get --cluster. */
+  readonly namesCluster?: true
+  /** Replaces the image of the other pods. */
+  readonly image?: string
+  readonly resources?: typeof KDR_POD_RESOURCES
 }
 
 /** Its arguments need `--output ndjson`: kdr follows the workers by those lines. */
@@ -120,7 +125,7 @@ const listWorkerVariables = (needsCluster: boolean) =>
 
 /** `config`: where config.yaml comes from, as a source of a projected volume. */
 export const buildKdrPodSpec = (
-  { args, needsCluster, workers }: KdrPodCommand,
+  { args, needsCluster, workers, namesCluster, image: ownImage, resources = KDR_POD_RESOURCES }: KdrPodCommand,
   { account, image, secret, config: own, cluster, folder, scheme = 's3', policy: { user, cpuLimit } }: KdrPodSettings,
   config: KubernetesManifest,
 ) => ({
@@ -137,8 +142,12 @@ export const buildKdrPodSpec = (
   containers: [
     {
       name: KDR_CONTAINER_NAME,
-      image,
-      args: ['--cluster', cluster, ...(workers !== null && needsCluster ? WORKER_TIMEOUT_ARGS : []), ...args],
+      image: ownImage ?? image,
+      args: [
+        ...(namesCluster ? [] : ['--cluster', cluster]),
+        ...(workers !== null && needsCluster ? WORKER_TIMEOUT_ARGS : []),
+        ...args,
+      ],
       env: [
         { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
         { name: 'XDG_STATE_HOME', value: '/state' },
@@ -153,8 +162,8 @@ export const buildKdrPodSpec = (
         })),
       ],
       resources: {
-        ...KDR_POD_RESOURCES,
-        limits: { ...KDR_POD_RESOURCES.limits, ...(cpuLimit === null ? {} : { cpu: cpuLimit }) },
+        ...resources,
+        limits: { ...resources.limits, ...(cpuLimit === null ? {} : { cpu: cpuLimit }) },
       },
       securityContext: {
         allowPrivilegeEscalation: false,

@@ -9,6 +9,7 @@ import type { OutageOptions } from '../../adapters/stores/bucket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
+import type { ReadLease } from '../../backup/read/read-leases.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import {
@@ -271,7 +272,7 @@ export const createArchiveSource = async (
   chosen: ChosenStore,
   store: BackupStore,
   { dryRun = false } = {},
-): Promise<ArchiveSource> => {
+): Promise<ArchiveSource & Pick<ReadLease, 'release'>> => {
   const { openArchiveSource } = await import('../../backup/restore/archive-source.ts')
   return openArchiveSource(store, await loadDecryptionKeys(chosen), systemClock, { dryRun })
 }

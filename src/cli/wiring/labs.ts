@@ -1,11 +1,13 @@
 // Opens disposable clusters: labs of processes or in Docker, namespaces on Kubernetes, and the simulation. Imports
 // their code on demand.
-import { join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import type { KubernetesSettings } from '../../adapters/kubernetes/open-kubernetes.ts'
+import { compact, unique } from '../../collections.ts'
 import type { ClusterSettings } from '../../config/load.ts'
 import { errorMessage } from '../../errors.ts'
 import type { NamespacePairOptions } from '../../lab/kubernetes/standby.ts'
 import type { NamespaceLab, NamespaceLabOptions } from '../../lab/kubernetes/up.ts'
+import type { LabVersion } from '../../model/lab.ts'
 import type { FaultInjector } from '../../ports/faults.ts'
 import type { Instant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -87,6 +89,28 @@ export const describeProcessLabBlocker = async (env: Invocation['env']): Promise
   const { findMaven, requireJava } = await import('../../lab/kafka-runtime.ts')
   const java = await requireJava().then(() => null, errorMessage)
   return java ?? (env['KAFKA_HOME'] || findMaven() !== null ? null : 'Maven is not installed and KAFKA_HOME is not set')
+}
+
+/**
+ * The variables with which a job of cron or systemd can start a lab of processes as this shell can. Throws
+ * `java-missing`, `maven-missing` and `kafka-home-unfit`.
+ */
+export const readLabEnvironment = async (
+  env: Invocation['env'],
+  kafka: LabVersion,
+): Promise<Readonly<Record<string, string>>> => {
+  const [{ requireJava, requireMaven, resolveKafkaHomeJars }, { KAFKA_RELEASES }] = await Promise.all([
+    import('../../lab/kafka-runtime.ts'),
+    import('../../lab/versions.ts'),
+  ])
+  const { kafkaHome } = getLabPaths(env)
+  if (kafkaHome !== null) resolveKafkaHomeJars(kafkaHome, KAFKA_RELEASES[kafka])
+
+  const programs = compact([await requireJava(), kafkaHome === null && requireMaven()])
+  const folders = ['JAVA_HOME', 'KAFKA_HOME', 'KDR_LABS', 'XDG_CACHE_HOME'].flatMap((name) =>
+    env[name] ? [[name, resolve(env[name])]] : [],
+  )
+  return { PATH: unique([...programs.map(dirname), '/usr/bin', '/bin']).join(':'), ...Object.fromEntries(folders) }
 }
 
 /** A simulated cluster with its own run folders, and with virtual time that begins at `begins`. */

@@ -2,7 +2,7 @@
 // PASS. `null` leaves the check out where it does not apply.
 import type { ChainCosts } from '../../backup/restore/costs.ts'
 import type { RestoreForecast } from '../../backup/restore/forecast.ts'
-import { omitUndefined, unique } from '../../collections.ts'
+import { compact, omitUndefined, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import type { Known } from '../../model/known.ts'
@@ -11,7 +11,7 @@ import type { Diagnosis, Survey } from '../../model/survey.ts'
 import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { PairFacts } from '../../survey/mirror/pair-state.ts'
-import { days, hours, type Instant, type Millis } from '../../units.ts'
+import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
 
 /** The worst first. */
 export const READINESS_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
@@ -78,6 +78,15 @@ export interface DrillFacts {
   readonly last: Instant | null
 }
 
+/** The result of a drill that restored a real backup into a lab. */
+export interface StoredBackupDrill {
+  readonly at: Instant
+  readonly hasAllTopics: boolean
+  readonly hasPassed: boolean
+  /** Where the whole result is. */
+  readonly file: string
+}
+
 export interface ReadinessFacts {
   readonly survey: Survey
   readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'next'>
@@ -97,6 +106,8 @@ export interface ReadinessFacts {
   readonly drills: readonly DrillFacts[]
   /** Why kdr cannot see the drills of other machines; omitted: it can. */
   readonly drillsUnseen?: string
+  /** Omitted: the cluster has no backup, or no configuration gives it a name for such a drill. */
+  readonly backupDrills?: { readonly cluster: string; readonly results: Known<readonly StoredBackupDrill[]> }
   /** Omitted: the cluster belongs to no pair. */
   readonly pair?: Known<PairFacts>
   readonly limits: ReadinessLimits
@@ -157,3 +168,17 @@ export const unknownReadiness = (
 })
 
 export const adviseOnUnseen = (): string => `${kdr('doctor')} says what kdr needs to see it`
+
+/** `3 d 4 h`, `2 h 5 min`: an age that people can compare with a schedule. */
+export const formatAge = (age: Millis): string => {
+  const [d, h, min] = [
+    Math.floor(age / days(1)),
+    Math.floor((age % days(1)) / hours(1)),
+    Math.round((age % hours(1)) / minutes(1)),
+  ]
+  if (d > 0) return h === 0 || d > 9 ? `${d} d` : `${d} d ${h} h`
+  return compact([h > 0 && `${h} h`, (h === 0 || min > 0) && `${min} min`]).join(' ')
+}
+
+export const describeAge = (now: Instant, at: Instant): string =>
+  `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`

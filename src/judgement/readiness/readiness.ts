@@ -3,9 +3,12 @@ import { compact } from '../../collections.ts'
 import { type Capability, findLack, isManagedService } from '../../model/capabilities.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
-import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
+import { minutes } from '../../units.ts'
+import { BACKUP_DRILL_CHECK } from './backup-drill.ts'
 import {
+  describeAge,
   failReadiness,
+  formatAge,
   passReadiness,
   READINESS_SEVERITIES,
   type ReadinessAnswer,
@@ -19,19 +22,6 @@ import { PAIR_READINESS_CHECKS } from './pair.ts'
 import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 import { RESTORE_READINESS_CHECKS } from './restore.ts'
 
-/** `3 d 4 h`, `2 h 5 min`: an age that people can compare with a schedule. */
-const formatAge = (age: Millis): string => {
-  const [d, h, min] = [
-    Math.floor(age / days(1)),
-    Math.floor((age % days(1)) / hours(1)),
-    Math.round((age % hours(1)) / minutes(1)),
-  ]
-  if (d > 0) return h === 0 || d > 9 ? `${d} d` : `${d} d ${h} h`
-  return compact([h > 0 && `${h} h`, (h === 0 || min > 0) && `${min} min`]).join(' ')
-}
-
-const describeAge = (now: Instant, at: Instant): string =>
-  `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
 const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix'
 
 const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
@@ -140,6 +130,7 @@ const READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'protect', title: 'kdr protect', severity: 'medium', evaluate: checkProtection },
   { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
   ...RESTORE_READINESS_CHECKS,
+  BACKUP_DRILL_CHECK,
   { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },
 ]
 export const READINESS_CHECK_IDS: readonly string[] = READINESS_CHECKS.map(({ id }) => id)

@@ -28,6 +28,7 @@ import { refineSelection } from '../../terminal.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
 import { formatFaultList, LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
+import { BACKUP_DRILL_FLAGS, requireFittingBackupFlags } from './backup/flags.ts'
 import { type DrillCluster, formatDrillResult } from './cluster.ts'
 import { openDrillBackups, openDrillCluster } from './open-cluster.ts'
 
@@ -50,8 +51,9 @@ export const spec = defineCommand({
     '--allow <effect>': { help: 'required for lose-isr, whose recovery loses records', choices: ['lose-data'] },
     '--store <where>':
       'a folder or s3://bucket/prefix for the result, which kdr readiness reads; ' +
-      'complete-loss, topic and offsets also back up there, and recover from there',
+      'complete-loss, topic and offsets also back up there, and recover from there; with --backup-of: the real store',
     '--protect': 'complete-loss: run kdr protect meanwhile, and pass only if at most 15 s of records are lost',
+    ...BACKUP_DRILL_FLAGS,
     '--planned': 'failover: break nothing, and drill a planned switchover and the way back',
     ...STANDBY_FLAGS,
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
@@ -66,6 +68,8 @@ export const spec = defineCommand({
     'kdr drill multi-broker --cluster lab',
     'kdr drill complete-loss --store s3://rehearsals/kafka',
     'kdr drill complete-loss --protect',
+    'kdr drill complete-loss --backup-of prod',
+    "kdr drill complete-loss --backup-of prod --topic 'orders*'",
     'kdr drill failover',
     'kdr drill failover --fault freeze-link --mirror connect',
     'kdr drill single-broker --platform docker --kafka 3.5 --fault remove-broker',
@@ -181,7 +185,9 @@ const runDrillOn = async (
 
 export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
-  const { fault: named } = invocation.options
+  const { fault: named, backupOf } = invocation.options
+  requireFittingBackupFlags(invocation)
+  if (backupOf !== undefined) return (await import('./backup/drill.ts')).runBackupDrill(invocation, backupOf)
   if (args[0] === 'failover') return (await import('./failover.ts')).runFailoverDrill(invocation)
   const entry = resolveScenario(args[0])
   rejectStandbyFlags(invocation.options, 'drill failover')

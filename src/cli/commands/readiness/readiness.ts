@@ -45,6 +45,7 @@ import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
+import { readBackupDrillResults } from '../drill/backup/results.ts'
 import { buildReadinessMetrics, formatPrometheusText, serveMetrics } from './metrics.ts'
 import { readHeldRetention, readRestoreFacts } from './restore-facts.ts'
 
@@ -182,6 +183,18 @@ const gatherRestoreFacts = async (
   return { heldRetention, restore }
 }
 
+const gatherBackupDrills = async (
+  invocation: Invocation,
+  { name, kind }: World,
+  { survey: { clusterId }, backups }: Pick<ReadinessFacts, 'survey' | 'backups'>,
+): Promise<Pick<ReadinessFacts, 'backupDrills'>> => {
+  if (kind !== 'config' || !clusterId.known || !backups.known || backups.value.last === null) return {}
+  const results = await readFromStore(invocation, (store) =>
+    readBackupDrillResults(invocation, { chosen: chooseBackupStore(invocation), store }, clusterId.value),
+  )
+  return { backupDrills: { cluster: name, results } }
+}
+
 const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: World): Promise<ReadinessFacts> => {
   const { signal } = invocation.interruption
   const { ports, settings } = world
@@ -216,6 +229,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     backups,
     ...(await gatherRestoreFacts(invocation, world, { survey, backups })),
     ...drills,
+    ...(await gatherBackupDrills(invocation, world, { survey, backups })),
     ...(pair.known ? pair.value && { pair: known(pair.value, pair.by) } : { pair }),
     limits: buildReadinessLimits({ settings }),
   }

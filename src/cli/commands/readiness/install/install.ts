@@ -4,6 +4,7 @@
 import { isAbsolute } from 'node:path'
 import process from 'node:process'
 import { InvalidArgumentError } from 'commander'
+import { compact } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/kdr-command.ts'
 import { hours } from '../../../../units.ts'
@@ -25,6 +26,7 @@ import { findPairOfCluster } from '../../../wiring/pair.ts'
 import { openLocalState, resolveChosenCluster } from '../../../wiring/world.ts'
 import { buildReadinessLimits } from '../readiness.ts'
 import { type AlertScope, buildAlertGroups, buildGrafanaDashboard, METRICS_SOURCES, needsKdrMetrics } from './alerts.ts'
+import { BACKUP_DRILL_SCHEDULE_FLAGS, planBackupDrillJob } from './backup-drill.ts'
 import {
   buildInstallConfigMap,
   buildKubernetesSchedule,
@@ -78,7 +80,8 @@ export const spec = defineCommand({
       parse: createTimeoutParser(720),
     },
     ...POD_POLICY_FLAGS,
-    '--lab <cluster>': 'disposable cluster to drill every month; without it, no drill is scheduled',
+    '--lab <cluster>': 'disposable cluster to drill every month; without it, no scenario is drilled',
+    ...BACKUP_DRILL_SCHEDULE_FLAGS,
     '--textfile <folder>': {
       help: "folder of the node exporter's textfile collector",
       default: '/var/lib/prometheus/node-exporter',
@@ -89,6 +92,7 @@ export const spec = defineCommand({
     'kdr readiness install --image registry.example/kdr:0.4.0 --lab staging',
     'kdr readiness install protect | kubectl apply -f -',
     'kdr readiness install protect --for systemd | sudo sh',
+    'kdr readiness install protect --for systemd --drill-backup | sudo sh',
     'kdr readiness install workers | kubectl apply -f -',
     '{ crontab -l; kdr readiness install schedule --for cron; } | crontab -',
     'kdr readiness install alerts --metrics strimzi > kdr.rules.yml',
@@ -260,7 +264,13 @@ const printSchedule = async (
     lab: lab?.drillArgs ?? null,
   }
   const protect = part === 'protect' ? buildProtectArgs(request) : null
-  const jobs = listScheduledJobs(request).filter(({ name }) => protect === null || !REPLACED_JOBS.includes(name))
+  const backupDrill = await planBackupDrillJob(invocation, chosen, {
+    podCluster: scheduler === 'kubernetes' ? scope.cluster : null,
+    storeFlags: request.storeFlags,
+  })
+  const jobs = compact([...listScheduledJobs(request), backupDrill]).filter(
+    ({ name }) => protect === null || !REPLACED_JOBS.includes(name),
+  )
   if (!scheduleOnly) printWrapped(terminal, protect === null ? noteProtect() : REPLACED_JOBS_NOTE)
   if (scheduler === 'kubernetes') {
     const { notes, documents, setting } = await buildKubernetesSchedule(invocation, chosen, jobs, lab, {

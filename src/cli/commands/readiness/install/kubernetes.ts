@@ -97,7 +97,9 @@ const buildCronJobSpec = (job: ScheduledJob, setting: SchedulePodSettings): Kube
   }
   return {
     activeDeadlineSeconds: Math.ceil((job.timeout ?? setting.jobTimeout) / 1000),
-    ...(job.workers === null ? { backoffLimit: 1, template } : buildIndexedJobSpec(job.workers, template)),
+    ...(job.workers === null
+      ? { backoffLimit: job.retries ?? 1, template }
+      : buildIndexedJobSpec(job.workers, template)),
   }
 }
 

@@ -6,6 +6,7 @@ import { compact, unique } from '../../../../collections.ts'
 import { parseBucketLocation } from '../../../../config/backup.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
+import { omitFlags } from '../../../../model/kdr-command.ts'
 import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
 import { type Millis, minutes } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
@@ -20,6 +21,10 @@ export interface ScheduledJob extends KdrPodCommand {
   readonly at: readonly string[]
   /** On Kubernetes. Omitted: as long as a backup may take. */
   readonly timeout?: Millis
+  /** How often Kubernetes starts a failed pod again. Omitted: once. */
+  readonly retries?: number
+  /** For cron and systemd: variables that kdr prints with their values. They must not be secrets. */
+  readonly environment?: Readonly<Record<string, string>>
 }
 
 /** By default, one pod or process that connects to the cluster. */
@@ -186,19 +191,28 @@ const formatNoteComment = (schedule: HostSchedule): readonly string[] => {
   return note === null ? [] : [`# kdr: ${note}`]
 }
 
+type HostCommand = Pick<ScheduledJob, 'args' | 'namesCluster' | 'environment'>
+
+/** The whole command line of a job. */
+const listCommandWords = (
+  { kdr, clusterFlags = [] }: HostSchedule,
+  { args, namesCluster, environment }: HostCommand,
+): readonly string[] => {
+  const variables = Object.entries(environment ?? {}).map(([name, value]) => `${name}=${value}`)
+  const command = namesCluster ? [...omitFlags(kdr, ['--cluster']), ...args] : [...kdr, ...args, ...clusterFlags]
+  return requireSingleLine(variables.length === 0 ? command : ['/usr/bin/env', ...variables, ...command])
+}
+
 /** For `crontab -`, which takes a percent sign for a line end. */
 export const formatCrontab = (schedule: HostSchedule): readonly string[] => {
-  const { jobs, kdr, variables } = schedule
+  const { jobs, variables } = schedule
   const load = variables.length === 0 ? '' : `set -a; . ${getEnvironmentFile(schedule)}; `
-  const command = (args: readonly string[]) =>
-    requireSingleLine([...kdr, ...args, ...(schedule.clusterFlags ?? [])])
-      .map(shellQuote)
-      .join(' ')
+  const command = (job: ScheduledJob) => listCommandWords(schedule, job).map(shellQuote).join(' ')
   // Cron would mail the name of each survey.
   const discard = (args: readonly string[]) => (args.includes('--quiet') ? ' > /dev/null' : '')
   return [
     ...formatNoteComment(schedule),
-    ...jobs.map(({ at, args }) => `${at.join(' ')} ${load}${command(args).replaceAll('%', '\\%')}${discard(args)}`),
+    ...jobs.map((job) => `${job.at.join(' ')} ${load}${command(job).replaceAll('%', '\\%')}${discard(job.args)}`),
   ]
 }
 
@@ -238,14 +252,9 @@ const formatUnitPrefixScript = ({ cluster, selector, clusterFlags = [] }: HostSc
 }
 
 /** The sections `[Unit]` and `[Service]`. */
-const formatServiceUnit = (
-  schedule: HostSchedule,
-  args: readonly string[],
-  user: string,
-  type: 'oneshot' | 'simple',
-) => {
-  const words = args.slice(0, 2).filter((word) => !word.startsWith('-'))
-  const command = requireSingleLine([...schedule.kdr, ...args, ...(schedule.clusterFlags ?? [])]).map(quoteUnitArgument)
+const formatServiceUnit = (schedule: HostSchedule, job: HostCommand, user: string, type: 'oneshot' | 'simple') => {
+  const words = job.args.slice(0, 2).filter((word) => !word.startsWith('-'))
+  const command = listCommandWords(schedule, job).map(quoteUnitArgument)
   const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
   return {
     head: ['[Unit]', `Description=kdr ${words.join(' ')} (${toSafeFileName(schedule.cluster)})`],
@@ -253,8 +262,9 @@ const formatServiceUnit = (
   }
 }
 
-const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJob, user: string): readonly string[] => {
-  const unit = formatServiceUnit(schedule, args, user, 'oneshot')
+const formatUnitFiles = (schedule: HostSchedule, job: ScheduledJob, user: string): readonly string[] => {
+  const { name, at } = job
+  const unit = formatServiceUnit(schedule, job, user, 'oneshot')
   const head = [...unit.head, '']
   const service = [...head, ...unit.service]
   const timer = [
@@ -292,7 +302,7 @@ export const formatProtectServiceScript = (
   args: readonly string[],
   user: string,
 ): readonly string[] => {
-  const { head, service } = formatServiceUnit(schedule, args, user, 'simple')
+  const { head, service } = formatServiceUnit(schedule, { args }, user, 'simple')
   return [
     ...formatNoteComment(schedule),
     ...formatUnitPrefixScript(schedule),

@@ -1,0 +1,108 @@
+// Chooses the real backup that a drill restores, from the configuration and the store alone. Other commands ask the
+// cluster for its id. A drill must not, so it goes by the broker addresses that each backup has recorded.
+import { listClusterHistory } from '../../../../backup/choose/history.ts'
+import { chooseLatest } from '../../../../backup/choose/latest.ts'
+import { findNewestWholeBackup } from '../../../../backup/choose/whole-cluster.ts'
+import type { ArchiveManifest, BackupManifest } from '../../../../backup/format/manifest.ts'
+import { findBackup } from '../../../../backup/read/catalog.ts'
+import { linkBackups } from '../../../../backup/read/links.ts'
+import type { ClusterSection } from '../../../../config/schema.ts'
+import { formatDidYouMean } from '../../../../config/suggest.ts'
+import type { BackupDrillProblem } from '../../../../drill/backup/report.ts'
+import { KdrError, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
+import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
+import type { Invocation } from '../../../invocation.ts'
+import { resolveBackupName } from '../../../wiring/backup-store.ts'
+import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
+
+export interface ConfiguredClusters {
+  /** The cluster whose backup is drilled. */
+  readonly name: string
+  /** All clusters as the file has them. No secret of theirs is read. */
+  readonly sections: Readonly<Record<string, ClusterSection>>
+}
+
+/** Throws `cluster-not-found` (exit 2). */
+export const readConfiguredClusters = (invocation: Invocation, name: string): ConfiguredClusters => {
+  const { path, settings } = loadCommandConfig(invocation)
+  const sections = settings.clusters ?? {}
+  const names = Object.keys(sections)
+  if (names.includes(name)) return { name, sections }
+
+  throw usageError(
+    `--backup-of needs a configured cluster, and ${path ?? 'the configuration'} has no cluster ${name}` +
+      formatDidYouMean(name, names),
+    names.length === 0
+      ? `describe the cluster and its backup store first: ${kdr('config', 'init')}`
+      : `name one of ${names.join(', ')}`,
+    'cluster-not-found',
+  )
+}
+
+/** Whether one of these brokers is a configured address of the cluster, or a service in its Kubernetes namespace. */
+const hasBrokerOf = (section: ClusterSection | undefined, brokers: readonly string[]): boolean => {
+  const namespace = section?.platform?.kubernetes?.namespace
+  return brokers.some(
+    (broker) =>
+      section?.kafka?.bootstrap?.includes(broker) === true ||
+      (namespace !== undefined && broker.includes(`.${namespace}.svc`)),
+  )
+}
+
+/** Clusters may share a store in which only one of them has backups. Throws `no-such-backup` (exit 23). */
+export const requireOwnBackup = ({ name, sections }: ConfiguredClusters, manifest: ArchiveManifest): void => {
+  const brokers = manifest.kafka_brokers.split(',')
+  const owner = Object.keys(sections).find((each) => hasBrokerOf(sections[each], brokers))
+  if (owner === undefined || hasBrokerOf(sections[name], brokers)) return
+
+  throw new KdrError(
+    `${manifest.name} is a backup of ${owner}, not of ${name}: its brokers are ${brokers.join(', ')}`,
+    {
+      code: 'no-such-backup',
+      exit: 'noSuchStore',
+      hint: `make a backup of ${name} first, or name one with --backup`,
+    },
+  )
+}
+
+interface DrillBackupChoice {
+  readonly backup: BackupManifest
+  /** The later backups that kdr cannot read. A drill of an older backup must not hide them. */
+  readonly problems: readonly BackupDrillProblem[]
+}
+
+/**
+ * The backup that `named` gives, else the newest one of the whole cluster. Throws `no-such-backup` (exit 23),
+ * `several-clusters` (exit 2), and the store's errors.
+ */
+export const chooseDrillBackup = async (
+  store: BackupStoreReader,
+  { name, sections }: ConfiguredClusters,
+  named: string | undefined,
+  signal: AbortSignal,
+): Promise<DrillBackupChoice> => {
+  if (named !== undefined && named !== 'latest')
+    return { backup: await findBackup(store, await resolveBackupName(store, named, signal), signal), problems: [] }
+
+  const target = {
+    id: null,
+    endpoints: sections[name]?.kafka?.bootstrap ?? [],
+    isOwn: (brokers: readonly string[]) => hasBrokerOf(sections[name], brokers),
+    command: (backup: string) => kdr('drill', 'complete-loss', '--backup-of', name, '--backup', backup),
+  }
+  const { backup, listing, passedOver } = await chooseLatest(store, { identify: async () => target }, signal)
+
+  const links = linkBackups(listing)
+  const history = listClusterHistory(listing.backups, backup.cluster_id)
+  const older = history.slice(0, history.indexOf(backup)).filter((each) => links.isUsable(each.name))
+  const { whole } = await findNewestWholeBackup(store, [...older, backup], signal)
+
+  return {
+    backup: whole ?? backup,
+    problems: passedOver.map((later) => ({
+      kind: 'damaged',
+      what: `the later backup ${later.name} cannot be read: ${later.why}`,
+    })),
+  }
+}

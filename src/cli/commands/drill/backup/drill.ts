@@ -1,0 +1,196 @@
+// kdr drill complete-loss --backup-of CLUSTER: restores the real backup of a cluster into a disposable lab.
+//
+// 1. Choose the backup and open it. A read lease keeps kdr protect from deleting it meanwhile.
+// 2. Check the disk space, and say that real records will be on this machine.
+// 3. Start a lab, restore into it, and compare it with the backup. The lab is removed however this ends.
+// 4. Release the lease, and save the result for kdr readiness.
+//
+// Of the real cluster, the drill reads only the settings of its backup store. It never opens that cluster.
+import type { BackupManifest } from '../../../../backup/format/manifest.ts'
+import { tryKeys } from '../../../../backup/read/try-keys.ts'
+import { measureChainCosts } from '../../../../backup/restore/costs.ts'
+import type { ArchiveSource, RestoreArchive } from '../../../../backup/restore/options.ts'
+import { listStoredPartitions } from '../../../../backup/restore/stored-partitions.ts'
+import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../../../backup/topic-selection.ts'
+import { sumBy } from '../../../../collections.ts'
+import { estimateLabBytes, requireLabSpace } from '../../../../drill/backup/disk-space.ts'
+import {
+  type BackupDrillFindings,
+  type BackupDrillProblem,
+  buildBackupDrillReport,
+  chooseBackupDrillExit,
+} from '../../../../drill/backup/report.ts'
+import { compareLab, type DrilledBackup, type LabRunDeps, restoreIntoLab } from '../../../../drill/backup/restore.ts'
+import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
+import { formatBytes, plural, seconds } from '../../../../units.ts'
+import { openTransferLine } from '../../../output/progress.ts'
+import { loadTextStyle, printLines, printWrapped } from '../../../output/text.ts'
+import { STOP_ON_FAILURE } from '../../../run/approval.ts'
+import { RUN_PACE } from '../../../run/session.ts'
+import { chooseBackupStore, createArchiveSource, withStore } from '../../../wiring/backup-store.ts'
+import { withClusterName } from '../../../wiring/cluster-names.ts'
+import { preloadAllModules } from '../../../wiring/preload.ts'
+import { prepareTemporaryLab, type TemporaryWorld } from '../../../wiring/temporary-lab.ts'
+import { openLocalState } from '../../../wiring/world.ts'
+import { createLabProgressPrinter, DEFAULT_DRILL_KAFKA_VERSION } from '../cluster.ts'
+import { type ConfiguredClusters, chooseDrillBackup, readConfiguredClusters, requireOwnBackup } from './choose.ts'
+import type { BackupDrillInvocation } from './flags.ts'
+import { describeRealRecords, formatBackupDrillReport, openRestoreProgress } from './output.ts'
+import { saveBackupDrillResult } from './results.ts'
+
+const RELEASE_TIMEOUT_MS = seconds(15)
+
+interface OpenedDrillBackup extends DrilledBackup {
+  readonly scope: BackupDrillFindings['scope']
+  /** The size of the records. */
+  readonly bytes: number
+  readonly labBytes: number
+}
+
+const printProgress = ({ terminal }: BackupDrillInvocation, line: string): void => {
+  if (!terminal.quiet) printWrapped(terminal, `drill: ${line}`)
+}
+
+/** Throws `no-such-topic` (exit 2), `wrong-key` (exit 22), and the errors of a damaged chain (exit 21). */
+const openDrillBackup = async (
+  { options, interruption: { signal } }: BackupDrillInvocation,
+  source: ArchiveSource,
+  clusters: ConfiguredClusters,
+  { name }: BackupManifest,
+): Promise<OpenedDrillBackup> => {
+  const { archives } = await source.open(name, () => {}, signal)
+  const newest = archives.at(-1) as RestoreArchive
+  if (options.backup === undefined) requireOwnBackup(clusters, newest.manifest)
+  await tryKeys(archives, signal)
+
+  const globs = options.topic ?? []
+  const selection = selectTopicsToRestore((await newest.metadata(signal)).topics, { topics: globs, topicPrefix: null })
+  const topics = selection.topics.map((topic) => topic.name)
+  const unmatched = topics.length === 0 ? globs : selection.unmatchedGlobs
+  if (unmatched.length > 0)
+    throw usageError(
+      `${name} has no topic to restore that matches ${unmatched.join(' or ')}`,
+      kdr('backup', 'show', name, '--cluster', clusters.name),
+      'no-such-topic',
+    )
+
+  const isWhole = globs.length === 0 && listTopicsLeftOutOfBackup(newest.manifest).length === 0
+  const { needs } = await measureChainCosts(archives, signal, globs)
+  return {
+    name,
+    archives,
+    globs,
+    topics,
+    scope: isWhole ? 'all' : 'some',
+    bytes: sumBy(listStoredPartitions(archives, topics), ({ bytes }) => bytes),
+    labBytes: estimateLabBytes(needs),
+  }
+}
+
+const restoreAndCompare = async (
+  invocation: BackupDrillInvocation,
+  { world, write, state }: TemporaryWorld,
+  backup: OpenedDrillBackup,
+  endPhase: (name: string) => void,
+): Promise<Pick<BackupDrillFindings, 'comparison' | 'problems'>> => {
+  const { terminal, interruption } = invocation
+  const style = await loadTextStyle(terminal)
+
+  printProgress(invocation, `restoring ${plural(backup.topics.length, 'topic')}, ${formatBytes(backup.bytes)}`)
+  const progress = openRestoreProgress(terminal, style)
+  const deps: LabRunDeps = {
+    ports: world.ports,
+    observe: world.observe,
+    write,
+    lock: world.lock,
+    timeout: world.timeout,
+    store: state.store,
+    actor: state.actor,
+    events: progress.sink,
+    interrupt: interruption,
+    redact: terminal.redact,
+    failureHandler: STOP_ON_FAILURE,
+    pace: RUN_PACE,
+  }
+  const restored = await restoreIntoLab(deps, backup).finally(progress.close)
+  endPhase('restore')
+  if (!restored.isLoaded) return { comparison: null, problems: restored.problems }
+
+  printProgress(invocation, 'comparing every record and offset with the backup')
+  const line = openTransferLine(terminal, style, () => state.clock.monotonic())
+  let bytes = 0
+  const { comparison, problems } = await compareLab(deps, backup, (more) => {
+    bytes += more
+    line.update({ doing: 'comparing', bytes, records: null, share: bytes / backup.bytes })
+  }).finally(line.close)
+  endPhase('compare')
+  return { comparison, problems: [...restored.problems, ...problems] }
+}
+
+/** Throws `no-room` (exit 5), and the errors of starting and removing a lab. */
+const drillInLab = async (
+  invocation: BackupDrillInvocation,
+  cluster: string,
+  backup: OpenedDrillBackup,
+): Promise<BackupDrillFindings> => {
+  const { terminal, interruption, options } = invocation
+  const { scope, topics, labBytes, bytes } = backup
+  const phases: { name: string; seconds: number }[] = []
+  const findings = { scope, topics: topics.length, phases }
+  if (bytes === 0) return { ...findings, comparison: null, problems: [] }
+
+  const lab = await prepareTemporaryLab(invocation, createLabProgressPrinter(terminal))
+  requireLabSpace(labBytes, lab.freeBytes, lab.home)
+  printWrapped(terminal, describeRealRecords(cluster, lab.folder, labBytes, lab.freeBytes))
+
+  await preloadAllModules()
+
+  let phaseStart = performance.now()
+  const endPhase = (name: string): void => {
+    phases.push({ name, seconds: (performance.now() - phaseStart) / 1000 })
+    phaseStart = performance.now()
+  }
+
+  interruption.onFirstSignal(() => printWrapped(terminal, 'Stopping: kdr removes the lab and its records.'))
+  const compared = await lab.use(options.kafka ?? DEFAULT_DRILL_KAFKA_VERSION, (world) => {
+    endPhase('lab up')
+    return restoreAndCompare(invocation, world, backup, endPhase)
+  })
+  return { ...findings, ...compared }
+}
+
+/** Damage is a result of the drill, which kdr readiness must learn of. Any other error ends the drill without one. */
+const toDamageFindings = ({ options }: BackupDrillInvocation, error: unknown): BackupDrillFindings => {
+  if (!(error instanceof KdrError) || error.exit !== 'corrupt') throw error
+  const problems: BackupDrillProblem[] = [{ kind: 'damaged', what: error.message }]
+  return { scope: options.topic === undefined ? 'all' : 'some', topics: null, phases: [], comparison: null, problems }
+}
+
+export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster: string): Promise<ExitName> => {
+  const { terminal, interruption, options, env } = invocation
+  const clusters = readConfiguredClusters(invocation, cluster)
+  const chosen = chooseBackupStore(withClusterName(invocation, cluster))
+
+  return withStore(chosen, async (store) => {
+    const { backup, problems } = await chooseDrillBackup(store, clusters, options.backup, interruption.signal)
+    printProgress(invocation, `opening ${backup.name} in ${store.location}`)
+
+    const source = await createArchiveSource(chosen, store)
+    const findings = await openDrillBackup(invocation, source, clusters, backup)
+      .then((opened) => drillInLab(invocation, cluster, opened))
+      .catch((error: unknown) => toDamageFindings(invocation, error))
+      .finally(() => source.release(AbortSignal.timeout(RELEASE_TIMEOUT_MS)).catch(() => {}))
+
+    const at = (await openLocalState(env)).clock.now()
+    const report = buildBackupDrillReport(
+      { cluster, kafka: options.kafka ?? DEFAULT_DRILL_KAFKA_VERSION, backup, at },
+      { ...findings, problems: [...findings.problems, ...problems] },
+    )
+    const stored = await saveBackupDrillResult(invocation, { chosen, store }, report)
+
+    if (terminal.format !== 'text') terminal.json({ ...report, stored })
+    else printLines(terminal, formatBackupDrillReport(report, stored, await loadTextStyle(terminal), terminal.columns))
+    return chooseBackupDrillExit(report.problems)
+  })
+}

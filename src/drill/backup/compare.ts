@@ -1,0 +1,230 @@
+// Compares a restored cluster with its backup: every record, its offset, and the position of every group.
+//
+// For each partition, kdr reads the backup and the cluster side by side:
+// 1. The two must have the same records in the same order, with the same key, value, headers and timestamp.
+// 2. A record must have its old offset, wherever a restore can keep offsets. With holes from compaction or transactions
+//    it cannot, and the records get new ones.
+// 3. A group must stand at the record that it would have read next. This is found while reading, and does not rely on
+//    the way in which the restore translates offsets.
+import { isExpiredGap, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { maxOffset } from '../../backup/offsets.ts'
+import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
+import { isSameRecordContent } from '../../backup/restore/checkpoint.ts'
+import { MAX_FILLED_OFFSETS } from '../../backup/restore/costs.ts'
+import type { RestoreArchive } from '../../backup/restore/options.ts'
+import {
+  computePreservedBaseOffset,
+  listStoredPartitions,
+  readStoredSegment,
+  type StoredPartition,
+} from '../../backup/restore/stored-partitions.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
+import { computeCompareConcurrency } from '../../steps/restore/context.ts'
+import { MIB, plural } from '../../units.ts'
+
+type RestoredClusterReader = Pick<KafkaBackupReader, 'fetchRaw' | 'groupOffsets' | 'shareGroupOffsets'>
+
+export interface BackupComparison {
+  readonly partitions: number
+  /** The partitions whose records have new offsets, as after any restore of this backup. */
+  readonly renumbered: number
+  /** The records that match the backup. */
+  readonly records: number
+  /** The groups whose offsets were compared. */
+  readonly groups: number
+  /** The first difference of each partition and of each group. No line quotes the content of a record. */
+  readonly differences: readonly string[]
+}
+
+interface PartitionComparison {
+  readonly records: number
+  readonly keepsOffsets: boolean
+  readonly difference: string | null
+  /** For each offset of a group in the backup, the offset of the same position in the cluster. */
+  readonly positions: ReadonlyMap<bigint, bigint>
+}
+
+const FETCH_BYTES = MIB
+const MAX_PARALLEL_PARTITIONS = 8
+
+const notComparedError = (at: TopicPartition, offset: bigint, why: string): KdrError =>
+  new KdrError(`kdr could not read ${formatPartition(at)} at offset ${offset} from the lab: ${why}`, {
+    code: 'not-compared',
+    exit: 'unknown',
+  })
+
+/** Reads the records of a partition one by one, from its log start. Throws `not-compared`. */
+const openPartitionReader = (kafka: RestoredClusterReader, at: TopicPartition, first: bigint, signal: AbortSignal) => {
+  let records: DecodedRecord[] = []
+  let batches: Iterator<Parameters<typeof decodeRecords>[0]> = [].values()
+  let next = first
+
+  /** Returns false at the end of the log. */
+  const fetchMore = async (): Promise<boolean> => {
+    const fetched = await kafka.fetchRaw(at, next, { maxBytes: FETCH_BYTES, rack: null }, signal)
+    const bytes = Buffer.from(fetched.batches)
+    fetched.release()
+
+    if (fetched.error !== null) throw notComparedError(at, next, fetched.error)
+    if (bytes.length === 0 && next < fetched.highWatermark) throw notComparedError(at, next, 'it returned no records')
+    batches = walkBatches(bytes)
+    return bytes.length > 0
+  }
+
+  /** Decodes one batch at a time: decompressed, a whole fetch may be very large. */
+  const refill = async (): Promise<DecodedRecord | undefined> => {
+    while (records.length === 0) {
+      const batch = batches.next()
+      if (batch.done) {
+        if (await fetchMore()) continue
+        return undefined
+      }
+      records = decodeRecords(batch.value)
+        .filter(({ offset }) => offset >= next)
+        .reverse()
+      next = batch.value.lastOffset + 1n
+    }
+    return records.pop()
+  }
+
+  return {
+    /** undefined after the last record. Most calls return at once: a promise for each record would be slow. */
+    read: (): DecodedRecord | Promise<DecodedRecord | undefined> => records.pop() ?? refill(),
+    /** The log end offset, once `read` has reached it. */
+    end: (): bigint => next,
+  }
+}
+
+/**
+ * The offset of the source from which on a restore keeps offsets; null if it keeps none. Records before a range that had
+ * expired are moved up to close that range.
+ */
+const findKeptOffsetsStart = (stored: StoredPartition): bigint | null => {
+  const base = computePreservedBaseOffset(stored, stored.records)
+  if (base === null || base > MAX_FILLED_OFFSETS) return null
+  return stored.gaps.filter(isExpiredGap).reduce((start, { to }) => maxOffset(start, BigInt(to)), 0n)
+}
+
+const comparePartition = async (
+  { kafka, readLogStart, onProgress, signal }: ComparisonRequest,
+  stored: StoredPartition,
+  groupOffsets: readonly bigint[],
+): Promise<PartitionComparison> => {
+  const at = { topic: stored.topic, partition: stored.partition }
+  const reader = openPartitionReader(kafka, at, await readLogStart(at), signal)
+  const keptFrom = findKeptOffsetsStart(stored)
+  const pending = groupOffsets.toSorted((a, b) => (a < b ? 1 : -1))
+  const positions = new Map<bigint, bigint>()
+  let records = 0
+
+  /** Returns the first difference. */
+  const compareSegment = async (bytes: Buffer): Promise<string | null> => {
+    for (const batch of walkBatches(bytes))
+      for (const expected of decodeRecords(batch)) {
+        const reading = reader.read()
+        const found = reading instanceof Promise ? await reading : reading
+        if (found === undefined) return `the lab has only ${records} of ${plural(stored.records, 'record')}`
+        if (!isSameRecordContent(expected, found)) return `the record of offset ${expected.offset} differs`
+        if (keptFrom !== null && expected.offset >= keptFrom && found.offset !== expected.offset)
+          return `the record of offset ${expected.offset} is at offset ${found.offset}`
+
+        while (pending.length > 0 && (pending.at(-1) as bigint) <= expected.offset)
+          positions.set(pending.pop() as bigint, found.offset)
+        records += 1
+      }
+    return null
+  }
+
+  const findDifference = async (): Promise<string | null> => {
+    for (const segment of stored.segments) {
+      const difference = await withBorrowedBuffer(readStoredSegment(segment, signal), compareSegment)
+      if (difference !== null) return difference
+      onProgress(segment.segment.bytes)
+    }
+
+    const extra = await reader.read()
+    if (extra !== undefined) return `the lab has a record at offset ${extra.offset} that the backup does not have`
+    for (const offset of pending) positions.set(offset, reader.end())
+
+    const end = (computePreservedBaseOffset(stored, stored.records) ?? 0n) + BigInt(stored.records)
+    return keptFrom === null || reader.end() === end ? null : `the log ends at offset ${reader.end()}, not at ${end}`
+  }
+
+  const difference = await findDifference()
+  return {
+    records,
+    keepsOffsets: keptFrom !== null,
+    difference: difference && `${formatPartition(at)}: ${difference}`,
+    positions,
+  }
+}
+
+/** The offsets of the cluster's groups, by group. */
+const readGroupOffsets = async (kafka: RestoredClusterReader, hasShareGroups: boolean, signal: AbortSignal) => {
+  const consumers = (await kafka.groupOffsets(null, signal)).map(({ group, offsets }) => [group, offsets] as const)
+  const shares = hasShareGroups ? [...(await kafka.shareGroupOffsets(signal))] : []
+  const all = [...consumers, ...shares.map(([group, offsets]) => [group, valueOr(offsets, [])] as const)]
+  return new Map(all.map(([group, offsets]) => [group, new PartitionMap(offsets.map((row) => [row, row]))]))
+}
+
+export interface ComparisonRequest {
+  /** The chain of the backup, the full backup first. */
+  readonly archives: readonly RestoreArchive[]
+  readonly topics: readonly string[]
+  readonly kafka: RestoredClusterReader
+  readonly readLogStart: (at: TopicPartition) => Promise<bigint>
+  /** Gets the bytes of each segment of the backup that has been compared. */
+  readonly onProgress: (bytes: number) => void
+  readonly signal: AbortSignal
+}
+
+/** Throws `not-compared` (exit 7), and the errors of the archives and of Kafka. */
+export const compareWithBackup = async (request: ComparisonRequest): Promise<BackupComparison> => {
+  const { archives, topics, kafka, signal } = request
+  const metadata = await (archives.at(-1) as RestoreArchive).metadata(signal)
+  const chosen = new Set(topics)
+  const positions = listGroupsWithOffsets(metadata).flatMap(({ group, protocolType, offsets }) =>
+    offsets.filter(({ topic }) => chosen.has(topic)).map((row) => ({ ...row, group, protocolType })),
+  )
+  const byPartition = groupBy(positions, formatPartition)
+
+  const stored = listStoredPartitions(archives, topics)
+  const parallel = Math.min(MAX_PARALLEL_PARTITIONS, computeCompareConcurrency(stored))
+  const compared = await mapConcurrently(stored, parallel, async (partition) => {
+    const offsets = (byPartition.get(formatPartition(partition)) ?? []).map(({ offset }) => BigInt(offset))
+    return [partition, await comparePartition(request, partition, offsets)] as const
+  })
+  const results = new PartitionMap(compared)
+
+  const hasShareGroups = positions.some(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
+  const committed = positions.length === 0 ? null : await readGroupOffsets(kafka, hasShareGroups, signal)
+  const describeMisplaced = (position: (typeof positions)[number]): readonly string[] => {
+    // A partition that differs has been read only in part.
+    const expected = results.get(position)?.positions.get(BigInt(position.offset))
+    const found = committed?.get(position.group)?.get(position)?.offset
+    if (expected === undefined || found === expected) return []
+    const state = found === undefined ? 'has no offset' : `is at offset ${found}`
+    return [`group ${position.group} ${state} in ${formatPartition(position)}, but its next record is at ${expected}`]
+  }
+  const misplaced = [...groupBy(positions, ({ group }) => group).values()].flatMap((ofGroup) =>
+    ofGroup.flatMap(describeMisplaced).slice(0, 1),
+  )
+
+  const partitions = compared.map(([, result]) => result)
+  return {
+    partitions: partitions.length,
+    renumbered: partitions.filter(({ keepsOffsets }) => !keepsOffsets).length,
+    records: sumBy(partitions, ({ records }) => records),
+    groups: unique(positions.map(({ group }) => group)).length,
+    differences: [...partitions.flatMap(({ difference }) => difference ?? []), ...misplaced],
+  }
+}

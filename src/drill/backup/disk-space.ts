@@ -1,0 +1,33 @@
+// Whether this machine has the disk space to restore a backup into a lab. Pure.
+import type { PartitionSpaceNeed } from '../../backup/restore/disk-space.ts'
+import { sumBy } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import { formatBytes, KIB, MIB } from '../../units.ts'
+
+/** The broker's own topics and log, and the journal of the restore. */
+const LAB_BYTES = 128 * MIB
+/** The folder and the small files of a partition. */
+const PARTITION_BYTES = 64 * KIB
+/** Indexes, and batches that the restore has to encode again. */
+const OVERHEAD_FACTOR = 1.1
+/** Other programs use the same disk, so a drill must not fill it. */
+const USABLE_SHARE = 0.8
+
+/** The space that one copy of these partitions takes in a lab. */
+export const estimateLabBytes = (needs: readonly PartitionSpaceNeed[]): number =>
+  Math.round(LAB_BYTES + sumBy(needs, ({ bytes }) => bytes * OVERHEAD_FACTOR + PARTITION_BYTES))
+
+/** Throws `no-room` (exit 5). */
+export const requireLabSpace = (needed: number, free: number, folder: string): void => {
+  if (needed <= free * USABLE_SHARE) return
+
+  throw new KdrError(
+    `the drill needs about ${formatBytes(needed)} in ${folder}, which has ${formatBytes(free)} free; ` +
+      `a drill uses at most ${USABLE_SHARE * 100} % of the free space`,
+    {
+      code: 'no-room',
+      exit: 'refused',
+      hint: 'choose fewer topics with --topic, or set KDR_LABS to a folder on a larger disk',
+    },
+  )
+}

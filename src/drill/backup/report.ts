@@ -1,0 +1,121 @@
+// The result of a drill that restores a real backup, and its copy in the backup store.
+//
+// The name of a stored result has all that kdr readiness needs: the cluster, the time, the topics and the outcome. A
+// drill never deletes earlier results. They are small, and its credentials need not allow that.
+import type { BackupManifest } from '../../backup/format/manifest.ts'
+import { listStoredNames, putIfAbsent } from '../../backup/small-objects.ts'
+import { compact } from '../../collections.ts'
+import { EXIT_CODES, type ExitName } from '../../errors.ts'
+import type { StoredBackupDrill } from '../../judgement/readiness/check.ts'
+import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import type { BackupStoreReader, BackupStoreWriter } from '../../ports/backup-store.ts'
+import { formatInstant, type Instant, parseInstant } from '../../units.ts'
+import type { DrillReport } from '../report.ts'
+import type { BackupComparison } from './compare.ts'
+
+/** The reasons to fail a drill, the worst first. The worst one decides the exit code. */
+const PROBLEM_EXITS = {
+  damaged: 'corrupt',
+  different: 'lost',
+  'not-restored': 'failed',
+  'not-compared': 'unknown',
+  incomplete: 'backupIncomplete',
+} as const satisfies Readonly<Record<string, ExitName>>
+
+export interface BackupDrillProblem {
+  readonly kind: keyof typeof PROBLEM_EXITS
+  readonly what: string
+}
+
+/** The document of `kdr drill complete-loss --backup-of CLUSTER --output json`; see docs/json.md. */
+export interface BackupDrillReport {
+  readonly schema: 'kdr/drill-backup/1'
+  readonly cluster: string
+  readonly clusterId: string | null
+  readonly backup: string
+  readonly backedUpAt: string
+  readonly finishedAt: string
+  readonly kafka: string
+  /** `some`: the operator has chosen topics, or the backup has only some. */
+  readonly scope: 'all' | 'some'
+  /** The number of topics to restore; null if kdr could not open the backup. */
+  readonly topics: number | null
+  /** null if the drill ended before the comparison. */
+  readonly compared: Omit<BackupComparison, 'differences'> | null
+  readonly phases: DrillReport['phases']
+  /** A pass rests on the records that were compared. */
+  readonly result: GoodNews<'PASS'> | 'FAIL'
+  readonly exitCode: number
+  readonly problems: readonly BackupDrillProblem[]
+}
+
+export interface BackupDrillFindings extends Pick<BackupDrillReport, 'scope' | 'topics' | 'phases' | 'problems'> {
+  readonly comparison: BackupComparison | null
+}
+
+export const chooseBackupDrillExit = (problems: readonly BackupDrillProblem[]): ExitName =>
+  Object.entries(PROBLEM_EXITS).find(([kind]) => problems.some((problem) => problem.kind === kind))?.[1] ?? 'ok'
+
+export const buildBackupDrillReport = (
+  subject: Pick<BackupDrillReport, 'cluster' | 'kafka'> & { readonly backup: BackupManifest; readonly at: Instant },
+  { scope, topics, phases, problems: found, comparison }: BackupDrillFindings,
+): BackupDrillReport => {
+  const { differences = [], ...counts } = comparison ?? {}
+  const evidence = toEvidence(comparison?.records ?? 0, 'record')
+  const problems: BackupDrillProblem[] = [
+    ...differences.map((what) => ({ kind: 'different' as const, what })),
+    ...found,
+  ]
+  if (evidence === null && problems.length === 0)
+    problems.push({ kind: 'incomplete', what: 'the backup has no record of these topics, so the drill proves nothing' })
+
+  return {
+    schema: 'kdr/drill-backup/1',
+    cluster: subject.cluster,
+    clusterId: subject.backup.cluster_id,
+    backup: subject.backup.name,
+    backedUpAt: subject.backup.date,
+    finishedAt: formatInstant(subject.at),
+    kafka: subject.kafka,
+    scope,
+    topics,
+    compared: comparison && (counts as Omit<BackupComparison, 'differences'>),
+    phases,
+    result: evidence === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', evidence),
+    exitCode: EXIT_CODES[chooseBackupDrillExit(problems)].code,
+    problems,
+  }
+}
+
+const formatNamePrefix = (clusterId: string | null): string =>
+  `drilled/backup.${(clusterId ?? 'unknown').replaceAll(/[^\w-]/g, '_')}.`
+
+const NAME_END_PATTERN = /\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.(all|some)\.(passed|failed)\.json$/
+
+/** Returns the name of the object. Throws the store's errors. */
+export const storeBackupDrillReport = async (
+  store: BackupStoreWriter,
+  report: BackupDrillReport,
+  signal: AbortSignal,
+): Promise<string> => {
+  const time = `${report.finishedAt.slice(0, 19).replaceAll(/[-:]/g, '')}Z`
+  const outcome = report.result === 'FAIL' ? 'failed' : 'passed'
+  const name = `${formatNamePrefix(report.clusterId)}${time}.${report.scope}.${outcome}.json`
+  await putIfAbsent(store, name, `${JSON.stringify(report, null, 2)}\n`, signal)
+  return name
+}
+
+/** The results for the backups of this cluster. Throws the store's errors. */
+export const listStoredBackupDrills = async (
+  store: BackupStoreReader,
+  clusterId: string,
+  signal: AbortSignal,
+): Promise<readonly StoredBackupDrill[]> => {
+  const parse = (name: string): StoredBackupDrill | null => {
+    const [, year, month, day, hour, minute, second, scope, outcome] = NAME_END_PATTERN.exec(name) ?? []
+    const at = parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
+    if (Number.isNaN(at)) return null
+    return { at, hasAllTopics: scope === 'all', hasPassed: outcome === 'passed', file: `${store.location}/${name}` }
+  }
+  return compact((await listStoredNames(store, formatNamePrefix(clusterId), signal)).map(parse))
+}

@@ -1,0 +1,102 @@
+// Restores a real backup into a lab, with the steps of kdr backup restore, and compares the lab with the backup.
+import { DEFAULT_RESTORE_OPTIONS, type RestoreArchive, type RestoreOptions } from '../../backup/restore/options.ts'
+import { createDrillApprover } from '../../engine/approval.ts'
+import type { RunDeps, RunResult } from '../../engine/interaction.ts'
+import { executeRun } from '../../engine/runner.ts'
+import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { diagnoseCluster } from '../../scenarios/diagnose.ts'
+import { buildRestoreRunbook } from '../../scenarios/restore-backup.ts'
+import { type BackupComparison, compareWithBackup } from './compare.ts'
+import { keepOnlyRecords } from './records-only.ts'
+import type { BackupDrillProblem } from './report.ts'
+
+/**
+ * All that the run gets. Own steps, a notifier and the sharing of the run are not among it, so the run cannot reach
+ * anything but the lab.
+ */
+export type LabRunDeps = Pick<
+  RunDeps<RestoreOptions>,
+  | 'ports'
+  | 'observe'
+  | 'write'
+  | 'store'
+  | 'lock'
+  | 'events'
+  | 'interrupt'
+  | 'redact'
+  | 'actor'
+  | 'pace'
+  | 'timeout'
+  | 'failureHandler'
+>
+
+export interface DrilledBackup {
+  readonly name: string
+  /** The chain, the full backup first. */
+  readonly archives: readonly RestoreArchive[]
+  /** The operator's choice; empty for all topics. */
+  readonly globs: readonly string[]
+  /** The topics that the globs select. */
+  readonly topics: readonly string[]
+}
+
+interface LabRestoreOutcome {
+  /** The restore has reached its end, so there is something to compare. */
+  readonly isLoaded: boolean
+  readonly problems: readonly BackupDrillProblem[]
+}
+
+/** The time of a restore into one local broker says nothing about the real cluster, so a missed target is no problem. */
+const judgeRestore = ({ exit, verdict, why }: RunResult): LabRestoreOutcome => {
+  if (exit === 'ok' || exit === 'breached') return { isLoaded: true, problems: [] }
+  if (verdict.cause === 'incomplete')
+    return { isLoaded: true, problems: verdict.shortfalls.map(({ what }) => ({ kind: 'incomplete', what })) }
+  return { isLoaded: false, problems: [{ kind: exit === 'corrupt' ? 'damaged' : 'not-restored', what: why }] }
+}
+
+/** Throws the reason of an interruption. */
+export const restoreIntoLab = async (deps: LabRunDeps, backup: DrilledBackup): Promise<LabRestoreOutcome> => {
+  // The chain has no precheck: the load checks every segment, and a lab has nothing that damage could harm.
+  const chain = { archives: backup.archives.map(keepOnlyRecords), lossy: null }
+  const result = await executeRun<RestoreOptions>({
+    ...deps,
+    scenario: buildRestoreRunbook({ open: async () => chain }),
+    options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: backup.name, topics: backup.globs, ignoresSchemas: true },
+    diagnose: diagnoseCluster,
+    approver: createDrillApprover(),
+    mode: 'drill',
+    force: [],
+    takeOver: null,
+    pastRunsSeconds: [],
+  })
+
+  deps.interrupt.signal.throwIfAborted()
+  return judgeRestore(result)
+}
+
+/** Throws the reason of an interruption. */
+export const compareLab = async (
+  { ports, interrupt: { signal } }: LabRunDeps,
+  { archives, topics }: DrilledBackup,
+  onProgress: (bytes: number) => void,
+): Promise<{ readonly comparison: BackupComparison | null; readonly problems: readonly BackupDrillProblem[] }> => {
+  const readLogStart = async (at: TopicPartition): Promise<bigint> => {
+    const [row] = await ports.kafka.offsets({ kind: 'log-start' }, [at], signal)
+    if (row?.offset.known === true) return row.offset.value
+    throw new KdrError(`the lab does not say where ${formatPartition(at)} begins: ${row?.offset.why ?? 'no answer'}`, {
+      code: 'not-compared',
+    })
+  }
+
+  const toProblem = (error: KdrError): BackupDrillProblem => ({
+    kind: error.exit === 'corrupt' ? 'damaged' : 'not-compared',
+    what: errorMessage(error),
+  })
+
+  return compareWithBackup({ archives, topics, kafka: ports.backup, readLogStart, onProgress, signal }).then(
+    (comparison) => ({ comparison, problems: [] }),
+    onKdrError(signal, (error) => ({ comparison: null, problems: [toProblem(error)] })),
+  )
+}

@@ -1,0 +1,47 @@
+// Whether a drill has lately restored the real backup of this cluster, and found it equal to the backup.
+import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import type { Instant } from '../../units.ts'
+import {
+  describeAge,
+  failReadiness,
+  passReadiness,
+  type ReadinessAnswer,
+  type ReadinessCheck,
+  type ReadinessFacts,
+  type StoredBackupDrill,
+  unknownReadiness,
+} from './check.ts'
+
+/** A drill of chosen topics does not excuse the failure of one that restored them all. */
+const findDecisiveDrill = (drills: readonly StoredBackupDrill[], since: Instant): StoredBackupDrill | undefined => {
+  const newestFirst = drills.toSorted((a, b) => b.at - a.at)
+  const ofAllTopics = newestFirst.find(({ hasAllTopics }) => hasAllTopics)
+  return ofAllTopics?.hasPassed === false && ofAllTopics.at >= since ? ofAllTopics : newestFirst[0]
+}
+
+const checkBackupDrill = ({ backupDrills, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+  if (backupDrills === undefined) return null
+  const { cluster, results } = backupDrills
+  if (!results.known) return unknownReadiness(results.why, results.hint, 'low')
+
+  const drill = kdr('drill', 'complete-loss', '--backup-of', cluster)
+  const commands = [drill, kdr('readiness', 'install', '--drill-backup')]
+  const fix = 'restore the backup into a disposable lab, then do it every month'
+  const last = findDecisiveDrill(results.value, now - limits.drill)
+  if (last === undefined) return failReadiness('no drill has restored a backup of this cluster', fix, commands, 'low')
+
+  const topics = last.hasAllTopics ? 'all topics' : 'chosen topics'
+  const text = `the last drill of the backup, with ${topics}, is ${describeAge(now, last.at)}`
+  if (!last.hasPassed)
+    return failReadiness(`${text} and failed`, `read why in ${last.file}, repair that, and drill again`, [drill])
+  if (now - last.at > limits.drill) return failReadiness(text, fix, commands, 'low')
+  return passReadiness(toEvidence(1, 'drill'), text)
+}
+
+export const BACKUP_DRILL_CHECK: ReadinessCheck = {
+  id: 'backup-drill',
+  title: 'Drill of the real backup',
+  severity: 'high',
+  evaluate: checkBackupDrill,
+}

@@ -158,6 +158,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
 
   restore: 'How kdr backup restore and complete-loss restore a backup. A cluster can have its own.',
   'restore.first': 'Topics to restore and open before the others, as payments*. --first replaces the list.',
+  'restore.fence': 'false: complete-loss keeps no client out with DENY ACLs, as with --no-fence. Default: true.',
 
   escalation: 'Whom to call during an incident. A cluster can have its own.',
   patience: 'A question that waits this long also calls people. Default: 2m.',

@@ -320,6 +320,7 @@ const eventSchema = strictObjectSchema({ url: endpointUrlSchema, topic: textSche
 
 const restoreSchema = strictObjectSchema({
   first: v.optional(commaListSchema(textSchema('a topic, or a glob'), 'expected a list of topics or globs')),
+  fence: v.optional(booleanSchema),
 })
 
 const clusterKeysSchema = strictObjectSchema({

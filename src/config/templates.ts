@@ -240,6 +240,8 @@ clusters:
   #   # Topics that a restore loads and opens before the others. Flag: --first.
   #   restore:
   #     first: [payments*]
+  #     # false: complete-loss keeps no client out with DENY ACLs. Flag: --no-fence.
+  #     fence: true
   #   # Overrides backup: above, key by key.
   #   backup:
   #     store: s3://kafka-backups/prod

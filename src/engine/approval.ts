@@ -387,7 +387,9 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
 
 /** See `needsConfirmation`. False: the step is left for a resume. */
 const askForConfirmation = async (context: RunContext, step: WriteStep<unknown> & Step, change: PlannedChange) => {
-  const canConfirm = context.deps.approver.missingFlags === undefined || context.past.isResumed
+  const { isResumed, passed } = context.past
+  const isConfirmedByResume = isResumed && (step.confirmedOnlyAfterAsking !== true || passed.has(change.key))
+  const canConfirm = context.deps.approver.missingFlags === undefined || isConfirmedByResume
   if (canConfirm && (await askAtGate(context, { ...step, optional: true }, change))) return true
   const why = 'left for a resume: the operator has not confirmed it'
   context.journal.record({ type: 'step.nothing', step: step.id, key: change.key, why })

@@ -10,7 +10,7 @@ import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
-import type { OpenedNames, StepFindings } from '../model/verdict.ts'
+import type { Opening, StepFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
@@ -169,7 +169,7 @@ export interface SurveyMemory {
 export const createReadWorld = (
   deps: RehearsalDeps<never>,
   memory: SurveyMemory,
-  savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>,
+  ofRun: Pick<ReadWorld, 'saveEvidence' | 'saveFile' | 'hasSettled' | 'listOpened'>,
 ): ReadWorld => ({
   ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
@@ -189,7 +189,7 @@ export const createReadWorld = (
     return memory.last
   },
   reportProgress: () => {},
-  ...savers,
+  ...ofRun,
 })
 
 async function* hashChunks(source: AsyncIterable<Uint8Array>, hash: Hash): AsyncGenerator<Uint8Array> {
@@ -248,7 +248,7 @@ export class RunContext {
   /** Keys of the write steps that a resume does not look at again: see `closes`. */
   readonly closed: Set<string>
   /** What the run has opened to clients, also before a resume. */
-  readonly opened: OpenedNames[]
+  readonly opened: Opening[]
   /** Of every step that is done, by key. */
   readonly findings: Map<string, StepFindings>
   /** The values of the decisions so far, by step key. */
@@ -355,13 +355,16 @@ export class RunContext {
       return recordEvidence(file, hash.digest('hex'))
     }
     this.samples = createSampler(deps.ports.clock, past.startedAt, (entry) => journal.record(entry))
-    const readOnlyWorld = createReadWorld(deps, this.surveyMemory, { saveEvidence, saveFile })
+    const readOnlyWorld = createReadWorld(deps, this.surveyMemory, {
+      saveEvidence,
+      saveFile,
+      listOpened: () => this.opened,
+      hasSettled: (key) => this.findings.has(key),
+    })
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
       incident: openIncidentLog(journal, this.losses, own, earlier),
-      listOpened: () => this.opened,
-      hasSettled: (key) => this.findings.has(key),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)

@@ -247,7 +247,11 @@ const attemptStep = async (context: RunContext, step: Step, key: string): Promis
     context.journal.show(buildReadPreview(context.deps, step, key, target.value, false))
     return settleStep(context, step, key, target.value, since)
   }
-  const approved = await approveStep(context, step, key, target.value, () => resolveStep(context, step, key))
+  const resolveAgain = async () => {
+    const fresh = await resolveStep(context, step, key)
+    return fresh !== undefined && step.keepsTarget === true ? target : fresh
+  }
+  const approved = await approveStep(context, step, key, target.value, resolveAgain)
   if (approved === undefined) return
   await performWrite(context, step, key, approved)
 }
@@ -267,7 +271,10 @@ const resolveStep = async (
   }
   const world = { ...context.world, survey, reportProgress: createStepReporter(context, step, key, timeout) }
   const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end)
-  if ('target' in resolution) return { value: resolution.target }
+  if ('target' in resolution) {
+    if (isWriteStep(step)) await step.precaution?.check(world, step.id)
+    return { value: resolution.target }
+  }
   if ('nothing' in resolution) {
     context.journal.record({ type: 'step.nothing', step: step.id, key, why: resolution.nothing })
     context.skipped.delete(key)
@@ -330,7 +337,11 @@ const actOnce = async (
     reportProgress: createStepReporter(context, step, key, timeout),
   }
   try {
-    const finding = await raceAbort(step.act(actWorld, target, limit), limit).finally(timeout.end)
+    const act = async () => {
+      await step.precaution?.run(actWorld, limit)
+      return step.act(actWorld, target, limit)
+    }
+    const finding = await raceAbort(act(), limit).finally(timeout.end)
     if (finding !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...finding }
   } catch (error) {
     if (isFatalRunError(error) || error instanceof MissingFieldError) throw error

@@ -17,12 +17,15 @@ const PLAN_TIMEOUT_MS: Millis = minutes(2)
 /** Passes on a decision of the run; false if the run has yet to take it. */
 const repeatDecision = (context: RunContext, step: Step, key: string): boolean => {
   if (context.decided.has(key)) {
-    step.onDecided?.(context.decided.get(key))
+    step.onDecided?.(context.decided.get(key), context.restoredDecisions.has(key))
     return true
   }
   const past = findSettledStep(context, step, key)
   if (past === undefined) return context.passed.has(key)
-  step.onDecided?.(step.migrate !== undefined && isPlainObject(past.target) ? step.migrate(past.target) : past.target)
+  step.onDecided?.(
+    step.migrate !== undefined && isPlainObject(past.target) ? step.migrate(past.target) : past.target,
+    true,
+  )
   return true
 }
 
@@ -46,6 +49,8 @@ const skipFinishedSteps =
   (context: RunContext) =>
   (dryRun: StepInterpreter, rehearsal: RehearsalState): StepInterpreter => {
     rehearsal.memory.finding = context.surveyMemory.finding
+    rehearsal.opened.push(...context.opened)
+    for (const key of context.findings.keys()) rehearsal.settled.add(key)
     return {
       ...dryRun,
       items: async (part, keySuffix) => context.closeStepsOfItems(await dryRun.items(part, keySuffix), keySuffix),

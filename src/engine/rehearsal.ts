@@ -5,7 +5,7 @@ import { EXIT_CODES } from '../errors.ts'
 import { toAdvice } from '../model/advice.ts'
 import { kdr, spellCommands } from '../model/kdr-command.ts'
 import { nameNextCommand, type Survey } from '../model/survey.ts'
-import { buildVerdict } from '../model/verdict.ts'
+import { buildVerdict, type Opening } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
@@ -40,6 +40,9 @@ export interface RehearsalState {
   endsAt: string | null
   /** Evidence that a run would have saved. */
   readonly savedFiles: string[]
+  /** The keys of the steps that would be done by now, and what they would have opened to clients. */
+  readonly settled: Set<string>
+  readonly opened: Opening[]
   readonly show: (entry: JournalEntry | TransientEntry) => void
 }
 
@@ -78,6 +81,8 @@ export const rehearse = async <Options>(
   const live = createReadWorld(deps, memory, {
     saveEvidence: recordFileName,
     saveFile: async (name) => recordFileName(name),
+    hasSettled: (key) => rehearsal.settled.has(key),
+    listOpened: () => rehearsal.opened,
   })
   const show: RehearsalState['show'] = (entry) =>
     deps.events({
@@ -96,6 +101,8 @@ export const rehearse = async <Options>(
     isOver: false,
     endsAt: null,
     savedFiles,
+    settled: new Set(),
+    opened: [],
     show,
     // One survey for the whole walk, so that the preview shows a single moment, even if a hung broker makes each survey
     // slow.
@@ -253,8 +260,13 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
     return recordFailure(rehearsal, step, key, toResolutionFailure(resolution))
   const { target } = resolution
   const now = await world.survey()
-  if (isWriteStep(step)) previewWriteStep(rehearsal, step, key, target, now)
-  else {
+  const opened = step.opens?.(target)
+  if (opened !== undefined) rehearsal.opened.push({ ...opened, at: formatInstant(deps.ports.clock.now()) })
+  rehearsal.settled.add(key)
+  if (isWriteStep(step)) {
+    await step.precaution?.check(world, step.id)
+    previewWriteStep(rehearsal, step, key, target, now)
+  } else {
     show(buildReadPreview(deps, step, key, target, rehearsal.projected !== null))
     if (step.proves !== undefined) withhold('not evaluated: a dry run cannot verify', false)
     else if (wouldSave.length > 0) withhold(`would save ${wouldSave.join(', ')}`)

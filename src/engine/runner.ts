@@ -38,7 +38,7 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
-import { judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
+import { judgeCompletedRun, judgeHaltedRun, judgeIncident, reportRemainingFence } from './verdict.ts'
 
 /**
  * Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
@@ -328,7 +328,10 @@ const runLocked = async (
     (error: unknown) => ({ error }),
   )
   stopRtoWatch()
-  const judged = thrown === null ? judgeCompletedRun(context) : judgeHaltedRun(context, thrown.error)
+  const judged =
+    thrown === null
+      ? judgeCompletedRun(context)
+      : await reportRemainingFence(context, judgeHaltedRun(context, thrown.error))
   await undoTemporaryChanges(context)
   const ending = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })

@@ -83,6 +83,7 @@ export const publishDecision = (
   context.decided.set(key, value)
   step.onDecided(
     isDecidedAfterChange(context, key, past) ? trackReads(value, () => context.lateDecisionsRead.add(key)) : value,
+    past !== null,
   )
 }
 

@@ -165,9 +165,9 @@ interface StepDefinition<T> {
   readonly lossWindow?: (now: Survey, target: T) => Known<Millis>
   /**
    * Called with the target after the decision, and on resume with the journalled one: this is how `decide` passes it
-   * on.
+   * on. `isRestored`: an earlier process of the run took the decision.
    */
-  readonly onDecided?: (target: T) => void
+  readonly onDecided?: (target: T, isRestored?: boolean) => void
   /** Resets the decision, because the current steps cannot read the journalled value. */
   readonly resetDecision?: () => void
   /**
@@ -184,6 +184,23 @@ interface ReadStep<T> extends StepDefinition<T> {
 /** `extraTimeout`: how much longer than usual to wait for brokers; none if omitted. */
 export type ActWorld = WriteWorld & { readonly extraTimeout?: Millis }
 
+/** What the act of a step has returned; undefined until it has. A step shares it with later steps by this holder. */
+export interface Receipt<T> {
+  value: T | undefined
+}
+
+export const createReceipt = <T>(): Receipt<T> => ({ value: undefined })
+
+/** Work that must come before the first change of a run. Every step that may make that change has it. */
+export interface Precaution {
+  /** Called when the step with this id has a target. */
+  readonly check: (world: ReadWorld, step: string) => Promise<void>
+  /** What the question of that step must also say, by the result of `check`. */
+  readonly listWarnings: (step: string) => readonly string[]
+  /** Called after the intent of each such step, before its act. */
+  readonly run: (world: WriteWorld, signal: AbortSignal) => Promise<void>
+}
+
 export interface WriteStep<T> extends StepDefinition<T> {
   readonly effect: Exclude<Effect, 'read'>
   /** A higher effect for this target. */
@@ -194,7 +211,13 @@ export interface WriteStep<T> extends StepDefinition<T> {
   /** The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. */
   readonly recheckOnResume?: true | 'even-if-closed'
   /** Set by `perform`: what `act` has returned. The engine journals it, and puts it back at a resume. */
-  readonly receipt?: { value: unknown }
+  readonly receipt?: Receipt<unknown>
+  readonly precaution?: Precaution | undefined
+  /**
+   * An approval stays valid while the step has any work left. For work that running clients can reduce at any time:
+   * kdr would otherwise ask again for each change.
+   */
+  readonly keepsTarget?: boolean
   /** Takes the effect back if the run ends early. It runs without a question, so the preview must announce it. */
   readonly undo?: Step
   /** The recovery works without this step: if the operator declines it, the run continues. */
@@ -215,6 +238,8 @@ export interface WriteStep<T> extends StepDefinition<T> {
    * command are older than the question. Without this approval, the run continues with the next step.
    */
   readonly needsConfirmation?: (target: T) => boolean
+  /** With `needsConfirmation`: a resume counts only if an earlier process has come to this step, and so has asked. */
+  readonly confirmedOnlyAfterAsking?: true
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
   readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<ProbeResults | undefined>
 }
@@ -231,6 +256,11 @@ export interface Decision<T> {
   readonly value: () => T
   /** null if there is no decision yet: for code that only lists steps. */
   readonly valueOrNull: () => T | null
+}
+
+interface JournalledDecision<T> extends Decision<T> {
+  /** Whether the value comes from the journal, because an earlier process of the run took the decision. */
+  readonly isRestored: () => boolean
 }
 
 export interface RunbookPhase {
@@ -355,17 +385,18 @@ export type ReadStepSpec<T> = Omit<
     | { readonly preview?: PreviewSpec<T>; readonly done?: never; readonly summary: (target: T) => string }
   )
 
-const completePreview = (preview: ReturnType<PreviewSpec<never>>): StepPreview => {
+const completePreview = (preview: ReturnType<PreviewSpec<never>>, warnings: readonly string[] = []): StepPreview => {
   const { sentence, changes = [], commands = [] } = typeof preview === 'string' ? { sentence: preview } : preview
-  return { sentence, changes, commands }
+  return { sentence, changes: [...changes, ...warnings], commands }
 }
 
 /** Removes the type of the step's target. */
-const toStep = <T, Spec>(spec: Spec, preview: PreviewSpec<T>): Step =>
+const toStep = <T, Spec extends Pick<WriteStep<T>, 'id' | 'precaution'>>(spec: Spec, preview: PreviewSpec<T>): Step =>
   ({
     aspects: [],
     ...spec,
-    preview: (target: T, commands: PlatformCommands) => completePreview(preview(target, commands)),
+    preview: (target: T, commands: PlatformCommands) =>
+      completePreview(preview(target, commands), spec.precaution?.listWarnings(spec.id)),
     kind: 'step',
   }) as unknown as Step
 
@@ -387,25 +418,27 @@ type ProofRequirement<T> =
 export const inspect = <T>(spec: ReadStepSpec<T> & ProofRequirement<T>): Step => toReadStep<T>(spec)
 export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => toStep(spec, spec.preview)
 
-type PerformSpec<T, Receipt> = Omit<WriteStepSpec<T>, 'act' | 'done' | 'receipt' | 'expect' | 'coverage'> &
+type PerformSpec<T, Result> = Omit<WriteStepSpec<T>, 'act' | 'done' | 'receipt' | 'expect' | 'coverage'> &
   Partial<Pick<WriteStepSpec<T>, 'expect'>> & {
     /** Resolves when the work is done. The receipt is plain data. */
-    readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<Receipt>
-    readonly summary: (receipt: Receipt, target: T) => string
-    readonly coverage?: (receipt: Receipt) => Coverage
+    readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<Result>
+    /** For a receipt that later steps read. */
+    readonly receipt?: Receipt<Result>
+    readonly summary: (receipt: Result, target: T) => string
+    readonly coverage?: (receipt: Result) => Coverage
   }
 
 /**
  * A write step whose result no survey shows: it is done when `act` returns its receipt. A resume resolves it again if
  * the journal has no receipt, and also if it is a probe or has `recheckOnResume`.
  */
-export const perform = <T, Receipt = string>(spec: PerformSpec<T, Receipt> & NoOptionalFields<T>): Step => {
-  const { summary, coverage, ...shared }: PerformSpec<T, Receipt> = spec
-  const receipt: { value: unknown } = { value: undefined }
+export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOptionalFields<T>): Step => {
+  const { summary, coverage, ...shared }: PerformSpec<T, Result> = spec
+  const receipt: Receipt<unknown> = spec.receipt ?? createReceipt()
   const step: WriteStepSpec<T> = {
     expect: (now) => now,
     ...shared,
-    ...(coverage && { coverage: () => coverage(receipt.value as Receipt) }),
+    ...(coverage && { coverage: () => coverage(receipt.value as Result) }),
     receipt,
     act: async (world, target, signal) => {
       receipt.value = undefined
@@ -414,7 +447,7 @@ export const perform = <T, Receipt = string>(spec: PerformSpec<T, Receipt> & NoO
     done: (_, target) =>
       receipt.value === undefined
         ? { state: 'not-started', detail: 'kdr has not seen it finish' }
-        : { state: 'done', detail: summary(receipt.value as Receipt, target) },
+        : { state: 'done', detail: summary(receipt.value as Result, target) },
   }
   return toStep(step, spec.preview)
 }
@@ -431,13 +464,13 @@ export class UndecidedError extends Error {
  * decision is restored. If a field is missing, the decision is taken again. A field that keeps its name but changes its
  * meaning needs a new step id.
  */
-export const decide = <T>(spec: ReadStepSpec<T> & NoOptionalFields<T>): Decision<T> => {
-  let taken: { readonly value: T } | null = null
+export const decide = <T>(spec: ReadStepSpec<T> & NoOptionalFields<T>): JournalledDecision<T> => {
+  let taken: { readonly value: T; readonly isRestored: boolean } | null = null
   return {
     step: {
       ...toReadStep<T>(spec),
-      onDecided: (value) => {
-        taken = { value: value as T }
+      onDecided: (value, isRestored = false) => {
+        taken = { value: value as T, isRestored }
       },
       resetDecision: () => {
         taken = null
@@ -448,6 +481,7 @@ export const decide = <T>(spec: ReadStepSpec<T> & NoOptionalFields<T>): Decision
       return taken.value
     },
     valueOrNull: () => taken?.value ?? null,
+    isRestored: () => taken?.isRestored === true,
   }
 }
 

@@ -22,7 +22,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<string | nu
   const { survey } = createReadWorld(
     { ...deps, interrupt: { ...deps.interrupt, signal } },
     context.surveyMemory,
-    pick(context.world, ['saveEvidence', 'saveFile']),
+    pick(context.world, ['saveEvidence', 'saveFile', 'hasSettled', 'listOpened']),
   )
   const world = { ...context.world, survey, interruptSignal: signal }
   const resolution = await raceAbort(step.resolve(world), signal)

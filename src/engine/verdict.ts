@@ -1,13 +1,17 @@
 // Decides how a run has ended: what it proved, what it lacks, and what was lost compared with the objectives. This
 // happens once, before the journal gets the last line.
+
 import { compact, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
+import { parseAclKey } from '../model/contents.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
+import { listFenceMarkerNames } from '../model/fence-acls.ts'
 import type { Known } from '../model/known.ts'
+import { valueOr } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
 import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
-import { buildVerdict, type Shortfall } from '../model/verdict.ts'
-import { formatDuration, type Millis, plural } from '../units.ts'
+import { buildVerdict, type FollowUp, type Shortfall } from '../model/verdict.ts'
+import { formatDuration, type Millis, plural, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import { type IncidentRun, isIncidentOver } from './incident.ts'
 import type { RunResult } from './interaction.ts'
@@ -20,7 +24,9 @@ export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' 
 
 const collectFindings = ({ findings }: RunContext) => {
   const all = [...findings.values()]
-  const followUps = all.flatMap((each) => each.followUps ?? [])
+  // Several steps list what the clients need. The latest list replaces the others.
+  const latestNeeds = all.findLast((each) => each.followUps?.some(({ kind }) => kind !== undefined))
+  const followUps = all.flatMap((each) => each.followUps?.filter(({ kind }) => !kind || each === latestNeeds) ?? [])
   // A step that repeats reports the same coverage each time.
   const coverage = new Map(
     all.flatMap((each) => each.coverage ?? []).map((each) => [`${each.extent} ${each.what}`, each]),
@@ -207,4 +213,30 @@ export const judgeIncident = async (
       ? cause === 'nothing-to-recover' && earlier.length === 0
       : isIncidentOver(deps.diagnose(now), isVerified)
   return { ...end, verdict: { ...end.verdict, incident: { earlierRuns: earlier.map(({ run }) => run), over } } }
+}
+
+const FENCE_READ_TIMEOUT_MS = seconds(5)
+
+/**
+ * Adds the fence that a restore leaves behind if it ends early. kdr asks the brokers, also after Ctrl-C: the last survey
+ * may be older than the last change of the fence. If they do not answer, that survey counts.
+ */
+export const reportRemainingFence = async (
+  { deps, changed, surveyMemory }: RunContext,
+  end: JudgedRun,
+): Promise<JudgedRun> => {
+  if (deps.scenario.restoresData !== true || !changed) return end
+  const live = await deps.ports.backup.acls(deps.ports.clock.deadline(FENCE_READ_TIMEOUT_MS)).catch(() => null)
+  const surveyed = surveyMemory.last && valueOr(surveyMemory.last.rights, null)
+  const acls = live?.known ? live.value : [...(surveyed ? valueOr(surveyed.acls, []) : [])].map(parseAclKey)
+  const names = listFenceMarkerNames(acls)
+  if (names.topics.length + names.groups.length === 0) return end
+
+  const fence: FollowUp = {
+    kind: 'lift-fence',
+    text: 'finish this restore to lift its fence. Until then, DENY ACLs refuse clients, and some producers drop refused records',
+    command: null,
+    ...names,
+  }
+  return { ...end, verdict: { ...end.verdict, followUps: [fence, ...(end.verdict.followUps ?? [])] } }
 }

@@ -7,7 +7,7 @@ import { omitUndefined } from '../collections.ts'
 import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { ProgressUpdate } from '../ports/world.ts'
-import { formatDuration, type Millis, seconds } from '../units.ts'
+import { formatDuration, formatInstant, type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { TransientEntry } from './events.ts'
 import { encodeJournalValue } from './journal-values.ts'
@@ -233,7 +233,8 @@ export const settleStep = async (
   })
   context.findings.set(key, findings)
   const opened = step.opens?.(target)
-  if (opened !== undefined) context.opened.push(opened)
+  const at = formatInstant(clock.now())
+  if (opened !== undefined) context.opened.push({ ...opened, at })
   publishDecision(context, step, key, target)
   context.skipped.delete(key)
   const seconds = (clock.monotonic() - since) / 1000
@@ -245,7 +246,7 @@ export const settleStep = async (
     effect: step.effect,
     // Only what a resume reads is stored: the targets of acts, and decisions.
     target: isWriteStep(step) || step.onDecided !== undefined ? encodeJournalValue(target) : null,
-    detail: result.detail,
+    detail: opened === undefined ? result.detail : `open since ${at.slice(11, 19)} UTC: ${result.detail}`,
     seconds,
     proves: step.proves ?? null,
     ...findings,

@@ -57,7 +57,7 @@ const listDenials = (input: FenceInput): readonly AclBinding[] => {
   const live = omitFenceAcls(input.live)
   const [lookUpLive, lookUpAll] = [indexAcls(live), indexAcls([...live, ...input.restored])]
   const deniable = new Set(input.deniable)
-  const brokers = listPrincipals(lookUpLive('CLUSTER', 'kafka-cluster'), 'ALLOW', ['CLUSTER_ACTION'])
+  const brokers = listPrincipals(lookUpAll('CLUSTER', 'kafka-cluster'), 'ALLOW', ['CLUSTER_ACTION'])
   const allTopics = unique([...input.topics, ...input.knownTopics, ...INTERNAL_NAMES])
   const sharedPrefixes = new Set(allTopics.flatMap((topic) => listPrefixes(topic.slice(0, -1))))
   const choosePrincipals = (type: string, name: string): readonly string[] => {
@@ -117,6 +117,29 @@ export const planVisibleFence = (acls: readonly AclBinding[], topics: readonly s
     added: added.filter((acl) => !existing.has(toAclKey(acl))).flatMap((acl) => [toFenceMarker(acl), acl]),
   }
 }
+
+/** The changes after which clients may read these fenced topics, and still cannot write to them. */
+export const planReadableFence = (acls: readonly AclBinding[], topics: readonly string[]) => {
+  const fence = listAclsToLift(acls, { topics, groups: [] }).filter((acl) => !isFenceMarker(acl) && !isFenceProbe(acl))
+  const existing = new Set(acls.map(toAclKey))
+  const removed = fence.filter(({ operation }) => operation === 'ALL' || operation === 'READ')
+  const added = removed.map((acl) => ({ ...acl, operation: 'WRITE' })).filter((acl) => !existing.has(toAclKey(acl)))
+  return { removed, added: added.flatMap((acl) => [toFenceMarker(acl), acl]) }
+}
+
+/** The authorizers in which a DENY beats every grant. Others, such as Keycloak's, may allow a client without asking ACLs. */
+const DENYING_AUTHORIZERS = [
+  'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
+  'kafka.security.authorizer.AclAuthorizer',
+  'kafka.security.auth.SimpleAclAuthorizer',
+  'io.confluent.kafka.security.authorizer.ConfluentServerAuthorizer',
+]
+
+/** Why the DENYs of a fence may have no effect under this authorizer; null: they have one, or its class is hidden. */
+export const doubtAuthorizer = (className: string | null | undefined): string | null =>
+  !className || DENYING_AUTHORIZERS.includes(className.trim())
+    ? null
+    : `the authorizer ${className} may ignore DENY ACLs`
 
 /** Grows with every write. null: a partition does not answer. A missing topic has 0. */
 export const sumEndOffsets = (topic: TopicContents | undefined): bigint | null =>

@@ -1,5 +1,6 @@
 // How the ACLs of a restore's fence are told from those of the user. Each DENY of the fence has a marker: the same ACL
 // for a principal that cannot log in. So any later run or backup knows the fence without a journal.
+import { unique } from '../collections.ts'
 import { type AclBinding, toAclKey } from './contents.ts'
 
 /** Not of the type `User`: Strimzi's User Operator removes the ACLs of users that it does not know. */
@@ -23,4 +24,14 @@ export const selectFenceAcls = (acls: readonly AclBinding[]): readonly AclBindin
 export const omitFenceAcls = (acls: readonly AclBinding[]): readonly AclBinding[] => {
   const fence = new Set(selectFenceAcls(acls))
   return acls.filter((acl) => !fence.has(acl))
+}
+
+/** The topics and groups for which these ACLs have a marker of a fence. */
+export const listFenceMarkerNames = (acls: readonly AclBinding[]) => {
+  const markers = acls.filter((acl) => isFenceMarker(acl) && !isFenceProbe(acl))
+  const listNames = (type: string) =>
+    unique(
+      markers.flatMap(({ resourceType, resourceName }) => (resourceType === type ? [resourceName] : [])),
+    ).toSorted()
+  return { topics: listNames('TOPIC'), groups: listNames('GROUP') }
 }

@@ -1,7 +1,7 @@
 // The verdict of a run as data. Steps report facts, the engine judges them once and journals the result, and every view
 // only displays it.
 
-import { joinTruncated } from '../collections.ts'
+import { compact, joinTruncated } from '../collections.ts'
 import type { Loss } from './loss.ts'
 
 /** Something that a recovery did not bring back. */
@@ -40,9 +40,23 @@ export interface Opening extends OpenedNames {
 }
 
 /** Something that a person has to do after the run. */
-export interface FollowUp {
+export interface FollowUp extends Partial<OpenedNames> {
+  /** Without the topics and groups that it is about. */
   readonly text: string
   readonly command: string | null
+  /** Set for the items of the list of what the clients of a restore need. */
+  readonly kind?:
+    | 'stop-connect'
+    | 'stop-clients'
+    | 'empty-streams-state'
+    | 'restart-clients'
+    | 'start-connect'
+    | 'start-consumers'
+    | 'check-dropped-records'
+    | 'lift-fence'
+  readonly when?: 'before-opening' | 'after-opening'
+  /** When clients were refused, in RFC 3339. `until` is null if they still are. */
+  readonly period?: { readonly from: string; readonly until: string | null }
 }
 
 /** What one step adds to the verdict. */
@@ -104,3 +118,14 @@ export const describeOpenedNames = ({ topics, groups }: OpenedNames, limit: numb
     .filter(([, names]) => names.length > 0)
     .map(([kind, names]) => `${kind}${names.length === 1 ? '' : 's'} ${joinTruncated(names, limit)}`)
     .join('; ')
+
+/** A screen has room for this many topics, and as many groups. The report and JSON have all. */
+const MAX_FOLLOW_UP_NAMES = 100
+
+export const formatFollowUp = (
+  { text, command, topics = [], groups = [] }: FollowUp,
+  limit = MAX_FOLLOW_UP_NAMES,
+): string => {
+  const names = describeOpenedNames({ topics, groups }, limit)
+  return compact([names === '' ? text : `${text} (${names})`, command]).join(': ')
+}

@@ -4,7 +4,7 @@ import type { KdrError } from '../errors.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { LossFinding } from '../model/loss.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
-import type { OpenedNames } from '../model/verdict.ts'
+import type { Opening } from '../model/verdict.ts'
 import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
@@ -90,10 +90,10 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
   /** The run's folder, from which these paths lead. Omitted in a dry run. */
   readonly folder?: string
-  /** Whether this run has seen the step with this key done, also before a resume. Omitted in a dry run. */
-  readonly hasSettled?: (key: string) => boolean
-  /** What this run has opened to clients, also before a resume. Omitted in a dry run. */
-  readonly listOpened?: () => readonly OpenedNames[]
+  /** Whether this run has done the step with this key, also before a resume. A dry run counts what it has rehearsed. */
+  readonly hasSettled: (key: string) => boolean
+  /** What this run has opened to clients, in the same way. */
+  readonly listOpened: () => readonly Opening[]
   /** Omitted in a dry run. */
   readonly incident?: IncidentLog | undefined
   /** Long work may call it at any rate. */

@@ -9,7 +9,7 @@ import { getGuardName } from '../model/guards.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
-import { isIncomplete } from '../model/verdict.ts'
+import { formatFollowUp, isIncomplete } from '../model/verdict.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../units.ts'
 import {
   capitalizeSentence,
@@ -136,6 +136,7 @@ const listActionItems = (
   return {
     immediate: compact([
       next,
+      ...(draft.verdict?.followUps ?? []).map((each) => capitalizeSentence(formatFollowUp(each, Infinity))),
       draft.cause.text !== null && `Find out why this happened: ${draft.cause.text}`,
       earlier !== null && `Repair what was wrong before the run: ${earlier}`,
       ...listSkippedSteps(lines).map((name) => `Do what was skipped: ${name}`),

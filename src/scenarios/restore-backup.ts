@@ -5,20 +5,28 @@ import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
-import { phase, type Runbook, type Step } from '../engine/step.ts'
-import { RestoreSequence } from '../steps/batches/sequence.ts'
+import { phase, type Runbook } from '../engine/step.ts'
+import type { ReadWorld } from '../ports/world.ts'
 import { restoreClientSettings } from '../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
-import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
+import { commitGroupOffsets } from '../steps/restore/consumer-groups.ts'
+import { cacheChainOpener, restoresData, trackRestoreTopics } from '../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../steps/restore/declared-users.ts'
+import { liftLeftoverFence } from '../steps/restore/fence.ts'
+import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
+import { openTopics } from '../steps/restore/opening.ts'
+import { decideRestoreOrder } from '../steps/restore/order.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
+import { listPlannedTopics } from '../steps/restore/plan-views.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../steps/restore/schemas.ts'
+import { forEachFirstStage, planStages } from '../steps/restore/stages.ts'
+import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore/topics-without-records.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
-import { reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
+import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
 
 export const RESTORE_RUNBOOK_ID = 'restore-backup'
@@ -53,12 +61,15 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
         ...omitUndefined({ sharing }),
       }
       const clients = findRunningClients(from)
-      const withoutClients = refuseRunningClients(from, clients)
-      const withoutOtherLoads = stopEarlierLoadsFirst(sharing)
-      const exclusively = (step: Step) => withoutClients(withoutOtherLoads(step))
+      const protection = { guards: [refuseRunningClients(from, clients)], precaution: stopEarlierLoadsFirst(sharing) }
+      const guarded = { ...from, protection }
       topics = () => tracker.topics(from.plan.valueOrNull())
-      const batches = new RestoreSequence({ restore: from, clients, live: null, guard: exclusively })
-      const { main } = batches
+      const order = decideRestoreOrder(from, null)
+      const stages = planStages(guarded, { order, clients })
+      const { main } = stages
+      // The main stage is verified with the whole restore.
+      const nextOfAll = (world: ReadWorld) =>
+        stages.next(world, { to: 'verified', topics: restoresData(from) ? listPlannedTopics(from) : [] })
       return [
         phase(
           'look',
@@ -68,25 +79,48 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           from.plan.step,
           checkRestorePermissions(from),
           clients.step,
-          batches.order.step,
-          ...(sharing?.loaders === undefined ? [] : [withoutClients(startLoaderPods(main.restore, sharing.loaders))]),
+          order.step,
+          ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)]),
         ),
         phase(
           'metadata',
           'Topics, ACLs and quotas',
-          ...[
-            unmanageTopics(from),
-            deleteReplacedTopics(from),
-            createRestoredTopics(from),
-            batches.enterLoadMode(),
-            createTopicsWithoutRecords(from),
-            restoreAcls(from),
-            restoreQuotas(from),
-            restoreClientSettings(from),
-          ].map(exclusively),
+          unmanageTopics(guarded),
+          deleteReplacedTopics(guarded),
+          createRestoredTopics(guarded),
+          enterLoadMode(main),
+          createTopicsWithoutRecords(guarded),
+          restoreAcls(guarded),
+          restoreQuotas(guarded),
+          restoreClientSettings(guarded),
         ),
-        phase('data', 'Records', batches.restoreFirstTopics(), ...main.load.map(exclusively), main.compare),
-        phase('finish', 'Settings and consumer groups', ...main.finish, ...manageTopics(from)),
+        phase(
+          'data',
+          'Records',
+          forEachFirstStage(stages, (stage) => [
+            enterLoadMode(stage),
+            preserveOffsets(stage),
+            loadRecords(stage),
+            compareRestoredRecords(stage),
+            restoreTopicConfigs(stage),
+            stage.groups.step,
+            commitGroupOffsets(stage.groups, stage),
+            stage.verified.step,
+            liftLeftoverFence('first-lift-fence', (world) => stages.next(world).usable),
+            openTopics(stage, stages.next),
+          ]),
+          preserveOffsets(main),
+          loadRecords(main),
+          compareRestoredRecords(main),
+        ),
+        phase(
+          'finish',
+          'Settings and consumer groups',
+          restoreTopicConfigs(main),
+          main.groups.step,
+          commitGroupOffsets(main.groups),
+          ...manageTopics(from),
+        ),
         phase(
           'verify',
           'Verify',
@@ -94,8 +128,9 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           waitForOperators(from),
           verifyRestoredTopics(from),
           ...(options.ignoresSchemas ? [] : [...restoreSchemas(from), checkSchemasOfRestore(from)]),
-          ...batches.openAll(),
-          reportRestore(from, batches.groups),
+          liftLeftoverFence('lift-fence', (world) => nextOfAll(world).usable),
+          openTopics(main, nextOfAll),
+          reportRestore(from, stages.groups),
         ),
       ]
     },

@@ -109,6 +109,8 @@ export type ScenarioFlag =
   | 'toTime'
   | 'retainedOnly'
   | 'restoreRetention'
+  | 'noFence'
+  | 'connectStopped'
   | 'group'
 
 /** What the steps read apart from the cluster. */

@@ -4,19 +4,34 @@ import type { ChildProcess } from 'node:child_process'
 import { expect, it, onTestFinished } from 'vitest'
 import { expectExit, flattenOutput } from '../real/kdr-run.ts'
 import { KILL_PRELOAD } from '../real/kill-and-resume.ts'
-import { AUTHORIZER, startLosableNode } from '../real/live-clients/losable-node.ts'
+import { AUTHORIZER, type LosableNode, startLosableNode } from '../real/live-clients/losable-node.ts'
 import { APPLICATION_ACLS, beginOutage, RECOVER, RESUME } from '../real/live-clients/outage.ts'
+
+/** Recovers the cluster. kdr stands still after `step`, until every producer has written a record. */
+const recoverAfterProducers = async (
+  node: LosableNode,
+  outage: Awaited<ReturnType<typeof beginOutage>>,
+  step: string,
+) => {
+  const env = { KDR_KILL_TYPE: 'step.settled', KDR_KILL_STEP: step, KDR_KILL_SIGNAL: 'SIGSTOP' }
+  let kdr: ChildProcess | undefined
+  const recovery = node.kdr(RECOVER, { env, preload: KILL_PRELOAD, started: (child) => (kdr = child) })
+  onTestFinished(() => void kdr?.kill('SIGKILL'))
+  await outage.waitForProducers()
+  const waking = setInterval(() => kdr?.kill('SIGCONT'), 200)
+  return recovery.finally(() => clearInterval(waking))
+}
 
 it.each([true, false])('takes one resume without ACLs; automatic topic creation: %s', async (createsTopics) => {
   const node = await startLosableNode([`auto.create.topics.enable=${createsTopics}`])
   const outage = await beginOutage(node, [])
-  // Without automatic creation, kdr may load the topics before the clients find them.
-  const stopped = expectExit(await node.kdr(RECOVER), createsTopics ? 6 : [0, 6])
-  const [, held] = /all topics are restored except (.*?) Stop the producers/.exec(flattenOutput(stopped)) ?? []
-  if (createsTopics) expect(held).toContain('java-ledger')
+  const result = await recoverAfterProducers(node, outage, createsTopics ? 'apply-deployment' : 'create-topics')
+  const [, held] =
+    /all topics are restored except (.*?) Stop the producers/.exec(flattenOutput(expectExit(result, 6))) ?? []
+  expect(held).toContain('java-ledger')
   await outage.apps.stop()
   // 20: a consumer came early, and reads some records twice.
-  if (stopped.code === 6) expectExit(await node.kdr(RESUME), [0, 20])
+  expectExit(await node.kdr(RESUME), [0, 20])
   await outage.expectRestored()
   await outage.restartClients()
   await outage.waitForClients()
@@ -26,14 +41,8 @@ it('takes one command if the clients write before the ACLs are back', async () =
   // The clients create their topics with other partitions than the backup has.
   const node = await startLosableNode([AUTHORIZER, 'allow.everyone.if.no.acl.found=true'])
   const outage = await beginOutage(node, APPLICATION_ACLS)
-  // kdr stands still once the broker is up, so that every producer comes before the fence.
-  const env = { KDR_KILL_TYPE: 'step.settled', KDR_KILL_STEP: 'apply-deployment', KDR_KILL_SIGNAL: 'SIGSTOP' }
-  let kdr: ChildProcess | undefined
-  const recovery = node.kdr(RECOVER, { env, preload: KILL_PRELOAD, started: (child) => (kdr = child) })
-  onTestFinished(() => void kdr?.kill('SIGKILL'))
-  await outage.waitForProducers()
-  const waking = setInterval(() => kdr?.kill('SIGCONT'), 200)
-  const result = await recovery.finally(() => clearInterval(waking))
+  // Every producer comes before the fence.
+  const result = await recoverAfterProducers(node, outage, 'apply-deployment')
   expect(flattenOutput(expectExit(result, [0, 20]))).toContain('Delete the topics and create them again')
   await outage.waitForProducers()
   await outage.restartClients()

@@ -52,7 +52,7 @@ describe('a producer without a fence', () => {
     await loss.write('people')
     const second = await loss.run({ resume: first.run })
     expect(second, second.why).toMatchObject({ exit: 'ok', opened: ['empty,people', 'billing,orders'] })
-    expect(second.verdict.followUps?.[0]?.text).toContain('such as those of topic orders')
+    expect(second.verdict.followUps?.[0]).toMatchObject({ kind: 'restart-clients', topics: ['orders'] })
     expect(loss.acknowledged).toHaveLength(3)
     await loss.expectAllRecords()
     expect(await loss.readOffsets()).toEqual([55n, 56n, 57n])

@@ -2,7 +2,7 @@
 import { expect } from 'vitest'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
-import type { Approver, RunResult } from '../../src/engine/interaction.ts'
+import type { Approver, RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { listOpenings } from '../../src/engine/run-state.ts'
 import { executeRun } from '../../src/engine/runner.ts'
@@ -30,6 +30,7 @@ interface LiveRun {
   readonly takeOver?: string
   /** Replaces the run folders of the simulation. */
   readonly store?: RunStore
+  readonly interrupt?: RunDeps<unknown>['interrupt']
 }
 
 export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => {
@@ -65,6 +66,7 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
       resume,
       takeOver = resume,
       store,
+      interrupt,
     }: LiveRun = {}) => {
       const rebuild = {
         applications: [],
@@ -73,6 +75,7 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
       const { deps, events } = composeRebuild({ ...lost, simulation: loss.simulation }, rebuild, {
         approver,
         store: store ?? loss.simulation.store,
+        ...(interrupt && { interrupt }),
         takeOver: takeOver ?? null,
         pace: { poll: 2000, heartbeat: 15_000 },
       })

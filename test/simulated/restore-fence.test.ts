@@ -57,7 +57,7 @@ const runFence = async (cluster: Simulation, { lifts, archives = [], whileFenced
       },
       summary: String,
     })
-    return [...fence.steps, describeOrders, ...(lifts ? [fence.lift('open', 'Open', () => lifts)] : [])]
+    return [...fence.steps, describeOrders, ...(lifts ? [fence.lift('open', () => lifts)] : [])]
   }
   await executeRun({ ...deps, scenario: { ...deps.scenario, steps }, takeOver: resumes ?? null }, resumes)
   return states.at(-1)

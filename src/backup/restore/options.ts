@@ -44,6 +44,10 @@ export interface RestoreOptions {
   readonly retainedOnly?: true | undefined
   /** A rebuilt cluster gets the retention of its topics without a question, although restored records then expire. */
   readonly restoreRetention?: true
+  /** A rebuilt cluster gets no fence: its clients are not kept out by ACLs. Missing: kdr raises one where it can. */
+  readonly fence?: false
+  /** The operator confirms that the Kafka Connect workers outside the platform are stopped. */
+  readonly connectStopped?: true
   /** Reads every byte of the chain before the first change, even if it is verified. */
   readonly verifyFirst?: true
   /** Loads the topic of the Schema Registry like any other, and neither adds nor checks schemas. For drills. */

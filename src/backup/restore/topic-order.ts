@@ -1,7 +1,6 @@
-// The order in which a restore loads topics, and when topics and groups open to their clients. Pure.
+// The order in which a restore loads topics, and which of them belong together. Pure.
 
 import { groupBy, pushToGroup, unique } from '../../collections.ts'
-import type { OpenedNames } from '../../model/verdict.ts'
 import { isStreamsTopic } from './point-in-time.ts'
 
 export interface GroupTopics {
@@ -10,7 +9,7 @@ export interface GroupTopics {
 }
 
 export interface TopicOrder {
-  /** The batches that come before all other topics. */
+  /** The stages that come before all other topics. */
   readonly first: readonly (readonly string[])[]
   /** Topics that open together. No topic is in two of these lists. */
   readonly tied: readonly (readonly string[])[]
@@ -70,29 +69,15 @@ export const orderTopics = (input: OrderInput): TopicOrder => {
     tied,
   )
   const head = new Set([...topics.filter((topic) => topic === schemasTopic), ...first])
-  const batches = [[...head], ofGroups.filter((topic) => !head.has(topic))]
-  return { first: batches.filter(({ length }) => length > 0), tied, groups }
+  const stages = [[...head], ofGroups.filter((topic) => !head.has(topic))]
+  return { first: stages.filter(({ length }) => length > 0), tied, groups }
 }
 
-/** What clients may use once these topics are verified. `waiting`: the groups that lack their offsets. */
-export const selectOpenNames = (
-  { tied, groups }: TopicOrder,
-  verified: readonly string[],
-  waiting: readonly string[],
-): OpenedNames => {
-  const open = new Set(verified)
-  for (const topic of tied.filter((list) => !list.every((each) => open.has(each))).flat()) open.delete(topic)
-  const ready = groups.filter(
-    ({ group, topics }) => !waiting.includes(group) && topics.every((topic) => open.has(topic)),
-  )
-  return { topics: [...open], groups: ready.map(({ group }) => group) }
-}
-
-/** For each group with topics in several batches: those of the last one. */
+/** For each group with topics in several stages: those of the last one. */
 export const listDelayedGroups = ({ first, groups }: TopicOrder): readonly GroupTopics[] => {
-  const positions = new Map(first.flatMap((batch, at) => batch.map((topic) => [topic, at])))
+  const positions = new Map(first.flatMap((stage, at) => stage.map((topic) => [topic, at])))
   return groups.flatMap(({ group, topics }) => {
-    const byBatch = groupBy(topics, (topic) => positions.get(topic) ?? first.length)
-    return byBatch.size < 2 ? [] : [{ group, topics: byBatch.get(Math.max(...byBatch.keys())) ?? [] }]
+    const byStage = groupBy(topics, (topic) => positions.get(topic) ?? first.length)
+    return byStage.size < 2 ? [] : [{ group, topics: byStage.get(Math.max(...byStage.keys())) ?? [] }]
   })
 }

@@ -6,6 +6,7 @@ import type { RunEvent } from '../../engine/events.ts'
 import { isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
+import { formatFollowUp } from '../../model/verdict.ts'
 import { isOvertakenMark } from '../../report/journal-summary.ts'
 import {
   formatDurationSeconds,
@@ -171,14 +172,25 @@ export class Checklist {
     return [...this.#formatItem(`${style.busy} ${style.bold(this.titleOf(key))}`), ...this.formatPreview(event)]
   }
 
-  #formatResult({ key, detail, seconds }: RunEventOfType<'step.settled'>): readonly string[] {
+  #formatResult({ key, detail, seconds, followUps = [] }: RunEventOfType<'step.settled'>): readonly string[] {
     const { style, verbose } = this.#options
     const result = `${this.titleOf(key)}: ${detail}`
     const isNews = isOwnStepKey(key) || (!this.#routine.has(key) && result !== this.#lastResult)
     if (!isNews && !verbose && !this.#announced.has(key)) return []
     this.#lastResult = result
     const time = verbose || seconds >= MIN_SHOWN_SECONDS ? ` ${style.dim(`(${formatDurationSeconds(seconds)})`)}` : ''
-    return this.#formatEntry(style.green(style.ok), key, `${detail}${time}`)
+    // What clients need cannot wait for the ending of the run.
+    const needs = followUps.flatMap((each) =>
+      each.when === undefined
+        ? []
+        : wrapText(
+            `${style.bullet} ${each.when === 'before-opening' ? 'now' : 'after the opening'}: ${formatFollowUp(each)}`,
+            this.#options.columns(),
+            '      ',
+            '        ',
+          ),
+    )
+    return [...this.#formatEntry(style.green(style.ok), key, `${detail}${time}`), ...needs]
   }
 
   /** Its hint comes with the question that follows, or with the ending. */

@@ -1,4 +1,5 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
+
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { readAdvice, readLoss, readRunEnd } from '../../engine/old-journals.ts'
@@ -8,7 +9,7 @@ import { toAdvice } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import { kdr, spellCommands } from '../../model/kdr-command.ts'
 import { formatLostRecords, isLossFound } from '../../model/loss.ts'
-import { isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
+import { formatFollowUp, isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
   describePageDelivery,
@@ -261,7 +262,7 @@ export const formatRunVerdict = (
     isMeasured && formatTimeResult(finished, started),
     isMeasured && `Loss: ${describeLoss(finished, started)}`,
     isMeasured && formatEarlierRuns(finished),
-    ...followUps.map(({ text, command }) => `To do: ${compact([text, command]).join(': ')}`),
+    ...followUps.map((each) => `To do: ${formatFollowUp(each)}`),
   ])
 }
 

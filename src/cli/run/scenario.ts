@@ -48,7 +48,8 @@ export const validateScenarioFlags = (scenario: Scenario | null, given: Scenario
   const own = scenario === null ? [] : listScenarioFlags(scenario)
   const hint =
     scenario === null ? 'name the scenario, or leave out the flag' : `flags of ${id}: ${own.join(', ') || 'none'}`
-  for (const flag of Object.keys(given).map(toFlagName)) {
+  // Commander reports `--no-fence` as `fence: false`.
+  for (const flag of Object.entries(given).map(([name, value]) => toFlagName(value === false ? `no-${name}` : name))) {
     const owners = ALL_SCENARIOS.filter((other) => listScenarioFlags(other).includes(flag)).map((other) => other.id)
     if (owners.length > 0 && !own.includes(flag)) throw usageError(`${flag} applies to ${owners.join(', ')} only`, hint)
   }

@@ -64,11 +64,12 @@ const findStoreCluster = (invocation: Invocation, config: LoadedConfig): string 
   return name !== null && config.settings.clusters?.[name] !== undefined ? name : null
 }
 
-/** `restore.first` of the cluster, else that of the top level. */
-export const readFirstTopics = (invocation: Invocation): readonly string[] => {
+/** Each key of `restore` as the cluster has it, else as the top level has it. */
+export const readRestoreSettings = (invocation: Invocation) => {
   const config = loadConfig(buildConfigRequest(invocation))
   const { clusters, restore } = config.settings
-  return clusters?.[findStoreCluster(invocation, config) ?? '']?.restore?.first ?? restore?.first ?? []
+  const own = clusters?.[findStoreCluster(invocation, config) ?? '']?.restore
+  return { first: own?.first ?? restore?.first ?? [], fence: own?.fence ?? restore?.fence ?? true }
 }
 
 /** The text contains a folder, or names a file in the current folder, as `aws s3 cp … ./` leaves one. */

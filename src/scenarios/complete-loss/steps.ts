@@ -3,12 +3,10 @@
 
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart, type Step } from '../../engine/step.ts'
+import { stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import type { Survey } from '../../model/survey.ts'
-import { keepFirstTarget } from '../../steps/batches/batch.ts'
-import { fenceUnrestoredTopics } from '../../steps/batches/order.ts'
-import { RestoreSequence } from '../../steps/batches/sequence.ts'
 import {
   type ApplicationProblems,
   checkApplicationHealth,
@@ -35,7 +33,7 @@ import {
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
-import { checkStillStopped, requireStillStopped } from '../../steps/rebuild/still-stopped.ts'
+import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
 import {
   listUnrestoredSettings,
   listUnrestoredUsers,
@@ -43,19 +41,36 @@ import {
   restoreScramUsers,
 } from '../../steps/rebuild/users-and-configs.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
+import { showClientNeeds } from '../../steps/restore/client-needs.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
-import { repairGroupOffsets } from '../../steps/restore/consumer-groups.ts'
+import { confirmConnectStopped } from '../../steps/restore/connect.ts'
+import { commitGroupOffsets, repairGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
 import { manageKeptTopics, manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
+import { deleteReturnedFiller, loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
+import {
+  explainClosedSchemas,
+  letConnectRead,
+  liftFence,
+  liftLastFence,
+  openTopics,
+  requireGroupsOpen,
+  requireTopicsOpen,
+  resetEarlyGroups,
+} from '../../steps/restore/opening.ts'
+import { decideRestoreOrder, fenceUnrestoredTopics } from '../../steps/restore/order.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
+import { replaceWrittenTopics, saveWrittenTopics } from '../../steps/restore/replace-written.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
-import { expireOldRecords } from '../../steps/restore/topic-configs.ts'
+import type { WatchedStage } from '../../steps/restore/stage.ts'
+import { forEachFirstStage, planWatchedStages } from '../../steps/restore/stages.ts'
+import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
-import { reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import { stopEarlierLoadsFirst } from '../../steps/shards/coordinator.ts'
 import { parseInstant } from '../../units.ts'
 import { buildInspectionPhase } from '../phases.ts'
@@ -136,12 +151,41 @@ export const buildCompleteLossSteps = ({
       openStore,
       lostAt: () => (lost.value().how === 'built' ? null : parseInstant(lost.value().before)),
     }
-    const startRegistry = (when = {}) => startApplications('schema-registry', applications, health, when)
-    const afterEarlierLoads = stopEarlierLoadsFirst(sharing)
-    const guard = (step: Step) => requireStillStopped(afterEarlierLoads(step))
-    const afterSchemas = () => [startRegistry({ isEarly: true })]
-    const batches = new RestoreSequence({ restore: from, clients, live, guard, afterSchemas })
-    const { main, result } = batches
+    const protection = { guards: [stillStoppedGuard((now) => now)], precaution: stopEarlierLoadsFirst(sharing) }
+    const guarded = { ...from, protection }
+    const topicOrder = decideRestoreOrder(from, live)
+    const stages = planWatchedStages(guarded, { order: topicOrder, clients }, live)
+    const { main, result } = stages
+
+    const loadAndOpen = (stage: WatchedStage): readonly Step[] => [
+      preserveOffsets(stage),
+      loadRecords(stage),
+      stage.written.step,
+      deleteReturnedFiller(stage),
+      compareRestoredRecords(stage),
+      restoreTopicConfigs(stage),
+      stage.groups.step,
+      commitGroupOffsets(stage.groups, stage),
+      stage.verified.step,
+      liftFence(stage, stages, live),
+      openTopics(stage, stages.next),
+    ]
+    const restoreWrittenTopics = (stage: WatchedStage): RunbookPart =>
+      stages.forEachAttempt(stage, (attempt) => ({
+        choose: [attempt.silent.step],
+        recreate: [
+          saveWrittenTopics(attempt),
+          attempt.replacement.step,
+          unmanageTopics(attempt.combined, { closes: 'itself' }),
+          replaceWrittenTopics(attempt),
+          attempt.recreated.step,
+        ],
+        load: loadAndOpen(attempt.stage),
+      }))
+    const startRegistryEarly = startApplications('schema-registry', applications, health, {
+      early: { id: 'first-start-registry', findObstacle: (world) => explainClosedSchemas(stages, world) },
+    })
+
     const problems: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
     const proof = {
@@ -185,24 +229,33 @@ export const buildCompleteLossSteps = ({
         'data',
         'Restore the data from the backup',
         clients.step,
-        batches.order.step,
+        topicOrder.step,
+        showClientNeeds('before-load', stages, live),
         unmanageTopics(from),
-        guard(deleteReplacedTopics(from)),
-        keepFirstTarget(createRestoredTopics(from, { allowsMismatch: true })),
-        batches.enterLoadMode(),
-        batches.restoreFirstTopics(),
-        ...main.load.map(guard),
-        main.compare,
-        ...main.finish,
-        main.verified.step,
-        ...batches.open(),
-        ...batches.restoreWrittenTopics(),
-        ...batches.finishWithClients(live),
+        deleteReplacedTopics(guarded),
+        createRestoredTopics(from, { allowsMismatch: true }),
+        // This also marks the topics that clients have created, so that no scheduled backup takes them for complete.
+        enterLoadMode({ ...main.planned, protection: undefined }),
+        forEachFirstStage(stages, (stage) => [
+          enterLoadMode(stage.planned),
+          ...loadAndOpen(stage),
+          restoreWrittenTopics(stage),
+          ...(stage === stages.first[0] ? [startRegistryEarly] : []),
+        ]),
+        ...loadAndOpen(main),
+        confirmConnectStopped(stages),
+        letConnectRead(stages, live),
+        restoreWrittenTopics(main),
+        resetEarlyGroups(stages),
+        liftLastFence(stages, live),
+        openTopics({ idPrefix: 'last-' }, stages.next),
+        showClientNeeds('after-load', stages, live),
+        requireTopicsOpen(stages, live),
         ...manageTopics(result, { isRebuilt: true }),
         noteDeferredTopics(from),
         waitForOperators(result),
         verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
-        reportRestore(result, batches.groups, (saved, now) => [
+        reportRestore(result, stages.groups, (saved, now) => [
           ...listUnrestoredUsers(saved, now),
           ...listUnrestoredSettings(saved, now),
         ]),
@@ -214,7 +267,7 @@ export const buildCompleteLossSteps = ({
         'Start the services again',
         repairGroupOffsets(),
         ...restoreSchemas(from),
-        startRegistry(),
+        startApplications('schema-registry', applications, health),
         probeSchemaRegistry(null, () => (hasRegistry() ? null : 'there is no Schema Registry')),
         checkSchemasOfRestore(from, hasRegistry),
         startApplications('connect', applications, health),
@@ -228,7 +281,8 @@ export const buildCompleteLossSteps = ({
         verifyRecovery(proof),
         checkStability({ ...proof, interval: stability }),
         checkApplicationHealth((now) => listExpectedApplications(applications.value(), now), health, problems),
-        batches.requireGroupsOpen(),
+        showClientNeeds('at-end', stages, live),
+        requireGroupsOpen(stages),
         requireApplicationsBack(applications, problems),
       ),
     ]

@@ -48,19 +48,14 @@ export const buildTopicSteps = ({
     const trial = tryTarget({ options, open, chosen })
     const from = { options, open, chosen, plan: planTopicRestore(incident, { options, open }, trial) }
     const clients = findRunningClients(from)
-    const withoutClients = refuseRunningClients(from, clients)
+    const guarded = { ...from, protection: { guards: [refuseRunningClients(from, clients)] } }
     const groups = translateGroupOffsets(from, clients)
     return [
       buildInspectionPhase(
         incident.step,
         saveLiveTopic(incident, openStore),
         records.step,
-        {
-          ...chosen.step,
-          title: 'Note which records the run restores',
-          why: 'A resumed run must find the same records in the store.',
-          preview: () => ({ sentence: 'write their digest to the journal', changes: [], commands: [] }),
-        },
+        chosen.step,
         trial.step,
         from.plan.step,
         checkRestorePermissions(from),
@@ -69,14 +64,12 @@ export const buildTopicSteps = ({
       phase(
         'data',
         'Restore the records',
-        ...[
-          unmanageTopics(from),
-          replaceLiveTopic(from, incident, records),
-          createRestoredTopics(from),
-          enterLoadMode(from),
-          preserveOffsets(from),
-          loadRecords(from),
-        ].map(withoutClients),
+        unmanageTopics(guarded),
+        replaceLiveTopic(guarded, incident, records),
+        createRestoredTopics(guarded),
+        enterLoadMode(guarded),
+        preserveOffsets(guarded),
+        loadRecords(guarded),
         compareRestoredRecords(from),
       ),
       phase(

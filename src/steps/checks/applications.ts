@@ -6,6 +6,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -76,9 +77,15 @@ const describeStoppedServices = ({ deployment }: Survey, problems: ApplicationPr
   return names.every((name) => problems.has(name)) ? '' : `; STILL DOWN: ${names.join(', ')}; ${advice}`
 }
 
+const adviseOnStoppedServices = ({ deployment }: Survey): readonly FollowUp[] => {
+  const { names = [], advice } = valueOr(deployment, null)?.stoppedServices ?? {}
+  const text = `start the services that are still down: ${names.join(', ')}; ${advice}`
+  return names.length === 0 ? [] : [{ text, command: null }]
+}
+
 /** The recovered data stays. The run ends as one that can be resumed once the named problems are repaired. */
 export const requireApplicationsBack = (found: ApplicationsDecision, problems: ApplicationProblems): Step =>
-  inspect<ApplicationNamesTarget & { readonly others?: string }>({
+  inspect<ApplicationNamesTarget & { readonly others?: string; readonly down: readonly FollowUp[] }>({
     id: 'demand-applications',
     title: 'Check that every application is back',
     why: 'This step lists each application that is not back, with the reason. The others do not wait for it.',
@@ -87,7 +94,8 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
       const now = await world.survey(['applications', 'deployment'])
       const others = describeStoppedServices(now, problems)
       const names = listExpectedApplications(found.value(), now).map(({ name }) => name)
-      if (problems.size === 0) return { target: { names, ...(others !== '' && { others }) } }
+      if (problems.size === 0)
+        return { target: { names, down: adviseOnStoppedServices(now), ...(others !== '' && { others }) } }
       const text = Array.from(problems, ([name, problem]) =>
         compact([name, problem, found.startErrors.get(name)]).join(': '),
       ).join('; ')
@@ -96,6 +104,7 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
         hint: 'repair the named problems, then resume this run: it checks again',
       }
     },
+    followUps: ({ down }) => down,
     preview: () => 'check that every application is back',
     summary: ({ names, others = '' }) =>
       `${names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back`}${others}`,

@@ -28,7 +28,7 @@ import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import { getAccessPart, type RestoreContext, requireReadableChain } from '../restore/context.ts'
+import { getAccessPart, protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
 import type { TargetTrial } from '../restore/trial.ts'
@@ -333,13 +333,11 @@ export const replaceLiveTopic = (
     why: 'Records keep their order only in an empty topic. kdr creates it at once, before a client can.',
     effect: 'delete',
     aspects: LIVE_TOPIC_ASPECTS,
-    guards: [
-      {
-        name: 'SAVED',
-        check: (now, target) =>
-          checkRecordsSaved(now, target) ?? checkOffsetsSaved(now, target.topic, records.value().saved),
-      },
-    ],
+    ...protectStep<ReplacedTopic>(restore, {
+      name: 'SAVED',
+      check: (now, target) =>
+        checkRecordsSaved(now, target) ?? checkOffsetsSaved(now, target.topic, records.value().saved),
+    }),
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: ({ topic }) => topic,
     resolve: async (world) => {

@@ -14,7 +14,7 @@ import { adviseToolPause } from '../../model/node.ts'
 import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
-import type { WriteWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
@@ -332,16 +332,23 @@ interface StartApplicationsTarget {
   readonly prerequisites: readonly string[]
 }
 
+interface EarlyStart {
+  /** The step's id, which must differ from that of the usual start. */
+  readonly id: string
+  /** Why these applications cannot start yet; null: they can. */
+  readonly findObstacle: (world: ReadWorld) => Promise<string | null>
+}
+
 /**
  * `mustRun`, for a move to another cluster: an application that has finished counts as stopped, because it may have
  * ended long before this run. Its dependencies are left alone, because one may be a mirror that must stay stopped.
- * `isEarly`: some topics are not restored yet, so no other user of Kafka may start as a dependency.
+ * `early`: some topics are not restored yet, so no other user of Kafka may start as a dependency.
  */
 export const startApplications = (
   role: ApplicationRole,
   found: Pick<ApplicationsDecision, 'value'> & Partial<ApplicationsDecision>,
   healthUrls: ApplicationHealthUrls,
-  { mustRun = false, isEarly = false } = {},
+  { mustRun = false, early }: { readonly mustRun?: boolean; readonly early?: EarlyStart } = {},
 ): Step => {
   const spec = ROLE_SPECS[role]
   const isStopped = (now: Survey, name: string): boolean => {
@@ -402,13 +409,16 @@ export const startApplications = (
     if (problem !== null) throw new Error(`${problem}, after ${formatDuration(READY_TIMEOUT_MS)}`)
   }
   return act<StartApplicationsTarget>({
-    ...pick(spec, ['id', 'title', 'why']),
+    id: early?.id ?? spec.id,
+    ...pick(spec, ['title', 'why']),
     effect: 'change',
     recheckOnResume: true,
     aspects: ['applications'],
     guards: [],
     budget: { expected: minutes(2), deadline: minutes(30) },
     resolve: async (world) => {
+      const obstacle = await early?.findObstacle(world)
+      if (obstacle) return { nothing: obstacle }
       const now = await world.survey()
       if (!now.applications.known) return { unknown: `the applications could not be read: ${now.applications.why}` }
       const applications = listStopped(now)
@@ -416,7 +426,7 @@ export const startApplications = (
       const clients = applications
         .flatMap(({ name }) => findSurveyedApplication(now, name)?.startsClients ?? [])
         .filter((client) => applications.every(({ name }) => name !== client))
-      if (isEarly && clients.length > 0)
+      if (early !== undefined && clients.length > 0)
         return { nothing: `it depends on ${joinTruncated(unique(clients))}, which must wait for all records` }
       const prerequisites = applications.flatMap(({ name }) => findSurveyedApplication(now, name)?.prerequisites ?? [])
       return { target: { applications, prerequisites: mustRun ? [] : unique(prerequisites) } }

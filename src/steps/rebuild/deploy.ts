@@ -27,7 +27,7 @@ interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'
   /** Lines in the format of diff, and then what kdr skips. */
   readonly diff: readonly string[]
   /** The journal of an older kdr lacks them. */
-  readonly followUps: readonly FollowUp[]
+  readonly followUps: readonly Pick<FollowUp, 'text' | 'command'>[]
 }
 
 /**

@@ -270,7 +270,7 @@ export const setOldDisksAside = (inputs: OldDiskInputs, areOld: () => boolean): 
     guards: [allStoppedGuard],
     budget: { expected: seconds(20), deadline: hours(1), settleTimeout: minutes(2) },
     resolve: async (world) =>
-      areOld() && world.hasSettled?.('apply-deployment') !== true
+      areOld() && !world.hasSettled('apply-deployment')
         ? resolveSetAside(world, inputs)
         : { nothing: 'no disk has old data' },
     preview: ({ nodes }) => ({

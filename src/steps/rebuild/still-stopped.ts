@@ -1,11 +1,8 @@
-// Checks during a rebuild that the stopped applications stay stopped: before each load, and after the last one.
-import { decide, isWriteStep, type Step } from '../../engine/step.ts'
-import { describeRestartedApplications, stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
+// Checks after the last load of a rebuild that the stopped applications have stayed stopped.
+import { decide, type Step } from '../../engine/step.ts'
+import { describeRestartedApplications } from '../../judgement/guards/still-stopped.ts'
 import { minutes, seconds } from '../../units.ts'
 import { retryWhileUnknown } from '../polling.ts'
-
-export const requireStillStopped = (step: Step): Step =>
-  isWriteStep(step) ? { ...step, guards: [...step.guards, stillStoppedGuard((now) => now)] } : step
 
 /** The records are verified by now, so this does not end the run. */
 export const checkStillStopped = (): Step =>

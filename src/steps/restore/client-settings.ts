@@ -1,6 +1,7 @@
 // What Kafka keeps for its clients beside offsets: the settings of groups (KIP-848), subscriptions to client metrics
 // (KIP-714), and delegation tokens. kdr sets the settings that the cluster lacks, and names what it cannot bring back.
 // Surveys do not have them: Kafka 4.0 shows the settings of a missing group only to a request that names it.
+
 import { type BackupMetadata, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { perform, type Step } from '../../engine/step.ts'
@@ -13,7 +14,7 @@ import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { indexTopicPlans, type RestoreContext, readChosenMetadata, restoresMetadata } from './context.ts'
+import { indexTopicPlans, protectStep, type RestoreContext, readChosenMetadata, restoresMetadata } from './context.ts'
 
 const READ_TIMEOUT_MS = minutes(1)
 /** Brokers learn of a change a moment after the controller has accepted it. */
@@ -92,7 +93,7 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
     title: 'Restore the settings of groups and client metrics',
     why: 'Since Kafka 4, the cluster decides where a share group begins to read, and when a consumer times out.',
     effect: 'change',
-    guards: [],
+    ...protectStep(restore),
     budget: { expected: seconds(10), deadline: minutes(15) },
     resolve: async (world) => {
       const wanted = selectClientSettings(restore, await readChosenMetadata(restore, world))

@@ -5,7 +5,7 @@ import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
-import { type Decision, decide, isWriteStep, type Step } from '../../engine/step.ts'
+import { type Decision, decide, type Guard } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import {
   type ClientScope,
@@ -129,16 +129,9 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
     summary: ({ summary }) => summary,
   })
 
-/**
- * Gives a step the guard against running clients. Every step up to the load needs it: any of them may be the first
- * change.
- */
-export const refuseRunningClients = (restore: RestoreContext, baseline: Decision<ClientBaseline>) => {
-  const guard = runningClientsGuard<unknown>((now) =>
-    buildScope(listUnfinishedTopics(restore, now), baseline.value().readers),
-  )
-  return (step: Step): Step => (isWriteStep(step) ? { ...step, guards: [guard, ...step.guards] } : step)
-}
+/** The guard against running clients. Every step up to the load needs it: any of them may be the first change. */
+export const refuseRunningClients = (restore: RestoreContext, baseline: Decision<ClientBaseline>): Guard<unknown> =>
+  runningClientsGuard((now) => buildScope(listUnfinishedTopics(restore, now), baseline.value().readers))
 
 /** Groups that have read the loaded topics before kdr could set their offsets. `now` is a survey after the load. */
 export const findEarlyReaders = (

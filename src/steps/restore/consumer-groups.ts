@@ -1,11 +1,12 @@
 // Restores the offsets of consumer and share groups, so that each continues at its next unread record. kdr reports a
 // group that is running, or that has read further since the backup, and does not change it.
+
 import { type GroupBackup, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
 import { compact, unique } from '../../collections.ts'
-import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Decision, decide, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
@@ -15,10 +16,12 @@ import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
+import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { surveyUntil } from '../polling.ts'
 import { type ClientBaseline, findEarlyReaders } from './clients.ts'
 import {
   getAccessPart,
@@ -27,6 +30,7 @@ import {
   openStoredPartitions,
   type RestoreContext,
   restoresData,
+  toStepId,
 } from './context.ts'
 
 export type GroupOffsetsToRestore = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
@@ -219,16 +223,38 @@ const resolveGroupPlan = async (
   }
 }
 
+/** A consumer stays in its group for its session timeout, 45 s by default, after it was killed or fenced. */
+const GROUP_EXPIRY_TIMEOUT_MS = minutes(1)
+
+/** Waits until these groups have no members, and returns the last survey, also if some of them still run. */
+export const waitForEmptyGroups = (world: ReadWorld, groups: readonly string[]): Promise<Survey> => {
+  const listRunning = (now: Survey) => groups.filter((group) => isRunningIn(now, group))
+  return surveyUntil(world, (now) => listRunning(now).length === 0, {
+    aspects: ['rights'],
+    every: seconds(2),
+    timeout: GROUP_EXPIRY_TIMEOUT_MS,
+    onWait: firstTimeOnly((now: Survey) =>
+      world.reportProgress({ detail: `waiting for the consumers of ${joinTruncated(listRunning(now))} to leave` }),
+    ),
+  })
+}
+
+/** `listFencedGroups`: the groups whose consumers a fence has stopped. The step waits until they have left. */
 export const translateGroupOffsets = (
   restore: RestoreContext,
   clients: Pick<Decision<ClientBaseline>, 'value'>,
+  listFencedGroups: () => readonly string[] = () => [],
 ): Decision<GroupRestorePlan> =>
   decide<GroupRestorePlan>({
-    id: 'map-groups',
+    id: toStepId(restore, 'map-groups'),
     title: 'Find the offset where each consumer group continues',
     why: 'Each group continues at its next unread record, even if that record has a new offset.',
     budget: { expected: seconds(10), deadline: hours(12) },
-    resolve: async (world) => resolveGroupPlan(restore, clients.value(), world, world.clock.deadline(hours(12))),
+    resolve: async (world) => {
+      const leaving = listFencedGroups()
+      if (leaving.length > 0) await waitForEmptyGroups(world, leaving)
+      return resolveGroupPlan(restore, clients.value(), world, world.clock.deadline(hours(12)))
+    },
     migrate: (journalled) => ({ ...NO_GROUPS, ...journalled }),
     preview: ({ groups }, commands) => ({
       sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
@@ -290,17 +316,28 @@ export const writeGroupOffsets = (
     ? restore.setShareGroupOffsets(group, offsets, signal)
     : restore.commitOffsets(group, offsets, signal)
 
-/** `onRefused` gets each consumer group that has started meanwhile. Without it, such a group ends the run. */
-export const commitGroupOffsets = (
-  groupPlan: Decision<GroupRestorePlan>,
-  onRefused?: (group: string) => void,
-): Step => {
+interface CommitOptions extends Pick<RestoreContext, 'idPrefix'> {
+  /**
+   * Gets each consumer group that has started meanwhile. The journal keeps them, because their offsets no longer show it
+   * once they have committed. Omitted: such a group ends the run.
+   */
+  readonly startedGroups?: Receipt<readonly string[]>
+}
+
+export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, options: CommitOptions = {}): Step => {
+  const { startedGroups: receipt } = options
+  const onRefused =
+    receipt &&
+    ((group: string) => {
+      receipt.value = unique([...(receipt.value ?? []), group])
+    })
   /** A consumer may start, and move on, as soon as its group has these offsets. */
   const committed = new Set<string>()
   /** Why Kafka refused groups in this process. They do not hold up the others: the report names them. */
   const refused = new Map<string, string>()
   return act<{ readonly groups: readonly string[] }>({
-    id: 'commit-groups',
+    id: toStepId(options, 'commit-groups'),
+    ...(receipt && { receipt, keepsTarget: true }),
     closes: 'itself',
     title: 'Commit the offsets of the consumer groups',
     why:

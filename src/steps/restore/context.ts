@@ -13,7 +13,7 @@ import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listExcludedTopics, listRestoreTargetNames } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
-import type { Decision, Guard, GuardRefusal, StepProgress } from '../../engine/step.ts'
+import type { Decision, Guard, GuardRefusal, Precaution, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
 import {
@@ -67,7 +67,24 @@ export interface RestoreContext {
   readonly sharing?: ShardedLoadSetup | undefined
   /** Omitted: a write of a client ends the run. */
   readonly watch?: ClientWriteWatch
+  /** Tells the steps of a stage from those of the main one, which have the plain ids. Journals and own steps have it. */
+  readonly idPrefix?: 'first-' | 'written-' | 'last-'
+  /** For every step that creates, deletes or loads something. */
+  readonly protection?: WriteProtection | undefined
 }
+
+export interface WriteProtection {
+  readonly guards: readonly Guard<unknown>[]
+  readonly precaution?: Precaution | undefined
+}
+
+export const toStepId = ({ idPrefix }: Pick<RestoreContext, 'idPrefix'>, id: string): string => `${idPrefix ?? ''}${id}`
+
+/** The guards and the precaution of a write step: those of the restore, and its own guards. */
+export const protectStep = <T>({ protection }: Pick<RestoreContext, 'protection'>, ...own: readonly Guard<T>[]) => ({
+  guards: [...(protection?.guards ?? []), ...own],
+  precaution: protection?.precaution,
+})
 
 /** Opens a chain on the first call. A failed attempt is not cached. */
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {

@@ -1,5 +1,6 @@
 // Topics that an operator manages. It would reset their settings during the load, so kdr has it leave them alone. They
 // keep every record until kdr gives them back, and a declaration that deletes restored records needs an approval first.
+
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { findDeclaredLoss } from '../../backup/restore/topic-configs.ts'
@@ -30,8 +31,10 @@ import {
   isFullyLoaded,
   needsReplacement,
   openStoredPartitions,
+  protectStep,
   type RestoreContext,
   startsBeforeBaseOffset,
+  toStepId,
 } from './context.ts'
 
 interface ManageTarget {
@@ -105,10 +108,13 @@ const hasTopicsToWrite = ({ plan }: RestoreContext, now: Survey): boolean =>
   plan.value().topics.some((topic) => needsReplacement(now, topic) || findTopicOverrides(now, topic.target) === null) ||
   plan.value().partitions.some((each) => !isFullyLoaded(now, each) || startsBeforeBaseOffset(now, each))
 
-export const unmanageTopics = (restore: RestoreContext): Step =>
+/** `closes`: for a list in which a resume goes on with a new attempt, and not with this one. */
+export const unmanageTopics = (restore: RestoreContext, options: Pick<Step, 'closes'> = {}): Step =>
   act<ManageTarget>({
     ...buildManageParts(false),
-    id: 'unmanage-topics',
+    ...protectStep(restore),
+    ...options,
+    id: toStepId(restore, 'unmanage-topics'),
     title: 'Take declared topics from their operator',
     why: 'An operator would recreate them, and reset their retention while kdr loads old records.',
     effect: 'change',

@@ -1,16 +1,19 @@
 // The steps that keep clients out of topics and groups until a restore opens them. The fence is raised once in a run.
 // It outlasts a run that stops, because clients would write into half-loaded topics. A later run lifts it too.
+
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { act, type Decision, decide, perform, type Step } from '../../engine/step.ts'
+import { act, createReceipt, type Decision, decide, perform, type Receipt, type Step } from '../../engine/step.ts'
 import { type AclLookup, ANY_USER, indexAcls } from '../../judgement/acls.ts'
 import {
   couldDeniableClientWrite,
+  doubtAuthorizer,
   type FenceNames,
   type FenceState,
   judgeTopicFence,
   listAclsToLift,
   listFenceCandidates,
   planFenceAcls,
+  planReadableFence,
   sumEndOffsets,
 } from '../../judgement/client-fence.ts'
 import { type AclBinding, ALLOW_EVERYONE_KEY, parseAclKey, toAclKey } from '../../model/contents.ts'
@@ -19,12 +22,13 @@ import { mapKnown, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { formatInstant, minutes, plural, seconds } from '../../units.ts'
 import { retryWhileUnknown, surveyUntil } from '../polling.ts'
 import { getAccessPart, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
 import { explainNoAcls, forecastAccess, selectAclsOfTopics } from './permissions.ts'
 import {
   buildProbeDenial,
+  changeFenceAcls,
   deleteFenceAcls,
   type FenceReceipt,
   NO_NAMES,
@@ -47,9 +51,23 @@ interface FencePlan extends FenceNames {
   readonly restored: readonly string[]
   /** Topics that an earlier run has left fenced. */
   readonly inherited: readonly string[]
+  /** Why kdr does not rely on the fence that it raises; null: it does. */
+  readonly doubt: string | null
 }
 
-interface RaisedFence extends FenceReceipt {
+/** From when the brokers may have refused clients, in RFC 3339. */
+export interface FenceTimes {
+  /** The start of the first broker. Without ACLs, it refuses every client that is no super user. */
+  readonly startedAt: string
+  /** The brokers set allow.everyone.if.no.acl.found, which may prevent that. */
+  readonly mayAllowEveryone: boolean
+  /** null: there is no fence. */
+  readonly fencedAt: string | null
+}
+
+interface RaisedFence extends Omit<FenceReceipt, 'raisedAt'> {
+  /** null: the cluster has no authorizer, or kdr 0.4.0 began the run. */
+  readonly times: FenceTimes | null
   /** The topics that were not seen empty once the fence was up. */
   readonly written: readonly { readonly topic: string; readonly end: bigint | null; readonly isExplained: boolean }[]
   /** The topics that existed by then. */
@@ -61,6 +79,8 @@ const SURVEY_WAIT = { aspects: ['contents', 'rights'], timeout: seconds(20) } as
 
 /** Empty also if they could not be read. */
 const listAcls = (now: Survey): readonly AclBinding[] => [...valueOr(getAccessPart(now, 'acls'), [])].map(parseAclKey)
+
+const findBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(contents.value.defaults, null) : null)
 
 const projectAcls = (now: Survey, acls: readonly AclBinding[]): Survey =>
   projectAccessAndGroups(now, (all) => ({ ...all, acls: mapKnown(all.acls, () => new Set(acls.map(toAclKey))) }))
@@ -98,6 +118,7 @@ const planNoFence = (obstacle: string, hasAuthorizer = true): FencePlan => ({
   candidates: [],
   restored: [],
   inherited: [],
+  doubt: null,
 })
 
 const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<FencePlan> => {
@@ -105,6 +126,7 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   const noAcls = explainNoAcls(now)
   if (noAcls !== null) return planNoFence(noAcls, false)
   if (!restoresData(source)) return planNoFence('no records are restored', false)
+  if (source.options.fence === false) return planNoFence('--no-fence or restore.fence switches it off')
   const live = getAccessPart(now, 'acls')
   if (!live.known) return planNoFence(`ACLs could not be read: ${live.why}`)
   const { topics, groups } = await source.names(world)
@@ -121,8 +143,20 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   const candidates = all.filter((each) => !forecast?.removed.some(({ principal }) => principal === each))
   if (candidates.length === 0) return planNoFence(`${forecast?.operator} would remove the fence`)
   const inherited = listFencedNames(now, names).topics
-  return { ...names, obstacle: null, hasAuthorizer: true, candidates, restored: restored.map(toAclKey), inherited }
+  const doubt = doubtAuthorizer(findBrokerDefaults(now)?.get('authorizer.class.name'))
+  return {
+    ...names,
+    obstacle: null,
+    hasAuthorizer: true,
+    candidates,
+    restored: restored.map(toAclKey),
+    inherited,
+    doubt,
+  }
 }
+
+const REFUSED_WITHOUT_ACLS =
+  'unless allow.everyone.if.no.acl.found is true, the new cluster refuses clients anyway until its ACLs are back'
 
 const planFence = (source: FenceSource): Decision<FencePlan> =>
   decide<FencePlan>({
@@ -131,15 +165,20 @@ const planFence = (source: FenceSource): Decision<FencePlan> =>
     why: 'A fence needs an authorizer, and the permission to create ACLs.',
     budget: BUDGET,
     resolve: async (world) => ({ target: await resolvePlan(source, world) }),
+    migrate: (journalled) => ({ doubt: null, ...journalled }),
     isRoutine: ({ obstacle, hasAuthorizer }) => obstacle === null || !hasAuthorizer,
-    summary: (plan) => (plan.obstacle === null ? `${countNames(plan)} to fence` : `no fence: ${plan.obstacle}`),
+    summary: (plan) =>
+      plan.obstacle === null
+        ? `${countNames(plan)} to fence`
+        : compact([`no fence: ${plan.obstacle}`, plan.hasAuthorizer && REFUSED_WITHOUT_ACLS]).join('; '),
   })
 
 const toRequest = (plan: FencePlan) => ({ ...plan, restored: plan.restored.map(parseAclKey) })
 
-const fenceClients = (plan: Decision<FencePlan>): Step =>
+const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Step =>
   perform<FenceNames, FenceReceipt>({
     id: 'fence-clients',
+    receipt,
     title: 'Keep clients out until their topics and groups open',
     why: 'A producer would write before the restored records. A consumer would start without its offsets.',
     effect: 'change',
@@ -151,10 +190,13 @@ const fenceClients = (plan: Decision<FencePlan>): Step =>
     },
     preview: (names, commands) => ({
       sentence: `deny clients the use of ${countNames(names)}`,
-      changes: [
+      changes: compact([
         'clients get authorization errors until kdr opens their topic or group; super users do not',
+        'such an error is final for many clients: they need a restart, and some producers drop the record',
+        `to restore without a fence, start the run with --no-fence; ${REFUSED_WITHOUT_ACLS}`,
+        plan.value().doubt,
         'if this run stops, the DENY ACLs stay until it is resumed or run again',
-      ],
+      ]),
       commands: [commands.kafka('kafka-acls', ['--list'])],
     }),
     act: (world, _, signal) => raiseClientFence(world, toRequest(plan.value()), signal),
@@ -164,7 +206,8 @@ const fenceClients = (plan: Decision<FencePlan>): Step =>
       const fence = planFenceAcls({ ...toRequest(plan.value()), live, deniable: [ANY_USER], knownTopics })
       return projectAcls(now, [...live, ...fence])
     },
-    summary: ({ obstacle }) => (obstacle === null ? 'the DENY ACLs exist' : `NO FENCE: ${obstacle}`),
+    summary: ({ obstacle }) =>
+      obstacle === null ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ') : `NO FENCE: ${obstacle}`,
   })
 
 const readEnd = ({ contents }: Survey, topic: string): bigint | null =>
@@ -173,8 +216,20 @@ const readEnd = ({ contents }: Survey, topic: string): bigint | null =>
 const countPartitions = ({ contents }: Survey, topic: string): number =>
   valueOr(contents, null)?.topics.get(topic)?.partitions.length ?? 0
 
-const mayAllowEveryone = ({ contents }: Survey): boolean =>
-  contents.known && valueOr(contents.value.defaults, null)?.has(ALLOW_EVERYONE_KEY) === true
+const mayAllowEveryone = (now: Survey): boolean => findBrokerDefaults(now)?.has(ALLOW_EVERYONE_KEY) === true
+
+/** The fence of an earlier run may be as old as the brokers. */
+const findFenceTimes = (now: Survey, plan: FencePlan, raisedAt: string | null): FenceTimes | null => {
+  if (!plan.hasAuthorizer) return null
+  const brokers = valueOr(now.members, []).filter(({ roles }) => roles.includes('broker'))
+  const starts = brokers.map(({ startedAt }) => valueOr(startedAt, null) ?? now.takenAt)
+  const startedAt = formatInstant(Math.min(now.takenAt, ...starts))
+  return {
+    startedAt,
+    mayAllowEveryone: mayAllowEveryone(now),
+    fencedAt: plan.inherited.length > 0 ? startedAt : raisedAt,
+  }
+}
 
 const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly string[]): RaisedFence['written'] => {
   const access = {
@@ -192,17 +247,21 @@ const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly
     .map((topic) => ({ topic, end: readEnd(now, topic), isExplained: isExplained(topic) }))
 }
 
-const recordFence = (plan: Decision<FencePlan>, raising: Step): Decision<RaisedFence> =>
+const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Decision<RaisedFence> =>
   decide<RaisedFence>({
     id: 'record-fence',
     title: 'Record the log end offsets of the fenced topics',
     why: 'A topic that still grows has a client that no DENY stops.',
     budget: BUDGET,
     resolve: async (world) => {
-      // A dry run has no receipt, nor has a step that was skipped.
-      const receipt = 'receipt' in raising ? (raising.receipt?.value as FenceReceipt | undefined) : undefined
-      const { obstacle, ownPrincipals } = receipt ?? { obstacle: plan.value().obstacle, ownPrincipals: [] }
-      if (obstacle !== null) return { target: { obstacle, ownPrincipals, written: [], existing: [] } }
+      // There is no receipt if the fence was not raised.
+      const { obstacle, ownPrincipals } = receipt.value ?? { obstacle: plan.value().obstacle, ownPrincipals: [] }
+      const raisedAt = obstacle === null ? (receipt.value?.raisedAt ?? formatInstant(world.clock.now())) : null
+      if (obstacle !== null) {
+        const times = plan.value().hasAuthorizer ? findFenceTimes(await world.survey([]), plan.value(), null) : null
+        return { target: { obstacle, ownPrincipals, times, written: [], existing: [] } }
+      }
+
       const isComplete = (now: Survey) =>
         getAccessPart(now, 'acls').known && plan.value().topics.every((topic) => readEnd(now, topic) !== null)
       const now = await surveyUntil(world, isComplete, SURVEY_WAIT)
@@ -211,16 +270,23 @@ const recordFence = (plan: Decision<FencePlan>, raising: Step): Decision<RaisedF
         .topics.map((topic) => ({ topic, partitions: countPartitions(now, topic) }))
         .filter(({ partitions }) => partitions > 0)
       return {
-        target: { obstacle, ownPrincipals, existing, written: listWrittenTopics(now, plan.value(), ownPrincipals) },
+        target: {
+          obstacle,
+          ownPrincipals,
+          times: findFenceTimes(now, plan.value(), raisedAt),
+          existing,
+          written: listWrittenTopics(now, plan.value(), ownPrincipals),
+        },
       }
     },
+    migrate: (journalled) => ({ times: null, ...journalled }),
     isRoutine: () => true,
     summary: ({ obstacle, written }) =>
       obstacle === null ? `${plural(written.length, 'topic')} with records` : 'there is no fence',
   })
 
 interface LiftSpec extends Pick<Step, 'id' | 'title'> {
-  readonly names: () => FenceNames
+  readonly names: (world: ReadWorld) => FenceNames
   /** null: this run raises none. */
   readonly raised: Decision<RaisedFence> | null
 }
@@ -252,11 +318,12 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
     recheckOnResume: 'even-if-closed',
     resolve: async (world) => {
       const nothing = { nothing: 'there is no fence' }
-      if (!hasNames(names())) return nothing
+      const ready = names(world)
+      if (!hasNames(ready)) return nothing
       const resolve = (now: Survey) => {
         const acls = getAccessPart(now, 'acls')
         if (!acls.known && raised?.value().obstacle === null) return { unknown: `ACLs could not be read: ${acls.why}` }
-        const fenced = listFencedNames(now, names())
+        const fenced = listFencedNames(now, ready)
         return hasNames(fenced) ? { target: fenced } : nothing
       }
       return retryWhileUnknown<FenceNames>(world, resolve, { aspects: ['rights'] })
@@ -284,8 +351,40 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
   })
 
 /** For a restore without a fence of its own: it may finish the work of an abandoned recovery. */
-export const liftLeftoverFence = (names: () => FenceNames): Step =>
-  liftClientFence({ id: 'lift-fence', title: 'Lift the fence of an earlier run', names, raised: null })
+export const liftLeftoverFence = (id: string, names: LiftSpec['names']): Step =>
+  liftClientFence({ id, title: 'Lift the fence of an earlier run', names, raised: null })
+
+const allowReading = (listTopics: (world: ReadWorld) => readonly string[]): Step => {
+  const listClosed = (now: Survey, topics: readonly string[]) =>
+    unique(planReadableFence(listAcls(now), topics).removed.map(({ resourceName }) => resourceName))
+  return act<Pick<FenceNames, 'topics'>>({
+    id: 'allow-connect-reads',
+    title: 'Let Kafka Connect read the positions of the backup',
+    why: 'A worker that is restarted can then run its sources. The fence still keeps every worker from storing a position.',
+    effect: 'change',
+    aspects: ['rights'],
+    guards: [],
+    budget: BUDGET,
+    resolve: async (world) => {
+      const wanted = listTopics(world)
+      const topics = wanted.length === 0 ? [] : listClosed(await world.survey(['rights']), wanted)
+      return topics.length === 0 ? { nothing: 'no fence keeps Connect from reading' } : { target: { topics } }
+    },
+    preview: ({ topics }) => `let clients read ${joinTruncated(topics, 10)}, but not write to it`,
+    act: (world, { topics }, signal) => changeFenceAcls(world, (all) => planReadableFence(all, topics), signal),
+    expect: (now, { topics }) => {
+      const acls = listAcls(now)
+      const { added, removed } = planReadableFence(acls, topics)
+      return projectAcls(now, [...acls.filter((acl) => !removed.includes(acl)), ...added])
+    },
+    done: (now, { topics }) => {
+      if (!getAccessPart(now, 'acls').known) return { state: 'unknown', detail: 'ACLs could not be read' }
+      return listClosed(now, topics).length === 0
+        ? { state: 'done', detail: `the fence denies only writes to ${joinTruncated(topics, 10)}` }
+        : { state: 'not-started', detail: 'the fence still denies reads' }
+    },
+  })
+}
 
 /** Steps ask about thousands of topics in one survey. */
 const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
@@ -302,19 +401,22 @@ const describeFence = ({ obstacle, ownPrincipals, written }: RaisedFence, now: S
 
 export const createClientFence = (source: FenceSource) => {
   const plan = planFence(source)
-  const raising = fenceClients(plan)
-  const raised = recordFence(plan, raising)
+  const receipt = createReceipt<FenceReceipt>()
+  const raised = recordFence(plan, receipt)
   return {
-    /** They must come before the restore creates ACLs or topics. */
-    steps: [plan.step, raising, raised.step],
-    lift: (id: string, title: string, names: () => FenceNames): Step =>
+    /** These steps must come before the restore creates ACLs or topics. */
+    steps: [plan.step, fenceClients(plan, receipt), raised.step],
+    lift: (id: string, names: LiftSpec['names']): Step =>
       liftClientFence({
         id,
-        title,
-        names: () => (plan.value().hasAuthorizer ? names() : NO_NAMES),
+        title: 'Let clients use the restored topics',
+        names: (world) => (plan.value().hasAuthorizer ? names(world) : NO_NAMES),
         raised,
       }),
+    allowReading,
+    readTimes: (): FenceTimes | null => raised.value().times,
     /** Pure; needs the aspects `contents` and `rights`. A topic that has grown is unfenced, also by kdr's own load. */
-    describe: (now: Survey, topic: string): FenceState => describeFence(raised.value(), now, topic),
+    describe: (now: Survey, topic: string): FenceState =>
+      describeFence({ ...raised.value(), obstacle: raised.value().obstacle ?? plan.value().doubt }, now, topic),
   }
 }

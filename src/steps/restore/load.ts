@@ -1,6 +1,7 @@
 // The steps that write to the partitions: preserve the offsets, then load the records, alone or in shards.
 // To preserve offsets, kdr fills each partition with empty records up to its first offset and deletes them again.
 // Kafka then gives the first record its old offset.
+
 import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
@@ -8,7 +9,7 @@ import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { LOAD_STALL_TIMEOUT_MS, type PartitionToLoad } from '../../backup/restore/sender.ts'
 import { sumBy } from '../../collections.ts'
-import { act, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -28,12 +29,14 @@ import {
   maxBigInt,
   noForeignRecordsGuard,
   openStoredPartitions,
+  protectStep,
   type RestoreContext,
   type RestoreLoadScope,
   restoresData,
   startsBeforeBaseOffset,
   sumPlannedRecords,
   sumUnloadedRecords,
+  toStepId,
   toTargetPartition,
   toUnreadableProgress,
   withPlannedExtents,
@@ -83,8 +86,10 @@ const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): Write
     : { ...world, change: { ...world.change, restore: { ...restore, producer } } }
 }
 
+const needsFiller = ({ how, base }: PartitionRestorePlan): boolean => how === 'preserved' && base > 0n
+
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
-  const plans = restore.plan.value().partitions.filter(({ how, base }) => how === 'preserved' && base > 0n)
+  const plans = restore.plan.value().partitions.filter(needsFiller)
   const { watch } = restore
   const { now, leaders } = await waitForHighWatermarks(world, plans, startsBeforeBaseOffset, signal, watch)
   const pending = listPartitionsBeforeBaseOffset(restore, now)
@@ -117,34 +122,40 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   await world.change.restore.deleteRecords(deletions, signal)
 }
 
-/** The offsets of every planned partition must be known before a step decides what is left to write. */
+/** The offsets of the partitions that a step needs must be known before it decides what is left to write. */
 const resolveWithOffsets =
-  (restore: RestoreContext, resolve: (now: Survey) => StepResolution<RestoreLoadScope>) =>
+  (
+    restore: RestoreContext,
+    resolve: (now: Survey) => StepResolution<RestoreLoadScope>,
+    isNeeded = (_: PartitionRestorePlan) => true,
+  ) =>
   async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
     if (!restoresData(restore)) return { nothing: 'no data is restored' }
     const now = await world.survey(['contents'])
     await restore.watch?.check(now, world, world.clock.deadline(LOAD_STEP_TIMEOUT_MS))
-    const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
+    const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions.filter(isNeeded))
     return unreadable === null ? resolve(now) : { unknown: unreadable }
   }
 
-export const preserveOffsets = (restore: RestoreContext): Step =>
+type BaseOffsetSpec = Pick<WriteStep<unknown>, 'id' | 'title' | 'why' | 'recheckOnResume' | 'keepsTarget'>
+
+const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Step =>
   act<RestoreLoadScope>({
-    id: 'preserve-offsets',
-    title: 'Advance the partitions to the offsets of their first records',
-    why: 'Every record keeps its offset. Consumers, Flink and Connect continue without translated offsets.',
+    ...spec,
     effect: 'change',
-    // A broker that dies can forget the deletion of the empty records.
-    recheckOnResume: 'even-if-closed',
     aspects: ['contents'],
-    guards: [noForeignRecordsGuard(restore)],
+    ...protectStep(restore, noForeignRecordsGuard(restore)),
     budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: LOAD_STALL_TIMEOUT_MS },
-    resolve: resolveWithOffsets(restore, (now) => {
-      const left = listPartitionsBeforeBaseOffset(restore, now)
-      if (left.length === 0) return { nothing: 'every partition is already at its offset' }
-      const records = sumBy(left, (plan) => Number(plan.base - (findTargetExtent(now, plan)?.start ?? 0n)))
-      return { target: { partitions: left.length, records } }
-    }),
+    resolve: resolveWithOffsets(
+      restore,
+      (now) => {
+        const left = listPartitionsBeforeBaseOffset(restore, now)
+        if (left.length === 0) return { nothing: 'every partition is already at its offset' }
+        const records = sumBy(left, (plan) => Number(plan.base - (findTargetExtent(now, plan)?.start ?? 0n)))
+        return { target: { partitions: left.length, records } }
+      },
+      needsFiller,
+    ),
     // No tool of Kafka's fills a partition up to an offset.
     preview: ({ partitions, records }) => ({
       sentence: `fill ${plural(partitions, 'partition')} with up to ${records} empty records, then delete them`,
@@ -163,6 +174,26 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
         ? { state: 'done', detail: 'every partition begins at the offset of its first record' }
         : { state: 'not-started', detail: `${plural(left, 'partition')} not there yet` }
     },
+  })
+
+/**
+ * A broker that dies can forget the deletion of the empty records, so a resume checks it again. Where clients may run,
+ * `deleteReturnedFiller` does that instead: a resume must first know which topics were replaced since.
+ */
+export const preserveOffsets = (restore: RestoreContext): Step =>
+  buildBaseOffsetStep(restore, {
+    id: toStepId(restore, 'preserve-offsets'),
+    title: 'Advance the partitions to the offsets of their first records',
+    why: 'Every record keeps its offset. Consumers, Flink and Connect continue without translated offsets.',
+    ...(restore.watch === undefined ? { recheckOnResume: 'even-if-closed' } : { keepsTarget: true }),
+  })
+
+export const deleteReturnedFiller = (restore: RestoreContext): Step =>
+  buildBaseOffsetStep(restore, {
+    id: toStepId(restore, 'delete-returned-filler'),
+    title: 'Delete the offset padding again after a broker crash',
+    why: 'A broker that dies can forget that kdr has deleted the empty records which preserve the offsets.',
+    recheckOnResume: 'even-if-closed',
   })
 
 const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
@@ -194,7 +225,8 @@ const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['
 
 export const loadRecords = (restore: RestoreContext): Step =>
   act<RestoreLoadScope>({
-    id: LOAD_STEP_ID,
+    id: toStepId(restore, LOAD_STEP_ID),
+    keepsTarget: restore.watch !== undefined,
     closes: 'earlier-steps',
     title: 'Load the records',
     why:
@@ -202,7 +234,7 @@ export const loadRecords = (restore: RestoreContext): Step =>
       'It compares records that are already there, and does not load them again.',
     effect: 'change',
     aspects: ['contents'],
-    guards: [noForeignRecordsGuard(restore)],
+    ...protectStep(restore, noForeignRecordsGuard(restore)),
     budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: LOAD_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(restore, (now) => {
       const { partitions } = restore.plan.value()

@@ -47,11 +47,13 @@ import {
   getAccessPart,
   listLoadOnlyConfigs,
   needsReplacement,
+  protectStep,
   type RestoreContext,
   readChosenMetadata,
   restoresData,
   restoresMetadata,
   startsBeforeBaseOffset,
+  type WriteProtection,
 } from './context.ts'
 import { getInitialTopicConfigs, toNewTopics } from './topics.ts'
 import { validateReplacements } from './try-replacement.ts'
@@ -62,6 +64,7 @@ export interface MissingNamesTarget {
 }
 
 type CreateMissingSpec<T> = Pick<WriteStepSpec<T>, 'id' | 'title' | 'why' | 'resolve' | 'preview' | 'act'> & {
+  readonly protection?: WriteProtection | undefined
   readonly done: (existing: Known<ReadonlySet<string>>, target: T) => StepProgress
 }
 
@@ -74,7 +77,7 @@ export const buildCreateMissingStep = <T extends MissingNamesTarget>(
     ...spec,
     effect: 'change',
     aspects: ['rights'],
-    guards: [],
+    ...protectStep(spec),
     budget: { expected: minutes(1), deadline: minutes(15) },
     expect: (now, { names }) =>
       projectAccessAndGroups(now, (all) => ({
@@ -131,7 +134,7 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     if (!restoresMetadata(restore)) return 'only data is restored'
     const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
     return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
-  })
+  }, restore.protection)
 
 /** null: no operator manages the users, or there is no access that it could remove. */
 export const forecastAccess = async (
@@ -148,10 +151,11 @@ const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAccess>):
   return new Set(removed.flatMap(({ acls, quotas }) => [...acls.map(toAclKey), ...quotas.flatMap(toQuotaKeys)]))
 }
 
-export const createMissingAcls = (read: DesiredStateReader<AclBinding>): Step => {
+export const createMissingAcls = (read: DesiredStateReader<AclBinding>, protection?: WriteProtection): Step => {
   let removed = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
+    protection,
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
     resolve: async (world) => {
@@ -203,12 +207,13 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     if (!restoresMetadata(restore)) return 'only data is restored'
     const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world, signal)).quotas)
     return selected.flatMap(toQuotaKeys).length === 0 ? 'the backup has no quotas to restore' : selected
-  })
+  }, restore.protection)
 
-export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>): Step => {
+export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>, protection?: WriteProtection): Step => {
   let removed = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('quotas', {
     id: 'restore-quotas',
+    protection,
     title: 'Set the quotas',
     why: 'Quotas protect the cluster when all clients come back at once.',
     resolve: async (world) => {

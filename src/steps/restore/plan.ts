@@ -24,7 +24,7 @@ import {
 import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
 import { compact } from '../../collections.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
@@ -58,14 +58,25 @@ import type { TargetTrial } from './trial.ts'
 const formatShowCommand = ({ name, store }: RestoreOptions): string =>
   kdr('backup', 'show', name, ...(store === '' ? [] : ['--store', store]))
 
-export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
-  decide<ChosenBackup>({
-    id: 'choose-backup',
+const describeBackupCheck = (options: RestoreOptions): Pick<Step, 'title' | 'why'> => {
+  if (options.isTopicRecovery)
+    return {
+      title: 'Note which records the run restores',
+      why: 'A resumed run must find the same records in the store.',
+    }
+  return {
     title: options.pods === undefined ? 'Check the backup' : 'Read the lists of the backup',
     why:
       'kdr refuses a missing archive or a wrong key before it creates anything. ' +
       `${options.pods === undefined ? 'It also reads' : 'Pods read'} ` +
       `${options.verifyFirst ? 'every byte' : 'the records, unless they were verified within 7 days'}.`,
+  }
+}
+
+export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
+  decide<ChosenBackup>({
+    id: 'choose-backup',
+    ...describeBackupCheck(options),
     budget: { expected: seconds(5), deadline: hours(24) },
     resolve: async (world) => {
       const signal = world.clock.deadline(hours(24))
@@ -104,10 +115,13 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
         },
       }
     },
-    preview: ({ archives }) => ({
-      sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
-      commands: [formatShowCommand(options)],
-    }),
+    preview: ({ archives }) =>
+      options.isTopicRecovery
+        ? 'write their digest to the journal'
+        : {
+            sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
+            commands: [formatShowCommand(options)],
+          },
     summary: ({ archives, status, date, incomplete, lossy }) =>
       compact([
         `${plural(archives.length, 'archive')}, taken ${date}, ${status}`,

@@ -8,7 +8,7 @@ import { type AclBinding, toAclKey } from '../../model/contents.ts'
 import { FENCE_PROBE_PREFIX, isFenceMarker, toFenceMarker } from '../../model/fence-acls.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { minutes, seconds } from '../../units.ts'
+import { formatInstant, minutes, seconds } from '../../units.ts'
 
 /** One broker shows an ACL. The others get this long to apply it, and to finish the writes that they have accepted. */
 const ACL_PROPAGATION_MS = seconds(1)
@@ -82,6 +82,18 @@ export const deleteFenceAcls = async (world: WriteWorld, names: FenceNames, sign
     await deleteInSmallRequests(world, some, all.length, signal)
 }
 
+/** Creates the new ACLs before it deletes the old ones, so that the fence has no gap. */
+export const changeFenceAcls = async (
+  world: WriteWorld,
+  plan: (all: readonly AclBinding[]) => Readonly<Record<'added' | 'removed', readonly AclBinding[]>>,
+  signal: AbortSignal,
+): Promise<void> => {
+  const all = await readAcls(world, signal)
+  const { added, removed } = plan(all)
+  await createFenceAcls(world, added, signal)
+  await deleteInSmallRequests(world, removed, all.length + added.length, signal)
+}
+
 /** A producer asks for a missing topic about once a second. */
 const PRODUCER_REFRESH_MS = seconds(5)
 
@@ -95,10 +107,7 @@ export const refuseQueuedRecords = async (
   mayAllowEveryone: boolean,
   signal: AbortSignal,
 ): Promise<void> => {
-  const all = await readAcls(world, signal)
-  const { added, removed } = planVisibleFence(all, topics, mayAllowEveryone)
-  await createFenceAcls(world, added, signal)
-  await deleteInSmallRequests(world, removed, all.length + added.length, signal)
+  await changeFenceAcls(world, (all) => planVisibleFence(all, topics, mayAllowEveryone), signal)
   await world.clock.sleep(PRODUCER_REFRESH_MS, signal)
 }
 
@@ -136,6 +145,8 @@ export interface FenceReceipt {
   /** Why there is no fence; null: there is one. */
   readonly obstacle: string | null
   readonly ownPrincipals: readonly string[]
+  /** When kdr began to create the DENYs, in RFC 3339. Omitted without a fence, and by kdr 0.4.0. */
+  readonly raisedAt?: string
 }
 
 const probeAndDeny = async (world: WriteWorld, request: FenceRequest, signal: AbortSignal): Promise<FenceReceipt> => {
@@ -147,10 +158,11 @@ const probeAndDeny = async (world: WriteWorld, request: FenceRequest, signal: Ab
   if (acls.length > MAX_FENCE_ACLS)
     return { obstacle: `a fence would take ${acls.length} ACLs; it takes fewer if kdr is a super user`, ownPrincipals }
   const before = await listReadableTopics(world, request.topics, signal)
+  const raisedAt = formatInstant(world.clock.now())
   await createFenceAcls(world, acls, signal)
   const after = await listReadableTopics(world, request.topics, signal)
   if (after.readable.size < before.readable.size) throw new Error('its ACLs also stopped kdr')
-  return { obstacle: null, ownPrincipals }
+  return { obstacle: null, ownPrincipals, raisedAt }
 }
 
 /** A restore works without a fence. So this throws only if it cannot take back a fence that has failed. */

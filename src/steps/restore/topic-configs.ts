@@ -31,8 +31,10 @@ import {
   listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
   omitManagedTopics,
+  protectStep,
   type RestoreContext,
   restoresData,
+  toStepId,
 } from './context.ts'
 import { getTopicPlans, type RestoreTopicsTarget, withTopicOverrides } from './topics.ts'
 
@@ -98,7 +100,7 @@ export const checkConfigsChanged = (
   return left === 0 ? { state: 'done', detail: done } : { state: 'not-started', detail: describeLeft(left) }
 }
 
-interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'>, Pick<RestoreContext, 'protection'> {
   readonly nothingToDo: string
   readonly sentence: string
   readonly change: string
@@ -140,11 +142,12 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
     ...(resolvedOn === null ? plan.load : spec.desired(plan, resolvedOn)),
   })
   return act<RestoreTopicsTarget>({
-    ...pick(spec, ['id', 'title', 'why']),
+    id: toStepId(restore, spec.id),
+    ...pick(spec, ['title', 'why']),
     effect: 'change',
     recheckOnResume: true,
     aspects: CONFIG_ASPECTS,
-    guards: [],
+    ...protectStep(spec),
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const now = await world.survey(CONFIG_ASPECTS)
@@ -192,6 +195,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
 export const enterLoadMode = (restore: RestoreContext): Step =>
   buildTopicConfigStep(restore, {
     id: 'enter-load-mode',
+    protection: restore.protection,
     title: 'Suspend retention and limits of existing topics',
     why: 'Otherwise Kafka would delete old records within minutes, and refuse others for their size or timestamp.',
     nothingToDo: 'retention and limits are already suspended',
@@ -210,14 +214,15 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
     },
   })
 
-export const restoreTopicConfigs = (
-  restore: RestoreContext,
-  why = 'Retention, compaction and limits apply again. Records older than the retention expire now.',
-): Step =>
+export const restoreTopicConfigs = (restore: RestoreContext): Step =>
   buildTopicConfigStep(restore, {
     id: 'restore-configs',
     title: 'Restore the settings of the topics',
-    why,
+    why:
+      restore.watch === undefined
+        ? 'Retention, compaction and limits apply again. Records older than the retention expire now.'
+        : 'Compaction, limits and retention apply again. ' +
+          'A topic with records beyond its retention keeps them until you agree to their loss.',
     nothingToDo: 'every topic already has its settings',
     sentence: 'restore the settings',
     change: 'retention, compaction and limits apply as before',

@@ -1,6 +1,7 @@
 // Topics that a restore brings back without records: the backup has none on purpose (backup.excludeTopics), or
 // --exclude-topic leaves them for later. They are in no plan, so a restore never deletes, loads or changes them. It
 // only names them, and creates the missing ones with their settings.
+
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { NotRestoredItem, RestoreOptions } from '../../backup/restore/options.ts'
@@ -15,6 +16,7 @@ import { shortfall } from '../../model/verdict.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
 import {
+  protectStep,
   type RestoreContext,
   readChosenMetadata,
   restoresData,
@@ -72,7 +74,7 @@ const planMissingTopics = (metadata: BackupMetadata, options: RestoreOptions, co
  * Belongs before the ACLs, which may let a client create such a topic with other partitions. A refusal is only a
  * shortfall: these topics must not hold up those with records.
  */
-export const createTopicsWithoutRecords = (restore: ChosenRestore): Step => {
+export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<RestoreContext, 'protection'>): Step => {
   let refusals: readonly string[] = []
   return perform<{ readonly topics: readonly NewTopic[] }, readonly string[]>({
     id: 'create-empty-topics',
@@ -80,7 +82,7 @@ export const createTopicsWithoutRecords = (restore: ChosenRestore): Step => {
     why: 'The backup or --exclude-topic leaves out their records. Their clients still need the partitions and the settings.',
     effect: 'change',
     aspects: ['contents'],
-    guards: [],
+    ...protectStep(restore),
     budget: { expected: seconds(5), deadline: minutes(30) },
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }

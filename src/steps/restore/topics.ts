@@ -1,4 +1,5 @@
 // Topics of a restore. kdr deletes the topics that are in the way and creates the missing ones.
+
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, inChunksBySize, pick } from '../../collections.ts'
@@ -16,6 +17,7 @@ import { minutes, plural } from '../../units.ts'
 import {
   indexTopicPlans,
   needsReplacement,
+  protectStep,
   type RestoreContext,
   requireReadableChain,
   restoresData,
@@ -30,8 +32,8 @@ export interface RestoreTopicsTarget {
 /**
  * How many topics and partitions kdr creates before it reports progress. Brokers create some hundred replicas a second.
  */
-const TOPICS_PER_BATCH = 500
-const PARTITIONS_PER_BATCH = 2000
+const TOPICS_PER_REQUEST = 500
+const PARTITIONS_PER_REQUEST = 2000
 
 export const getTopicPlans = (
   { plan }: RestoreContext,
@@ -91,7 +93,7 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
     why: 'In a topic with other records, the records of the backup would lose their order and their offsets.',
     effect: 'delete',
     aspects: ['contents'],
-    guards: [],
+    ...protectStep(restore),
     budget: { expected: minutes(1), deadline: minutes(15) },
     challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
     resolve: async (world) => {
@@ -101,7 +103,7 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
       const now = await world.survey(['partitions', 'contents'])
       // At a resume, the name may belong to a topic that is restored and open.
       const old = getTopicPlans(restore, { topics: replaced }).filter(
-        (plan) => world.hasSettled?.('create-topics') !== true || needsReplacement(now, plan),
+        (plan) => !world.hasSettled('create-topics') || needsReplacement(now, plan),
       )
       const left = filterExistingTopics(
         now,
@@ -162,13 +164,14 @@ const formatCreateCommand = (
 export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch = false } = {}): Step =>
   act<RestoreTopicsTarget>({
     id: 'create-topics',
+    keepsTarget: allowsMismatch,
     title: 'Create the topics',
     why:
       'The topics get their old number of partitions. ' +
       'While kdr loads records, Kafka does not expire, compact or refuse them.',
     effect: 'change',
     aspects: ['contents'],
-    guards: [],
+    ...protectStep(restore),
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const planned = restore.plan.value().topics.map(({ target }) => target)
@@ -195,13 +198,13 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
     act: async (world, target, signal) => {
       const planned = toNewTopics(restore, getTopicPlans(restore, target))
       let done = 0
-      const batches = inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_BATCH, TOPICS_PER_BATCH)
-      for (const batch of batches) {
-        const refused = await world.change.restore.createTopics(batch, signal)
+      const chunks = inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_REQUEST, TOPICS_PER_REQUEST)
+      for (const chunk of chunks) {
+        const refused = await world.change.restore.createTopics(chunk, signal)
         const first = [...refused].find(([, text]) => !text.includes('TOPIC_ALREADY_EXISTS'))
         if (first !== undefined)
           throw new KdrError(`topic ${first[0]} was not created: ${first[1]}`, { code: 'topic-not-created' })
-        done += batch.length
+        done += chunk.length
         world.reportProgress({ detail: 'creating', measure: { done, total: planned.length, unit: 'topics' } })
       }
     },

@@ -53,6 +53,7 @@ import {
   readChosenMetadata,
   restoresData,
   restoresMetadata,
+  toStepId,
   toTargetPartition,
   VERIFY_STEP_ID,
 } from './context.ts'
@@ -173,7 +174,7 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
   const sample = () => samplePartitionPlans(restore.plan.value().partitions)
   // The receipt counts the compared partitions.
   return perform<{ readonly partitions: number }, number | 'by-pods'>({
-    id: 'compare-records',
+    id: toStepId(restore, 'compare-records'),
     title: 'Compare first and last records with the backup',
     why: 'A matching count does not prove that the records are the same.',
     effect: 'probe',
@@ -304,10 +305,10 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     resolve: async (world) => {
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
       if (nothing !== null) return { nothing }
-      const isRepeated = world.hasSettled?.(VERIFY_STEP_ID) === true
-      const open = new Set(world.listOpened?.().flatMap(({ topics }) => topics))
+      const isRepeated = world.hasSettled(VERIFY_STEP_ID)
+      const open = new Set(world.listOpened().flatMap(({ topics }) => topics))
       const wasVerified = (topic: string) => isRepeated || open.has(topic)
-      const wasLoaded = isRepeated || open.size > 0 || world.hasSettled?.(LOAD_STEP_ID) === true
+      const wasLoaded = isRepeated || open.size > 0 || world.hasSettled(LOAD_STEP_ID)
       return { target: { topics: restore.plan.value().topics.length, wasLoaded, wasVerified } }
     },
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`,
@@ -402,7 +403,7 @@ export const reportRestore = (
       const shortfalls = compact([
         // The gate of a complete loss covers all records that the backup lacks.
         status === 'incomplete' &&
-          shortfall('backup-gap', `${name} is incomplete`, { accepted: world.hasSettled?.('accept-loss') === true }),
+          shortfall('backup-gap', `${name} is incomplete`, { accepted: world.hasSettled('accept-loss') }),
         expired > 0 &&
           shortfall('records-lost', `${plural(expired, 'record')} of an earlier restore expired or were deleted`, {
             records: expired,

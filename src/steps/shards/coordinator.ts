@@ -47,7 +47,7 @@ import {
   type ShardedLoadSetup,
 } from '../../backup/restore/shard-markers.ts'
 import { isSameTarget } from '../../engine/journal-values.ts'
-import { isWriteStep, perform, type Step } from '../../engine/step.ts'
+import { type Precaution, perform, type Step } from '../../engine/step.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { poll } from '../../ports/retry.ts'
 import type { RestoreWorkerPods } from '../../ports/workers.ts'
@@ -103,39 +103,25 @@ const canListLoads = ({ markers }: ShardedLoadSetup, signal: AbortSignal): Promi
     (error: unknown) => !hasCode(error, 'store-denied'),
   )
 
-/** Wraps steps, so that the first change of the run stops earlier loads. */
-export const stopEarlierLoadsFirst = (sharing: ShardedLoadSetup | undefined): ((step: Step) => Step) => {
+/** Makes the first change of the run stop earlier loads. undefined: this restore cannot be sharded. */
+export const stopEarlierLoadsFirst = (sharing: ShardedLoadSetup | undefined): Precaution | undefined => {
+  if (sharing === undefined) return undefined
+  const warning =
+    `kdr may not list ${sharing.markers.store.location}, ` +
+    'so it cannot stop another kdr that still loads an earlier restore: make sure that none does'
   let stopped = false
   /** The first change of a run that may not list the store. */
   let warnedStep: string | null = null
-  return (step) => {
-    if (sharing === undefined || !isWriteStep(step)) return step
-    const warning =
-      `kdr may not list ${sharing.markers.store.location}, ` +
-      'so it cannot stop another kdr that still loads an earlier restore: make sure that none does'
-    return {
-      ...step,
-      resolve: async (world) => {
-        const resolution = await step.resolve(world)
-        if (
-          'target' in resolution &&
-          !stopped &&
-          warnedStep === null &&
-          !(await canListLoads(sharing, world.clock.deadline(minutes(1))))
-        )
-          warnedStep = step.id
-        return resolution
-      },
-      preview: (target, commands) => {
-        const preview = step.preview(target, commands)
-        return warnedStep === step.id ? { ...preview, changes: [...preview.changes, warning] } : preview
-      },
-      act: async (world, target, signal) => {
-        if (!stopped) await stopEarlierLoads(world, sharing, signal)
-        stopped = true
-        return step.act(world, target, signal)
-      },
-    }
+  return {
+    check: async (world, step) => {
+      if (stopped || warnedStep !== null) return
+      if (!(await canListLoads(sharing, world.clock.deadline(minutes(1))))) warnedStep = step
+    },
+    listWarnings: (step) => (step === warnedStep ? [warning] : []),
+    run: async (world, signal) => {
+      if (!stopped) await stopEarlierLoads(world, sharing, signal)
+      stopped = true
+    },
   }
 }
 
@@ -356,7 +342,7 @@ export const coordinateLoaderPods = async (
 const mustPodsVerify = async (restore: RestoreContext, world: WriteWorld, signal: AbortSignal): Promise<boolean> => {
   const now = await world.survey(['partitions'])
   if (restore.plan.value().topics.some((topic) => needsReplacement(now, topic))) return true
-  if (world.hasSettled?.('start-pods') === true) return false
+  if (world.hasSettled('start-pods')) return false
   const chain = await openChosenChain(restore, world, signal)
   return chain.precheck?.isNeeded(buildPrecheckRequest(chain, restore.options), signal) ?? false
 }
@@ -368,7 +354,7 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
     why: 'Pods first read a backup that is not verified. If it is corrupted, or they cannot start, no topic has changed.',
     effect: 'probe',
     aspects: ['partitions', 'contents'],
-    guards: [],
+    guards: restore.protection?.guards ?? [],
     budget: { expected: minutes(1), deadline: hours(24) },
     resolve: async (world) => {
       if (!restoresData(restore)) return { nothing: 'no data is restored' }

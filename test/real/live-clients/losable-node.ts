@@ -1,4 +1,4 @@
-// A cluster of one process that kdr knows as `prod` and can rebuild. kdr, the test and the broker are super users without
+// A cluster of one or more processes that kdr knows as `prod` and can rebuild. kdr, the test and the broker are super users without
 // a login. Each application logs in as its own user.
 import { execFile } from 'node:child_process'
 import { appendFileSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
@@ -23,8 +23,7 @@ export const keepOutput = (text: string): void => {
   if (file !== undefined) appendFileSync(file, `${new Date().toISOString()} ${text}\n`)
 }
 
-const listProperties = ([admin, apps, controller]: readonly string[], data: string): readonly string[] => [
-  'node.id=1',
+const listProperties = ([admin, apps, controller]: readonly string[], voters: readonly string[]): readonly string[] => [
   'process.roles=broker,controller',
   `listeners=PLAINTEXT://${admin},APPS://${apps},CONTROLLER://${controller}`,
   'listener.security.protocol.map=PLAINTEXT:PLAINTEXT,APPS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT',
@@ -33,9 +32,8 @@ const listProperties = ([admin, apps, controller]: readonly string[], data: stri
     `${['java', 'rdkafka'].map((user) => `user_${user}="${LOGIN_PASSWORD}"`).join(' ')};`,
   'super.users=User:ANONYMOUS',
   'controller.listener.names=CONTROLLER',
-  `controller.quorum.voters=1@${controller}`,
-  `log.dirs=${data}`,
-  'offsets.topic.replication.factor=1',
+  `controller.quorum.voters=${voters.join()}`,
+  `offsets.topic.replication.factor=${voters.length}`,
   'offsets.topic.num.partitions=1',
   'log.cleaner.dedupe.buffer.size=4194304',
   'group.initial.rebalance.delay.ms=0',
@@ -43,42 +41,64 @@ const listProperties = ([admin, apps, controller]: readonly string[], data: stri
 
 export type LosableNode = Awaited<ReturnType<typeof startLosableNode>>
 
-/** `settings`: more lines of server.properties. The node ends with the test. */
-export const startLosableNode = async (settings: readonly string[]) => {
+/** `settings`: more lines of server.properties. The nodes end with the test. */
+export const startLosableNode = async (settings: readonly string[], count = 1) => {
   const { java, options } = await prepareJava()
   const jvmOptions = ['-Dorg.apache.logging.log4j.level=INFO', ...options]
   const sandbox = createSandbox()
   // Among the labs, so that a stopped test run takes it down.
   const folder = join(getSandboxLabs(sandbox), 'node')
-  const [home, data] = [join(folder, 'kafka1'), join(folder, 'kafka1', 'data')]
-  mkdirSync(data, { recursive: true })
   const write = (file: string, text: string) => {
     writeFileSync(join(folder, file), text)
     return join(folder, file)
   }
-  const ports = await findFreePorts(3)
-  const addresses = ports.map((port) => `127.0.0.1:${port}`)
-  const [address = '', appAddress = ''] = addresses
-  const file = write('kafka1/node.properties', [...listProperties(addresses, data), ...settings].join('\n'))
-  const id = `losable-${ports[0]}`
+  const ports = await findFreePorts(3 * count)
+  const listeners = Array.from({ length: count }, (_, at) =>
+    ports.slice(3 * at, 3 * at + 3).map((port) => `127.0.0.1:${port}`),
+  )
+  const voters = listeners.map(([, , controller], at) => `${at + 1}@${controller}`)
+  const [address = '', appAddress = ''] = listeners[0] ?? []
+  const [id, clusterId] = [`losable-${ports[0]}`, generateClusterId()]
   const jvm = [java, `-Dkdr.lab=${id}`, ...jvmOptions]
-  const format = [...jvm, 'kafka.tools.StorageTool', 'format', '--cluster-id', generateClusterId(), '--config', file]
-  const node = { name: 'kafka1', roles: ['broker', 'controller'], file, home, dataDirs: [data], listeners: [address] }
-  const nodes = [{ ...node, argv: [...jvm, 'kafka.Kafka', file], format }]
+  const nodes = listeners.map((addresses, at) => {
+    const name = `kafka${at + 1}`
+    const [home, data] = [join(folder, name), join(folder, name, 'data')]
+    mkdirSync(data, { recursive: true })
+    const properties = [`node.id=${at + 1}`, `log.dirs=${data}`, ...listProperties(addresses, voters), ...settings]
+    const file = write(`${name}/node.properties`, properties.join('\n'))
+    const format = [...jvm, 'kafka.tools.StorageTool', 'format', '--cluster-id', clusterId, '--config', file]
+    const node = {
+      name,
+      roles: ['broker', 'controller'],
+      file,
+      home,
+      dataDirs: [data],
+      listeners: addresses.slice(0, 1),
+    }
+    return { ...node, argv: [...jvm, 'kafka.Kafka', file], format }
+  })
   const lab = { schema: 'kdr/process/1', cluster: 'prod', id, kafka: KAFKA_RELEASES['4'].version, mode: 'kraft', ports }
-  const state = write('lab.json', JSON.stringify({ ...lab, tools: home, settingUp: null, disks: 'folders', nodes }))
+  const state = write(
+    'lab.json',
+    JSON.stringify({ ...lab, tools: nodes[0]?.home, settingUp: null, disks: 'folders', nodes }),
+  )
   const prod = { platform: { process: { state } }, stability: { interval: '1s' }, thresholds: { roundTripP99: '30s' } }
   const config = write('kdr.yaml', JSON.stringify({ clusters: { prod }, backup: { store: join(folder, 'store') } }))
   const clients = connectLabClients(openProcess(state), { bootstrap: [address], zookeeper: [] }, 30_000)
   onTestFinished(() => clients.close().then(sandbox.clear), 120_000)
-  await clients.platform.start({ name: node.name, uid: null }, newDeadline(300_000))
-  await waitUntil('the node serves', () => clients.kafka.topics([], newDeadline()), 300_000)
+  for (const { name } of nodes) await clients.platform.start({ name, uid: null }, newDeadline(300_000))
+  await waitUntil(
+    'the nodes serve',
+    async () => (await clients.kafka.metadata(newDeadline())).brokers.length === count,
+    600_000,
+  )
   const kdr: KdrSandbox['kdr'] = async (args, how) => {
     const result = await sandbox.kdr([...args, '--config', config, '--cluster', 'prod', '--timeout', '60s'], how)
     keepOutput(`kdr ${args.join(' ')}: exit ${result.code}\n${result.err}${result.out}`)
     return result
   }
   return {
+    folder,
     java,
     jvmOptions,
     appAddress,
@@ -104,13 +124,18 @@ export const startLosableNode = async (settings: readonly string[]) => {
       return stdout.split('\n').slice(0, -1).map(Number)
     },
     /** Writes each line that a shell command prints as a record. */
-    fill: (topic: string, command: string) =>
-      execFileAsync('sh', ['-c', `${command} | kcat -P -b ${address} -t ${topic}`]),
+    fill: (topic: string, command: string, flags = '') =>
+      execFileAsync('sh', ['-c', `${command} | kcat -P -b ${address} -t ${topic} ${flags}`]),
     lose: async () => {
-      const uid = (await clients.uids())[node.name] ?? null
-      await clients.platform.stop({ name: node.name, uid }, { grace: 0, skipMinGrace: true }, newDeadline())
-      await waitUntil('the node is gone', async () => (await clients.uids())[node.name] === null)
-      for (const entry of readdirSync(data)) rmSync(join(data, entry), { recursive: true })
+      const uids = await clients.uids()
+      const kill = (name: string) =>
+        clients.platform.stop({ name, uid: uids[name] ?? null }, { grace: 0, skipMinGrace: true }, newDeadline())
+      await Promise.all(nodes.map(({ name }) => kill(name)))
+      await waitUntil('the nodes are gone', async () =>
+        Object.values(await clients.uids()).every((uid) => uid === null),
+      )
+      for (const data of nodes.flatMap(({ dataDirs }) => dataDirs))
+        for (const entry of readdirSync(data)) rmSync(join(data, entry), { recursive: true })
     },
   }
 }

@@ -35,6 +35,7 @@ import {
   chooseStoreByLocation,
   findBackupStore,
   loadDecryptionKeys,
+  readRestoreSettings,
   resolveBackupName,
   withStore,
 } from '../../wiring/backup-store.ts'
@@ -46,6 +47,8 @@ interface RebuildFlags extends RestoreFlagValues {
   readonly backup?: string
   readonly dryRun?: boolean
   readonly restoreRetention?: boolean
+  readonly fence?: boolean
+  readonly connectStopped?: boolean
   readonly gone?: readonly (number | string)[]
 }
 
@@ -120,7 +123,7 @@ const NO_BACKUP: PinnedBackup = { backup: null }
 
 /** Throws the errors of `chooseRebuildBackup`. If everything is lost, prints the list of backups first. */
 const pinBackup = async (invocation: RebuildInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
-  const { backup: given, toTime = null, restoreRetention } = invocation.options
+  const { backup: given, toTime = null, restoreRetention, fence, connectStopped } = invocation.options
   // Without a store there is no backup, which is an error only if the operator asked for one.
   const chosen = given === undefined ? findBackupStore(invocation) : chooseBackupStore(invocation, given)
   if (chosen === null) return NO_BACKUP
@@ -146,6 +149,8 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
         acceptLossy: selected.defect?.kind === 'old-script',
         measuredLoads: await readMeasuredLoads(invocation, chosen),
         ...(restoreRetention && { restoreRetention }),
+        ...((fence === false || readRestoreSettings(invocation).fence === false) && { fence: false }),
+        ...(connectStopped && { connectStopped }),
       }
       const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options
       return { backup, backupOf: selected.clusterId }

@@ -46,6 +46,8 @@ const SCENARIO_FLAGS = {
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
   '--retained-only': defineScenarioFlag('retainedOnly'),
   '--restore-retention': defineScenarioFlag('restoreRetention'),
+  '--no-fence': defineScenarioFlag('noFence'),
+  '--connect-stopped': defineScenarioFlag('connectStopped'),
 } as const
 
 const REBUILD_FLAGS = groupFlags('How complete-loss restores the backup:', RESTORE_FLAGS)

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { listDelayedGroups, orderTopics, selectOpenNames } from '../../../../src/backup/restore/topic-order.ts'
+import { listDelayedGroups, orderTopics } from '../../../../src/backup/restore/topic-order.ts'
 
 const order = (...important: string[]) =>
   orderTopics({
@@ -28,12 +28,4 @@ it('keeps the input, the state and the output of a Streams application together'
   expect(order('sums').first.map((batch) => batch.toSorted())).toEqual([
     ['_schemas', 'clicks', 'counter-sums-changelog', 'sums'],
   ])
-})
-
-it('opens a topic with those that it is tied to, and a group with its last topic', () => {
-  expect(selectOpenNames(order(), ['payments', 'audit', 'logs'], [])).toEqual({
-    topics: ['audit', 'logs'],
-    groups: ['archive'],
-  })
-  expect(selectOpenNames(order(), ['payments', 'ledger', 'audit', 'logs'], ['archive']).groups).toEqual(['billing'])
 })

@@ -8,7 +8,7 @@ import type { Instant } from '../../../../units.ts'
 import { type CommonOptions, collectRepeated, createIntegerParser, type OptionsOf } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
 import { IN_CLUSTER_FLAGS, type PodInvocation, parseWorkersFlag } from '../../../jobs/job-spec.ts'
-import { type ChosenStore, readFirstTopics } from '../../../wiring/backup-store.ts'
+import { type ChosenStore, readRestoreSettings } from '../../../wiring/backup-store.ts'
 import { parseRateFlag } from '../flags.ts'
 
 /** None has a `default`: kdr recover must see which of them the operator has given. */
@@ -63,7 +63,7 @@ const readPodFlags = ({ options }: PodInvocation, { where }: ChosenStore): Resto
 /** The options to restore all of a backup, without its name. Throws `usageError` for a folder that only pods can see. */
 export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>, chosen: ChosenStore) => {
   const { toTime, offsets, replicationFactor, rate, excludeTopic, retainedOnly, inCluster } = invocation.options
-  const first = invocation.options.first ?? readFirstTopics(invocation)
+  const first = invocation.options.first ?? readRestoreSettings(invocation).first
   return {
     store: chosen.where,
     topics: [],

@@ -8,13 +8,12 @@ import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/resto
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
-import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
+import { createReceipt, type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { ReadWorld } from '../../ports/world.ts'
 import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { countOffsets, findLiveTopic } from '../data/find-topic.ts'
@@ -28,31 +27,43 @@ import {
   withoutTopics,
 } from '../data/replace-topic.ts'
 import { retryWhileUnknown } from '../polling.ts'
-import { openChosenChain, type RestoreContext, requireReadableChain, TOPICS_UNREADABLE } from '../restore/context.ts'
-import { unmanageTopics } from '../restore/declared-topics.ts'
-import { resolveRestorePlan } from '../restore/plan.ts'
-import { createReadReporter } from '../restore/precheck.ts'
-import { withTopicOverrides } from '../restore/topics.ts'
-import { type BatchSetup, buildBatch } from './batch.ts'
-import type { LiveClients } from './order.ts'
-import { readTopicCopies } from './order.ts'
-import { deriveDecision, narrowPlan } from './plans.ts'
+import { watchClientWrites } from './client-writes.ts'
+import {
+  openChosenChain,
+  protectStep,
+  type RestoreContext,
+  requireReadableChain,
+  TOPICS_UNREADABLE,
+} from './context.ts'
+import { type LiveClients, readTopicCopies } from './order.ts'
+import { resolveRestorePlan } from './plan.ts'
+import { deriveDecision, narrowPlan } from './plan-views.ts'
+import { createReadReporter } from './precheck.ts'
+import { createStage, listStageTransitions, type StageSources, type WatchedStage } from './stage.ts'
+import type { TopicTransition } from './topic-states.ts'
+import { withTopicOverrides } from './topics.ts'
 
 /** Long enough for a producer that writes once a second, and for a broker to apply a new ACL. */
 const SILENCE_MS = seconds(3)
 const ASPECTS = [...LIVE_TOPIC_ASPECTS, 'rights'] as const
 const BUDGET = { expected: minutes(1), deadline: hours(24) }
 
-export interface ReplacementSetup extends Pick<BatchSetup, 'restore' | 'order'> {
-  readonly live: LiveClients
-  readonly topics: readonly string[]
-  /** The topics that this process has tried, each with its first obstacle; null: it has lacked only a confirmation. */
-  readonly tried: Map<string, string | null>
-}
-
 interface TopicList {
   readonly topics: readonly string[]
 }
+
+/** The topics that go on to the next part of an attempt, and why each of the others cannot. */
+interface TopicSelection extends TopicList {
+  readonly obstacles: readonly Obstacle[]
+}
+
+interface Obstacle {
+  readonly topic: string
+  readonly why: string
+}
+
+/** kdr 0.4.0 journalled no obstacles. */
+const addObstacles = (journalled: Readonly<Record<string, unknown>>) => ({ obstacles: [], ...journalled })
 
 const findObstacle = (before: Survey, now: Survey, topic: string): string | null => {
   const [first, second] = [findLiveTopic(before, topic), findLiveTopic(now, topic)]
@@ -65,10 +76,13 @@ const findObstacle = (before: Survey, now: Survey, topic: string): string | null
     : 'a producer still writes to it'
 }
 
+/** Whether kdr knows that no producer can write to a topic. */
+type ProducerCheck = (now: Survey, topic: string) => boolean
+
 /** Fenced topics get an attempt of their own, because they need no confirmation. */
-const chooseSilentTopics = ({ live, topics, tried }: ReplacementSetup): Decision<TopicList> =>
-  decide<TopicList>({
-    id: 'choose-topics',
+const chooseSilentTopics = (isKeptOut: ProducerCheck, topics: readonly string[]) =>
+  decide<TopicSelection>({
+    id: 'written-choose-topics',
     title: 'Check whether clients still write to these topics',
     why: 'kdr cannot replace a topic while it gets new records.',
     budget: BUDGET,
@@ -76,25 +90,29 @@ const chooseSilentTopics = ({ live, topics, tried }: ReplacementSetup): Decision
       const before = await world.survey(ASPECTS)
       await world.clock.sleep(SILENCE_MS)
       const now = await world.survey(ASPECTS)
-      for (const topic of topics) {
-        const obstacle = findObstacle(before, now, topic)
-        if (obstacle !== null) tried.set(topic, obstacle)
-      }
-      const silent = topics.filter((topic) => !tried.has(topic))
-      const fenced = silent.filter((topic) => live.fence.describe(now, topic).isFenced)
-      const chosen = fenced.length > 0 ? fenced : silent
-      for (const topic of chosen) tried.set(topic, null)
-      return { target: { topics: chosen } }
+      const obstacles = topics.flatMap((topic) =>
+        compact([findObstacle(before, now, topic)]).map((why) => ({ topic, why })),
+      )
+      const silent = topics.filter((topic) => findObstacle(before, now, topic) === null)
+      const fenced = silent.filter((topic) => isKeptOut(now, topic))
+      return { target: { topics: fenced.length > 0 ? fenced : silent, obstacles } }
     },
+    migrate: addObstacles,
     summary: (silent) =>
       silent.topics.length === 0
         ? `kdr cannot replace ${joinTruncated(topics)} yet`
         : `no new record in ${joinTruncated(silent.topics, 10)}`,
   })
 
-const saveTopics = ({ restore, live, tried }: ReplacementSetup, silent: Decision<TopicList>): Step =>
-  perform<TopicList>({
-    id: 'save-topics',
+interface SaveResult {
+  readonly detail: string
+  readonly obstacles: readonly Obstacle[]
+}
+
+export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt): Step =>
+  perform<TopicList, SaveResult>({
+    id: 'written-save-topics',
+    receipt: saveResult,
     title: 'Save the records that clients have written',
     why: 'They are in no backup yet. kdr deletes nothing that the store lacks.',
     effect: 'probe',
@@ -113,19 +131,18 @@ const saveTopics = ({ restore, live, tried }: ReplacementSetup, silent: Decision
     },
     preview: ({ topics }) => `back up ${joinTruncated(topics, 10)} into the store`,
     act: async (world, { topics }, signal) => {
-      const chainId = `${getCopyChainPrefix(await openChosenChain(restore, world, signal))}${world.clock.randomHex(8)}`
+      const chainId = `${getCopyChainPrefix(await openChosenChain(backup, world, signal))}${world.clock.randomHex(8)}`
       try {
         const { name, records } = await saveCopy(world, live.openStore, { topics, chainId }, signal)
-        return `${plural(records, 'record')} saved as ${name}`
+        return { detail: `${plural(records, 'record')} saved as ${name}`, obstacles: [] }
       } catch (error) {
         // A store that kdr may only read must not hold up the other topics.
         if (!(error instanceof KdrError) || signal.aborted || world.interruptSignal.aborted) throw error
-        for (const topic of topics)
-          tried.set(topic, `repair the store first, because kdr could not save it: ${error.message}`)
-        return `NOT SAVED: ${error.message}`
+        const why = `repair the store first, because kdr could not save it: ${error.message}`
+        return { detail: `NOT SAVED: ${error.message}`, obstacles: topics.map((topic) => ({ topic, why })) }
       }
     },
-    summary: (text) => text,
+    summary: ({ detail }) => detail,
   })
 
 interface CopiedTopic extends ReplacedTopic {
@@ -150,10 +167,10 @@ const toReplacementOptions = ({ options }: RestoreContext): RestoreOptions => ({
   toTime: null,
 })
 
-/** Only the main batch has workers. */
+/** Only the main stage has workers. */
 export const omitWorkers = ({ pods: _pods, shards: _shards, ...options }: RestoreOptions): RestoreOptions => options
 
-const cacheCombiner = ({ restore, live }: ReplacementSetup) => {
+const cacheCombiner = (restore: RestoreContext, live: LiveClients) => {
   let last: { readonly key: string; readonly result: Awaited<ReturnType<typeof appendClientWrites>> } | null = null
   return async (world: Parameters<RestoreContext['open']>[0], topics: readonly CopiedTopic[], signal: AbortSignal) => {
     const key = JSON.stringify(encodeJournalValue(topics))
@@ -164,46 +181,42 @@ const cacheCombiner = ({ restore, live }: ReplacementSetup) => {
   }
 }
 
-const listSavedTopics = async (
-  { restore, live }: ReplacementSetup,
-  world: ReadWorld,
-  names: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly CopiedTopic[]> => {
-  const ids = new Map((await world.backup.topics(names, signal)).topics.map(({ name, id }) => [name, id]))
-  const all = await readTopicCopies(restore, live, world, signal)
-  return names.map((topic) => {
-    const [id, copies] = [ids.get(topic) ?? null, all.get(topic) ?? []]
-    return { topic, id, ends: copies.find((copy) => copy.id === id)?.ends ?? [], copies }
-  })
+interface CombineSetup {
+  readonly silent: Decision<TopicList>
+  readonly combine: ReturnType<typeof cacheCombiner>
+  readonly isConnect: (topic: string) => boolean
 }
 
-const planReplacement = (
-  setup: ReplacementSetup,
-  silent: Decision<TopicList>,
-  combine: ReturnType<typeof cacheCombiner>,
-) =>
+const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, combine, isConnect }: CombineSetup) =>
   decide<Replacement>({
-    id: 'combine-records',
+    id: 'written-combine-records',
     title: 'Read the backup and the saved copy',
     why: 'kdr checks every record before it deletes anything, and finds the partition of each record that it appends.',
     budget: BUDGET,
     resolve: async (world) => {
       const signal = world.clock.deadline(BUDGET.deadline)
       const names = silent.value().topics
-      const topics = await listSavedTopics(setup, world, names, signal)
+      const ids = new Map((await world.backup.topics(names, signal)).topics.map(({ name, id }) => [name, id]))
+      const stored = await readTopicCopies(restore, live, world, signal)
+      const topics = names.map((topic): CopiedTopic => {
+        const [id, copies] = [ids.get(topic) ?? null, stored.get(topic) ?? []]
+        const ends = copies.find((copy) => copy.id === id)?.ends ?? []
+        // A source must continue from its position in the backup. The saved positions only stay in the store.
+        return { topic, id, ends, copies: isConnect(topic) ? [] : copies }
+      })
+
       const { archive, segments, appended, warnings } = await combine(world, topics, signal)
       await readAllSegments(segments, createReadReporter(world), signal)
       const open = async () => ({ archives: [archive], lossy: null })
       const getContents = (now: Survey) => withoutTopics(now, names).contents
       const planned = await resolveRestorePlan(
         world,
-        { ...toReplacementOptions(setup.restore), topics: names },
+        { ...toReplacementOptions(restore), topics: names },
         open,
         getContents,
       )
       if (!('target' in planned)) return planned
-      const ids = new Map(topics.map(({ topic, id }) => [topic, id]))
+
       const replaced = planned.target.topics.map((each) => ({
         ...each,
         was: 'written' as const,
@@ -229,19 +242,25 @@ const isReplaced = (now: Survey, topic: string, id: string | null): boolean | nu
 
 const PARALLEL_REPLACEMENTS = 4
 
-const replaceTopics = (
-  { live, tried }: ReplacementSetup,
-  restore: RestoreContext,
-  replacement: Decision<Replacement>,
-): Step =>
-  perform<TopicList & { readonly unfenced: readonly string[] }, number>({
-    id: 'replace-topics',
+/** kdr 0.4.0 journalled only the number of replaced topics. */
+type ReplaceResult = number | { readonly replaced: number; readonly obstacles: readonly Obstacle[] }
+
+export const replaceWrittenTopics = ({
+  isKeptOut,
+  isConnect,
+  combined: restore,
+  replacement,
+  replaceResult,
+}: Attempt): Step =>
+  perform<TopicList & { readonly unfenced: readonly string[] }, ReplaceResult>({
+    id: 'written-replace-topics',
+    receipt: replaceResult,
     title: 'Delete the topics and create them again',
     why: 'Records keep their order only in an empty topic. kdr deletes a topic only if the saved copy has all its records.',
     effect: 'delete',
     closes: 'itself',
     aspects: LIVE_TOPIC_ASPECTS,
-    guards: [],
+    ...protectStep(restore),
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
     needsConfirmation: ({ unfenced }) => unfenced.length > 0,
@@ -250,12 +269,14 @@ const replaceTopics = (
       const now = await world.survey(ASPECTS)
       const topics = replacement.value().topics.flatMap(({ topic, id }) => (isReplaced(now, topic, id) ? [] : [topic]))
       if (topics.length === 0) return { nothing: 'kdr has already created the topics' }
-      return { target: { topics, unfenced: topics.filter((topic) => !live.fence.describe(now, topic).isFenced) } }
+      return { target: { topics, unfenced: topics.filter((topic) => !isKeptOut(now, topic)) } }
     },
     preview: ({ topics, unfenced }, commands) => ({
       sentence: `delete and create again: ${joinTruncated(topics, 10)}`,
       changes: compact([
-        'kdr loads the records of the backup, then the saved ones',
+        !topics.every(isConnect) && 'kdr loads the records of the backup, then the saved ones',
+        topics.some(isConnect) &&
+          `${joinTruncated(topics.filter(isConnect))} gets only the positions of the backup; the newer ones stay in the store`,
         unfenced.length > 0 &&
           `you confirm that the producers of ${joinTruncated(unfenced, 10)} are stopped: a record that arrives during the deletion is lost`,
       ]),
@@ -263,37 +284,37 @@ const replaceTopics = (
     }),
     act: async (world, { topics }, signal) => {
       const chosen = replacement.value().topics.filter(({ topic }) => topics.includes(topic))
+      const obstacles: Obstacle[] = []
       let done = 0
       await mapConcurrently(chosen, PARALLEL_REPLACEMENTS, async (saved) => {
-        const hasNoReason = tried.get(saved.topic) === null
         try {
           await replaceTopic(world, restore, saved, signal)
           done += 1
-          if (hasNoReason) tried.set(saved.topic, 'a client wrote to it again during the load')
         } catch (error) {
           if (!hasCode(error, 'records-unsaved', 'topic-not-created')) throw error
-          if (hasNoReason) tried.set(saved.topic, errorMessage(error))
+          obstacles.push({ topic: saved.topic, why: errorMessage(error) })
         }
         world.reportProgress({ detail: 'replacing', measure: { done, total: chosen.length, unit: 'topics' } })
       })
-      return done
+      return { replaced: done, obstacles }
     },
     expect: (now, target) => {
       const deleted = projectDeletion(now, target.topics)
       return withTopicOverrides(restore, deleted, target, ({ load }) => asProjected(new Map(Object.entries(load))))
     },
-    summary: (done, { topics }) => `${done} of ${plural(topics.length, 'topic')} replaced`,
+    summary: (result, { topics }) =>
+      `${typeof result === 'number' ? result : result.replaced} of ${plural(topics.length, 'topic')} replaced`,
   })
 
 /** Journals which topics the load may write to: a later attempt, or a client, gives the others new ids too. */
-const checkReplacedTopics = (replacement: Decision<Replacement>): Decision<TopicList> =>
-  decide<TopicList>({
-    id: 'check-replaced',
+const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles: () => readonly Obstacle[]) =>
+  decide<TopicSelection>({
+    id: 'written-check-replaced',
     title: 'Check which topics are ready for their records',
     why: 'A topic that got another record is not deleted.',
     budget: BUDGET,
     resolve: (world) =>
-      retryWhileUnknown<TopicList>(
+      retryWhileUnknown<TopicSelection>(
         world,
         (now) => {
           const states = replacement.value().topics.map(({ topic, id }) => ({
@@ -302,29 +323,51 @@ const checkReplacedTopics = (replacement: Decision<Replacement>): Decision<Topic
           }))
           const unread = states.find(({ isReady }) => isReady === null)
           if (unread !== undefined) return { unknown: `${unread.topic} could not be read` }
-          return { target: { topics: states.flatMap(({ topic, isReady }) => (isReady ? [topic] : [])) } }
+          const topics = states.flatMap(({ topic, isReady }) => (isReady ? [topic] : []))
+          return { target: { topics, obstacles: listObstacles() } }
         },
         { aspects: LIVE_TOPIC_ASPECTS },
       ),
+    migrate: addObstacles,
     isRoutine: () => true,
     summary: ({ topics }) => plural(topics.length, 'topic'),
   })
 
-export const buildReplacement = (setup: ReplacementSetup, guard: (step: Step) => Step) => {
-  const { chosen } = setup.restore
-  const silent = chooseSilentTopics(setup)
-  const combine = cacheCombiner(setup)
-  const replacement = planReplacement(setup, silent, combine)
-  const restore: RestoreContext = {
-    options: toReplacementOptions(setup.restore),
+export type Attempt = ReturnType<typeof createAttempt>
+
+/** The decisions of one attempt at these topics. `backup` is the restore that they have dropped out of. */
+export const createAttempt = (
+  backup: RestoreContext,
+  order: StageSources['order'],
+  live: LiveClients,
+  topics: readonly string[],
+) => {
+  // Connect's offsets topic gets an attempt only once its workers are stopped.
+  const isConnect = (topic: string) => order.value().connect.all.includes(topic)
+  const isKeptOut: ProducerCheck = (now, topic) => isConnect(topic) || live.fence.describe(now, topic).isFenced
+  const silent = chooseSilentTopics(isKeptOut, topics)
+  const combine = cacheCombiner(backup, live)
+  const replacement = combineRecords(backup, live, { silent, combine, isConnect })
+  const [saveResult, replaceResult] = [createReceipt<SaveResult>(), createReceipt<ReplaceResult>()]
+  // A topic that could not be saved cannot be replaced either. The last obstacle counts, so that of the store is last.
+  const recreated = checkRecreatedTopics(replacement, () => [
+    ...(typeof replaceResult.value === 'object' ? replaceResult.value.obstacles : []),
+    ...(saveResult.value?.obstacles ?? []),
+  ])
+
+  /** The restore of one backup in memory: the old records, then the saved ones. */
+  const combined: RestoreContext = {
+    idPrefix: 'written-',
+    protection: backup.protection,
+    options: toReplacementOptions(backup),
     open: async (world, signal) => ({
       archives: [(await combine(world, replacement.value().topics, signal)).archive],
       lossy: null,
     }),
     chosen: deriveDecision(
-      chosen,
-      () => [chosen.value(), replacement.value()],
-      (backup, { sha256 }) => ({ ...backup, archives: [{ name: backup.name, sha256 }] }),
+      backup.chosen,
+      () => [backup.chosen.value(), replacement.value()],
+      (chosen, { sha256 }) => ({ ...chosen, archives: [{ name: chosen.name, sha256 }] }),
     ),
     plan: deriveDecision(
       replacement,
@@ -332,44 +375,42 @@ export const buildReplacement = (setup: ReplacementSetup, guard: (step: Step) =>
       ({ plan }) => plan,
     ),
   }
-  const replaced = checkReplacedTopics(replacement)
-  const batch = buildBatch({
-    restore: {
-      ...restore,
-      plan: narrowPlan(
-        restore.plan,
-        replaced.value,
-        ({ topics }) =>
-          (topic) =>
-            topics.includes(topic),
-      ),
-    },
-    order: setup.order,
-    clients: () => ({ loaded: setup.topics, empty: setup.topics, readers: [], offsets: [], summary: '' }),
-    isBlocked: () => false,
-  })
+  const planned = { ...combined, plan: narrowPlan(combined.plan, () => recreated.value().topics) }
+  const { restore, written } = watchClientWrites(planned)
+  const baseline = () => ({ loaded: recreated.value().topics, empty: [], readers: [], offsets: [], summary: '' })
+  const stage: WatchedStage = { ...createStage(restore, { order, clients: { value: baseline } }), planned, written }
+
   const hasTopics = (decision: Decision<TopicList>) => (decision.valueOrNull()?.topics.length ?? 0) > 0
+  const listObstacles = (decision: Decision<TopicSelection>) => decision.valueOrNull()?.obstacles ?? []
+  const toWritten = ({ topic, why }: Obstacle): TopicTransition => ({ to: 'written', topics: [topic], why })
   return {
-    batch,
-    /** Each stage runs only if the one before it has left it a topic. */
-    stages: [
-      { isNeeded: () => true, result: silent, steps: [silent.step] },
-      {
-        isNeeded: () => hasTopics(silent),
-        result: replaced,
-        steps: [
-          saveTopics(setup, silent),
-          replacement.step,
-          { ...unmanageTopics(restore), closes: 'itself' as const },
-          guard(replaceTopics(setup, restore, replacement)),
-          replaced.step,
-        ],
-      },
-      {
-        isNeeded: () => hasTopics(replaced),
-        result: batch.verified,
-        steps: [...batch.load.map(guard), batch.compare, ...batch.finish, batch.verified.step],
-      },
+    backup,
+    live,
+    isKeptOut,
+    isConnect,
+    silent,
+    saveResult,
+    replacement,
+    combined,
+    replaceResult,
+    recreated,
+    stage,
+    hasChosen: () => hasTopics(silent),
+    hasRecreated: () => hasTopics(recreated),
+    isOver: (): boolean => {
+      if (!hasTopics(silent)) return silent.valueOrNull() !== null
+      return (hasTopics(recreated) ? stage.verified : recreated).valueOrNull() !== null
+    },
+    listTransitions: (): readonly TopicTransition[] => [
+      ...listObstacles(silent).map(toWritten),
+      { to: 'saved', topics: replacement.valueOrNull()?.topics.map(({ topic }) => topic) ?? [] },
+      ...listObstacles(recreated).map(toWritten),
+      { to: 'recreated', topics: recreated.valueOrNull()?.topics ?? [] },
+      ...listStageTransitions(stage, 'a client wrote to it again during the load'),
     ],
+    listTried: (): readonly string[] =>
+      silent.isRestored()
+        ? []
+        : [...(silent.valueOrNull()?.topics ?? []), ...listObstacles(silent).map(({ topic }) => topic)],
   }
 }

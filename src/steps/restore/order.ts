@@ -1,28 +1,24 @@
-// The step that decides in which batches a restore loads its topics.
+// The step that decides in which stages a restore loads its topics.
 
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { findTopicCopies } from '../../backup/recover/client-writes.ts'
+import { findConnectOffsetTopics, listStreamsGroups } from '../../backup/restore/find-applications.ts'
 import { findTransactionalTopics } from '../../backup/restore/point-in-time.ts'
 import { listDelayedGroups, orderTopics, type TopicOrder } from '../../backup/restore/topic-order.ts'
 import { createTopicMatcher } from '../../backup/topic-selection.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
+import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { hours, type Instant, parseInstant, seconds } from '../../units.ts'
+import { formatInstant, hours, type Instant, parseInstant, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
-import {
-  indexTopicPlans,
-  LOAD_STEP_ID,
-  openChosenChain,
-  type RestoreContext,
-  readChosenMetadata,
-  restoresData,
-} from '../restore/context.ts'
-import { createClientFence } from '../restore/fence.ts'
+import { LOAD_STEP_ID, openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
+import { createClientFence } from './fence.ts'
+import { listPlannedTopics } from './plan-views.ts'
 
 export interface RestoreOrder extends TopicOrder {
   /** Topics that no client could use when the load began. */
@@ -31,7 +27,23 @@ export interface RestoreOrder extends TopicOrder {
   readonly saved: readonly string[]
   /** Every name of the backup, if clients may run: an earlier run may have fenced more than this one restores. */
   readonly all: OpenedNames
+  /** A backup cannot show the outputs of a Kafka Streams application, so its group opens after the last topic. */
+  readonly streamsGroups: readonly string[]
+  readonly connect: ConnectTopics
+  /** RFC 3339; null in the journal of kdr 0.4.0. */
+  readonly decidedAt: string | null
 }
+
+/** The topics in which Kafka Connect stores the positions of its sources. */
+interface ConnectTopics {
+  readonly all: readonly string[]
+  /** The same topics if some workers run outside the platform, else none. */
+  readonly outside: readonly string[]
+  /** The topics that stay closed until the operator confirms that those workers are stopped. */
+  readonly closed: readonly string[]
+}
+
+const NO_CONNECT: ConnectTopics = { all: [], outside: [], closed: [] }
 
 /** What a restore needs to continue while clients run. */
 export interface LiveClients {
@@ -63,7 +75,7 @@ export const fenceUnrestoredTopics = (
     ...restore,
     names: async (world) => {
       // An older kdr may have begun the run, and loaded everything without a fence.
-      const isLoaded = coverage.value().whole || world.hasSettled?.(LOAD_STEP_ID) === true
+      const isLoaded = coverage.value().whole || world.hasSettled(LOAD_STEP_ID)
       const topics = new Set(isLoaded ? [] : coverage.value().topics.map(({ topic }) => topic))
       const readers = listGroupsWithOffsets(await readChosenMetadata(restore, world)).filter(({ offsets }) =>
         offsets.some(({ topic }) => topics.has(topic)),
@@ -75,9 +87,9 @@ export const fenceUnrestoredTopics = (
 const readTopicOrder = async (
   restore: RestoreContext,
   world: ReadWorld,
-  needsTies: boolean,
+  { needsTies = false, closed = [] }: { readonly needsTies?: boolean; readonly closed?: readonly string[] },
   signal: AbortSignal,
-): Promise<TopicOrder> => {
+): Promise<TopicOrder & Pick<RestoreOrder, 'streamsGroups' | 'decidedAt'>> => {
   const { options } = restore
   const { first: globs = [] } = options
   const { topics, partitions } = restore.plan.value()
@@ -85,10 +97,12 @@ const readTopicOrder = async (
   const loaded = new Set(partitions.map(({ topic }) => topic))
   const metadata = await readChosenMetadata(restore, world, signal)
   const { archives } = await openChosenChain(restore, world, signal)
+  // A topic that stays closed is loaded with the main stage, and holds up no other topic.
+  const isFree = (topic: string) => !closed.includes(topic)
   const important =
     globs.length === 0 || !restoresData(restore)
       ? []
-      : [...targets.keys()].filter(createTopicMatcher({ topics: globs }))
+      : [...targets.keys()].filter(createTopicMatcher({ topics: globs })).filter(isFree)
   const { first, tied, groups } = orderTopics({
     topics: [...targets.keys()],
     important,
@@ -99,11 +113,16 @@ const readTopicOrder = async (
         topics: unique(offsets.map(({ topic }) => topic)).filter((topic) => loaded.has(topic)),
       }))
       .filter((group) => group.topics.length > 0),
-    producers: important.length > 0 || needsTies ? await findTransactionalTopics(archives, loaded, signal) : new Map(),
+    producers:
+      important.length > 0 || needsTies
+        ? await findTransactionalTopics(archives, new Set([...loaded].filter(isFree)), signal)
+        : new Map(),
   })
   const rename = (names: readonly string[]) => names.map((name) => targets.get(name) ?? name)
   return {
-    first: first.map(rename),
+    first: first.map((stage) => rename(stage.filter(isFree))),
+    streamsGroups: listStreamsGroups(metadata),
+    decidedAt: formatInstant(world.clock.now()),
     tied: tied.map(rename),
     groups: options.groups ? groups.map((group) => ({ ...group, topics: rename(group.topics) })) : [],
   }
@@ -121,13 +140,34 @@ const findSavedTopics = async (
   return [...copies].flatMap(([topic, all]) => (all.some(({ ends }) => ends.some((end) => end > 0n)) ? [topic] : []))
 }
 
-const describeOrder = (order: TopicOrder): string => {
+/** Whether some Connect workers are beyond kdr's reach. Each Connect cluster has an offsets topic of its own. */
+const hasOutsideWorkers = ({ applications }: Survey, offsetTopics: readonly string[]): boolean =>
+  valueOr(applications, []).filter(({ role, isUnscalable }) => role === 'connect' && !isUnscalable).length <
+  offsetTopics.length
+
+const findConnectTopics = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  signal: AbortSignal,
+): Promise<ConnectTopics> => {
+  const [chain, metadata] = [
+    await openChosenChain(restore, world, signal),
+    await readChosenMetadata(restore, world, signal),
+  ]
+  const all = await findConnectOffsetTopics(chain, metadata, new Set(listPlannedTopics(restore)), signal)
+  const outside = all.length > 0 && hasOutsideWorkers(await world.survey(['applications']), all) ? all : []
+  return { all, outside, closed: restore.options.connectStopped ? [] : outside }
+}
+
+const describeOrder = (order: RestoreOrder): string => {
   if (order.first.length === 0) return 'all topics together'
-  const batches = order.first.map((topics, at) => `${at === 0 ? 'first' : 'then'} ${joinTruncated(topics, 10)}`)
-  const delayed = listDelayedGroups(order)
+  const stages = order.first.map((topics, at) => `${at === 0 ? 'first' : 'then'} ${joinTruncated(topics, 10)}`)
+  const delayed = listDelayedGroups(order).filter(({ group }) => !order.streamsGroups.includes(group))
   return compact([
-    ...batches,
+    ...stages,
     'then the rest',
+    order.streamsGroups.length > 0 &&
+      `Kafka Streams waits for the last topic: ${joinTruncated(order.streamsGroups, 10)}`,
     ...delayed.slice(0, 10).map(({ group, topics }) => `group ${group} waits for ${joinTruncated(topics)}`),
     delayed.length > 10 && `${delayed.length - 10} more groups wait for later topics`,
   ]).join('; ')
@@ -144,25 +184,33 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
       if (live === null)
         return {
           target: {
-            ...(await readTopicOrder(restore, world, false, signal)),
+            ...(await readTopicOrder(restore, world, {}, signal)),
+            connect: NO_CONNECT,
             fenced: [],
             saved: [],
             all: { topics: [], groups: [] },
           },
         }
       const now = await world.survey(['contents', 'rights'])
-      const fenced = [...indexTopicPlans(restore.plan.value()).keys()].filter(
-        (topic) => live.fence.describe(now, topic).isFenced,
+      const fenced = listPlannedTopics(restore).filter((topic) => live.fence.describe(now, topic).isFenced)
+      const connect = await findConnectTopics(restore, world, signal)
+      // In a single stage, a tie has an effect only where a fence can keep a loaded topic closed.
+      const order = await readTopicOrder(
+        restore,
+        world,
+        { needsTies: fenced.length > 0, closed: connect.closed },
+        signal,
       )
-      // In one batch, a tie has an effect only where a fence can keep a loaded topic closed.
-      const order = await readTopicOrder(restore, world, fenced.length > 0, signal)
       const metadata = await readChosenMetadata(restore, world, signal)
       const all = {
         topics: metadata.topics.map(({ name }) => name),
         groups: listGroupsWithOffsets(metadata).map(({ group }) => group),
       }
-      return { target: { ...order, fenced, all, saved: await findSavedTopics(restore, live, world, now, signal) } }
+      return {
+        target: { ...order, fenced, all, connect, saved: await findSavedTopics(restore, live, world, now, signal) },
+      }
     },
+    migrate: (journalled) => ({ streamsGroups: [], connect: NO_CONNECT, decidedAt: null, ...journalled }),
     isRoutine: ({ first }) => first.length === 0,
     summary: describeOrder,
   })

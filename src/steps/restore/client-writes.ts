@@ -9,7 +9,6 @@ import { type Decision, decide } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
@@ -25,11 +24,12 @@ import {
   getStoredPartition,
   openStoredPartitions,
   type RestoreContext,
+  toStepId,
   toTargetPartition,
   VERIFY_STEP_ID,
-} from '../restore/context.ts'
-import { describeTopicMismatches } from '../restore/topics.ts'
-import { narrowPlan } from './plans.ts'
+} from './context.ts'
+import { narrowPlan } from './plan-views.ts'
+import { describeTopicMismatches } from './topics.ts'
 
 type WatchWorld = Parameters<ClientWriteWatch['check']>[1]
 
@@ -114,14 +114,12 @@ const findMixedPartitions = async (
   return mixed
 }
 
-/** Whether a topic cannot take its records, whatever it holds. */
-export type TopicObstacleCheck = (now: Survey, plan: TopicRestorePlan) => boolean
-
 /**
  * Returns the restore of the topics that no client has spoilt, and the step that journals the others after the load.
- * Until then, the plan of that restore shrinks with every topic that kdr finds.
+ * Until then, the plan of that restore shrinks with every topic that kdr finds. `isBlocked`: whether a topic cannot take
+ * its records, whatever it holds.
  */
-export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacleCheck) => {
+export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRestorePlan) => false) => {
   let held: ReadonlySet<string> = new Set()
   /** The offset up to which each partition is known to have only what kdr has written. */
   const checked = new PartitionMap<bigint>()
@@ -132,7 +130,7 @@ export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacl
     if (written.valueOrNull() !== null) return
     const unfit = restore.plan
       .value()
-      .topics.filter((plan) => isBlocked(now, plan) || describeTopicMismatches(now, [plan]).length > 0)
+      .topics.filter((plan) => isBlocked(plan) || describeTopicMismatches(now, [plan]).length > 0)
     hold(...unfit.map(({ target }) => target))
     if (now.contents.by === PROJECTED_SOURCE) return
     const grown = restore.plan.value().partitions.flatMap((plan) => {
@@ -143,11 +141,11 @@ export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacl
       return end > maxOffset(extent.start, checked.get(plan) ?? 0n) ? [{ plan, start: extent.start, end }] : []
     })
     if (grown.length === 0) return
-    hold(...unique((await findMixedPartitions(batch, world, grown, signal)).map(({ plan }) => plan.target)))
+    hold(...unique((await findMixedPartitions(stage, world, grown, signal)).map(({ plan }) => plan.target)))
     for (const { plan, end } of grown) checked.set(plan, end)
   }
   const written: Decision<{ readonly topics: readonly string[] }> = decide({
-    id: 'find-written-topics',
+    id: toStepId(stage, 'find-written-topics'),
     title: 'Find the topics that clients have used too early',
     why: 'New records must come after the restored ones. kdr finishes the other topics first.',
     budget: { expected: seconds(2), deadline: hours(12) },
@@ -156,7 +154,7 @@ export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacl
         world,
         async (now) => {
           // An older kdr began the run, and the topics have been open since.
-          if (world.hasSettled?.(VERIFY_STEP_ID)) return { target: { topics: [] } }
+          if (world.hasSettled(VERIFY_STEP_ID)) return { target: { topics: [] } }
           await check(now, world, world.clock.deadline(hours(12)))
           const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
           return unreadable === null ? { target: { topics: [...held] } } : { unknown: unreadable }
@@ -170,15 +168,8 @@ export const watchClientWrites = (batch: RestoreContext, isBlocked: TopicObstacl
         : `not loaded, because clients came first: ${joinTruncated(topics, 10)}`,
   })
   const restore: RestoreContext = {
-    ...batch,
-    plan: narrowPlan(
-      batch.plan,
-      () => written.valueOrNull() ?? held,
-      (now) => {
-        const names = new Set('topics' in now ? now.topics : now)
-        return (topic) => !names.has(topic)
-      },
-    ),
+    ...stage,
+    plan: narrowPlan(stage.plan, () => written.valueOrNull()?.topics ?? held, 'except'),
     watch: {
       check,
       hold,

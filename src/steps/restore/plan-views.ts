@@ -3,8 +3,8 @@
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { type Decision, UndecidedError } from '../../engine/step.ts'
-import type { GroupOffsetsToRestore, GroupRestorePlan } from '../restore/consumer-groups.ts'
-import { indexTopicPlans } from '../restore/context.ts'
+import type { GroupOffsetsToRestore, GroupRestorePlan } from './consumer-groups.ts'
+import { indexTopicPlans, type RestoreContext } from './context.ts'
 
 /** Computes the value again only when a source has changed: steps ask for their plan once for each topic. */
 export const deriveDecision = <const Sources extends readonly unknown[], T>(
@@ -40,17 +40,24 @@ const filterPlan = (plan: RestorePlan, includes: (topic: string) => boolean): Re
   return { ...plan, topics, partitions, records, bytes, beyond: plan.beyond.filter(({ topic }) => includes(topic)) }
 }
 
-/** The plan of the topics that `createFilter` includes. */
-export const narrowPlan = <Source>(
+/** The plan of `only` the listed topics, or of all `except` them. `list` must return the same object until it changes. */
+export const narrowPlan = (
   plan: Decision<RestorePlan>,
-  readSource: () => Source,
-  createFilter: (source: Source) => (topic: string) => boolean,
+  list: () => Iterable<string>,
+  selection: 'only' | 'except' = 'only',
 ): Decision<RestorePlan> =>
   deriveDecision(
     plan,
-    () => [plan.value(), readSource()],
-    (whole, source) => filterPlan(whole, createFilter(source)),
+    () => [plan.value(), list()],
+    (whole, topics) => {
+      const listed = new Set(topics)
+      return filterPlan(whole, (topic) => listed.has(topic) === (selection === 'only'))
+    },
   )
+
+export const listPlannedTopics = ({ plan }: Pick<RestoreContext, 'plan'>): readonly string[] => [
+  ...indexTopicPlans(plan.value()).keys(),
+]
 
 /** The whole plan, in which the topics of `later` plans are as those have them. */
 export const overridePlan = (whole: RestorePlan, ...later: readonly RestorePlan[]): RestorePlan => {

@@ -1,0 +1,64 @@
+// Recognises Kafka Streams and Kafka Connect by what they have left in a backup.
+
+import { mapConcurrently } from '../../ports/async.ts'
+import { type BackupMetadata, type GroupBackup, listGroupsWithOffsets, type TopicBackup } from '../format/manifest.ts'
+import { isChangelogTopic } from '../topic-selection.ts'
+import { readBackupRecord } from './checkpoint.ts'
+import type { RestoreChain } from './options.ts'
+import { isStreamsTopic } from './point-in-time.ts'
+import { listStoredPartitions } from './stored-partitions.ts'
+
+/** Kafka Streams commits each offset with this metadata, in Base64: version 1 or 2, then a stream time of 8 bytes. */
+const isStreamsMetadata = (text: string): boolean => {
+  const bytes = Buffer.from(text, 'base64')
+  return bytes.length >= 9 && (bytes[0] === 1 || bytes[0] === 2) && bytes.toString('base64') === text
+}
+
+const hasOwnTopic = ({ group }: GroupBackup, topics: readonly string[]): boolean =>
+  topics.some((topic) => topic.startsWith(`${group}-`))
+
+/** The groups of Kafka Streams applications. An application without state has no internal topic to tell it by. */
+export const listStreamsGroups = (metadata: BackupMetadata): readonly string[] => {
+  const internal = metadata.topics.map(({ name }) => name).filter(isStreamsTopic)
+  const isStreams = (group: GroupBackup) =>
+    group.protocolType === 'streams' ||
+    hasOwnTopic(group, internal) ||
+    group.offsets.some(({ metadata }) => isStreamsMetadata(metadata ?? ''))
+  return listGroupsWithOffsets(metadata).flatMap((group) => (isStreams(group) ? [group.group] : []))
+}
+
+/** The groups of the Kafka Streams applications that keep local state. */
+export const listStatefulGroups = (metadata: BackupMetadata): readonly string[] => {
+  const changelogs = metadata.topics.map(({ name }) => name).filter(isChangelogTopic)
+  return metadata.groups.flatMap((group) => (hasOwnTopic(group, changelogs) ? [group.group] : []))
+}
+
+const CONNECT_OFFSETS_NAME = /connect[-_.](?:.*[-_.])?offsets?(?![a-z])/i
+/** The key of a source position: `["connector",{"file":"a.txt"}]`. An old worker puts an envelope around it. */
+const CONNECT_OFFSETS_KEY = /^(?:\{"schema":null,"payload":)?\["[^"]*",(?:\{.*\}|null)\]\}?$/s
+/** The default of `offset.storage.partitions`. */
+const CONNECT_OFFSETS_PARTITIONS = 25
+
+/** Reading a record costs a whole segment, so kdr reads only the topics that resemble Connect's. */
+const mayHoldSourcePositions = ({ name, partitions, configs }: TopicBackup): boolean =>
+  (configs === null || configs['cleanup.policy']?.includes('compact') === true) &&
+  (/offset|connect/i.test(name) || partitions === CONNECT_OFFSETS_PARTITIONS)
+
+/** The topics among `restored` in which Kafka Connect stores the positions of its sources, by their name or their keys. */
+export const findConnectOffsetTopics = async (
+  { archives }: RestoreChain,
+  { topics }: BackupMetadata,
+  restored: ReadonlySet<string>,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const holdsPositions = async (topic: TopicBackup): Promise<boolean> => {
+    if (CONNECT_OFFSETS_NAME.test(topic.name)) return true
+    if (!mayHoldSourcePositions(topic)) return false
+    const stored = listStoredPartitions(archives, [topic.name]).find(({ records }) => records > 0)
+    const first = stored && (await readBackupRecord(stored, 0, null, signal))
+    return CONNECT_OFFSETS_KEY.test(first?.key?.toString() ?? '')
+  }
+  const candidates = topics.filter(({ name }) => restored.has(name) && !isStreamsTopic(name))
+  const results = await mapConcurrently(candidates, 2, holdsPositions)
+  return candidates.flatMap(({ name }, at) => (results[at] ? [name] : []))
+}

@@ -1,0 +1,183 @@
+// One list of what the clients of a rebuilt cluster need: what to stop or empty before their topics open, and what to
+// restart or check afterwards. A run shows it before the load, and brings it up to date for its ending.
+
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { listStatefulGroups } from '../../backup/restore/find-applications.ts'
+import { compact, unique } from '../../collections.ts'
+import { inspect, type Step } from '../../engine/step.ts'
+import { isGroupRunning } from '../../model/contents.ts'
+import { type FollowUp, formatFollowUp } from '../../model/verdict.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { formatDuration, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import { isRunningIn } from './consumer-groups.ts'
+import { readChosenMetadata } from './context.ts'
+import type { FenceTimes } from './fence.ts'
+import type { LiveClients } from './order.ts'
+import type { ProgressTracker } from './stages.ts'
+
+/** When the brokers answered clients with authorization errors, in RFC 3339. */
+interface RefusalPeriod extends FenceTimes {
+  /** null: they still do. */
+  readonly until: string | null
+}
+
+interface ClientFacts {
+  readonly isBeforeLoad: boolean
+  /** The offsets topics of Connect workers that kdr cannot stop, and whether the operator has yet to stop those. */
+  readonly outsideConnect: readonly string[]
+  readonly mustStopConnect: boolean
+  readonly statefulGroups: readonly string[]
+  /** The topics that no fence protects. */
+  readonly unfenced: readonly string[]
+  /** The topics and groups whose clients kdr has met, or has kept out. */
+  readonly met: { readonly topics: readonly string[]; readonly groups: readonly string[] }
+  /** null: the cluster has no authorizer. */
+  readonly refusal: RefusalPeriod | null
+  readonly idleGroups: readonly string[]
+}
+
+const formatTime = (instant: string): string => `${instant.slice(0, 10)} ${instant.slice(11, 19)} UTC`
+
+const formatPeriod = (from: string, until: string | null): string =>
+  until === null
+    ? `since ${formatTime(from)}`
+    : `from ${formatTime(from)} to ${formatTime(until)} (${formatDuration(Math.max(0, parseInstant(until) - parseInstant(from)))})`
+
+/** The brokers show whether allow.everyone.if.no.acl.found is set, but not its value. */
+const describeRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: RefusalPeriod): string => {
+  const whole = formatPeriod(startedAt, until)
+  if (!mayAllowEveryone) {
+    const cause = fencedAt === null ? 'until its ACLs were back' : 'first for lack of ACLs, then by the fence'
+    return `The new cluster refused clients ${whole}, ${cause}`
+  }
+  const unlessAllowed = 'If allow.everyone.if.no.acl.found is false, the new cluster refused'
+  return fencedAt === null
+    ? `${unlessAllowed} clients ${whole}, until its ACLs were back`
+    : `The fence refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatTime(startedAt)}`
+}
+
+const adviseOnDroppedRecords = (refusal: RefusalPeriod): FollowUp => ({
+  kind: 'check-dropped-records',
+  when: 'after-opening',
+  text:
+    `check your producers for dropped records. ${describeRefusal(refusal)}. ` +
+    'Some producers drop a record that is refused, and kdr cannot count these records',
+  command: null,
+  period: { from: (refusal.mayAllowEveryone && refusal.fencedAt) || refusal.startedAt, until: refusal.until },
+})
+
+const listNeedsBeforeOpening = (facts: ClientFacts): readonly FollowUp[] =>
+  compact<Omit<FollowUp, 'command'>>([
+    facts.mustStopConnect && {
+      kind: 'stop-connect',
+      text:
+        'stop the Kafka Connect workers that run outside the platform. ' +
+        'A worker that outlived the loss would make its sources skip the lost records',
+      topics: facts.outsideConnect,
+    },
+    facts.isBeforeLoad &&
+      facts.unfenced.length > 0 && {
+        kind: 'stop-clients',
+        text: 'stop the clients that run outside the platform, until their topics open. No fence keeps them out',
+        topics: facts.unfenced,
+      },
+    facts.statefulGroups.length > 0 && {
+      kind: 'empty-streams-state',
+      text:
+        'empty the state directory (state.dir) of every Kafka Streams instance before it starts again. ' +
+        'Local state that is newer than the backup counts records twice',
+      groups: facts.statefulGroups,
+    },
+  ]).map((need) => ({ ...need, when: 'before-opening', command: null }))
+
+const listNeedsAfterOpening = ({ outsideConnect, met, refusal, idleGroups }: ClientFacts): readonly FollowUp[] =>
+  compact<Omit<FollowUp, 'command'>>([
+    {
+      kind: 'restart-clients',
+      text: compact([
+        'restart every client that has run since before the loss. They keep old producer ids, positions and epochs',
+        refusal !== null &&
+          'Also restart every client that was refused: an authorization error is final for many of them',
+      ]).join('. '),
+      ...met,
+    },
+    outsideConnect.length > 0 && {
+      kind: 'start-connect',
+      text:
+        'start the Kafka Connect workers once their offsets topic is open. ' +
+        'Their sources continue from the positions in the backup, and send again what they still have',
+      topics: outsideConnect,
+    },
+    idleGroups.length > 0 && {
+      kind: 'start-consumers',
+      text: 'start the consumers of the groups that had members at the backup, and in which kdr sees none now',
+      groups: idleGroups,
+    },
+  ]).map((need) => ({ ...need, when: 'after-opening', command: null }))
+
+/** Pure. */
+const listClientNeeds = (facts: ClientFacts): readonly FollowUp[] => [
+  ...listNeedsBeforeOpening(facts),
+  ...listNeedsAfterOpening(facts),
+  ...(facts.refusal === null || facts.isBeforeLoad ? [] : [adviseOnDroppedRecords(facts.refusal)]),
+]
+
+const listIdleGroups = async (metadata: BackupMetadata, world: ReadWorld): Promise<readonly string[]> => {
+  const active = listGroupsWithOffsets(metadata).filter(isGroupRunning)
+  if (active.length === 0) return []
+  const now = await world.survey(['rights'])
+  return active.flatMap(({ group }) => (isRunningIn(now, group) ? [] : [group]))
+}
+
+/** The moments at which a run lists the needs. The list of a later one replaces that of an earlier one. */
+const MOMENTS = {
+  'before-load': { id: 'list-client-needs', title: 'List what the clients need' },
+  'after-load': { id: 'list-surviving-clients', title: 'List the clients that need a restart' },
+  'at-end': { id: 'list-idle-groups', title: 'List the groups that have no members yet' },
+} as const
+
+export const showClientNeeds = (
+  moment: keyof typeof MOMENTS,
+  progress: ProgressTracker,
+  { fence }: LiveClients,
+): Step => {
+  const isBeforeLoad = moment === 'before-load'
+  const readFacts = async (world: ReadWorld): Promise<ClientFacts> => {
+    const metadata = await readChosenMetadata(progress.result, world)
+    const { fenced, groups, connect, decidedAt } = progress.order.value()
+    const { unrestored, unconfirmed, planned } = progress.next(world)
+    const times = fence.readTimes()
+    // Without a fence, the refusals end with the ACLs, which a restore creates just before it orders the topics.
+    const lastOpening =
+      planned.length + unrestored.size + unconfirmed.length === 0 ? world.listOpened().at(-1) : undefined
+    const until = (times?.fencedAt === null ? decidedAt : lastOpening?.at) ?? null
+    const isFenced = new Set(fenced)
+    return {
+      isBeforeLoad,
+      outsideConnect: connect.outside,
+      mustStopConnect: unconfirmed.length > 0,
+      statefulGroups: listStatefulGroups(metadata),
+      unfenced: planned.filter((topic) => !isFenced.has(topic)),
+      met: {
+        topics: unique([...progress.listWritten(), ...(isBeforeLoad ? [] : fenced)]),
+        groups: (fenced.length > 0 && !isBeforeLoad ? groups : progress.listEarlyGroups()).map(({ group }) => group),
+      },
+      refusal: times && { ...times, until },
+      idleGroups: moment === 'at-end' ? await listIdleGroups(metadata, world) : [],
+    }
+  }
+  return inspect<readonly FollowUp[]>({
+    ...MOMENTS[moment],
+    why: 'Clients keep positions, producer ids and state of the old cluster. The new cluster has those of the backup.',
+    budget: { expected: seconds(1), deadline: minutes(10) },
+    resolve: async (world) => ({ target: listClientNeeds(await readFacts(world)) }),
+    isRoutine: () => !isBeforeLoad,
+    followUps: (needs) => needs,
+    preview: (needs) => ({
+      sentence: `${plural(needs.length, 'thing')} to do`,
+      changes: needs.map((need) => formatFollowUp(need)),
+    }),
+    summary: (needs) => `${plural(needs.length, 'thing')} to do`,
+  })
+}

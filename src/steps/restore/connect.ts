@@ -1,0 +1,53 @@
+// Keeps the offsets topic of Kafka Connect at the positions of the backup. A worker that outlived the loss still has the
+// positions of records that are lost. If it stores them in the restored topic, its sources never send those records again.
+
+import { joinTruncated, unique } from '../../collections.ts'
+import { perform, type Step } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import type { Survey } from '../../model/survey.ts'
+import { minutes, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
+import { describeUnreadableOffsets, findTargetExtent, getPlannedEndOffset } from './context.ts'
+import type { ProgressTracker } from './stages.ts'
+
+/** Asks for the confirmation. The receipt has the topics that got a record after the load. They take the side path, which drops those records. */
+export const confirmConnectStopped = ({ order, result, next, connectStopped }: ProgressTracker): Step =>
+  perform<{ readonly topics: readonly string[] }, readonly string[]>({
+    id: 'confirm-connect-stopped',
+    title: 'Confirm that the Kafka Connect workers are stopped',
+    why: 'A worker that outlived the loss would store positions behind the lost records, and its sources would skip them.',
+    effect: 'change',
+    receipt: connectStopped,
+    guards: [],
+    budget: { expected: seconds(2), deadline: minutes(5) },
+    needsConfirmation: () => result.options.connectStopped !== true,
+    confirmedOnlyAfterAsking: true,
+    resolve: async () => {
+      const topics = order.value().connect.closed
+      return topics.length === 0 ? { nothing: 'no offsets topic of Connect waits for this' } : { target: { topics } }
+    },
+    preview: ({ topics }) => ({
+      sentence: `open the offsets topic of Kafka Connect: ${joinTruncated(topics, 10)}`,
+      changes: [
+        'you confirm that every Connect worker that has run since before the loss is stopped',
+        'its sources then continue from the positions in the backup, and send again what they still have',
+      ],
+    }),
+    act: async (world, _, signal) => {
+      // A topic that is on the side path already may have other partitions.
+      const { unconfirmed, unrestored } = next(world)
+      const plans = result.plan
+        .value()
+        .partitions.filter(({ target }) => unconfirmed.includes(target) && !unrestored.has(target))
+      const isReadable = (now: Survey) => describeUnreadableOffsets(now, plans) === null
+      const now = await surveyUntil(world, isReadable, { aspects: ['contents'], timeout: minutes(1), signal })
+      const unreadable = describeUnreadableOffsets(now, plans)
+      if (unreadable !== null) throw new KdrError(unreadable, { code: 'not-seen', exit: 'unknown' })
+      const grown = plans.filter((plan) => (findTargetExtent(now, plan)?.end ?? 0n) > getPlannedEndOffset(plan))
+      return unique(grown.map(({ target }) => target))
+    },
+    summary: (written) =>
+      written.length === 0
+        ? 'the workers are stopped'
+        : `the workers are stopped; ${joinTruncated(written, 10)} got newer positions, which kdr removes`,
+  })

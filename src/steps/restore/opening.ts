@@ -1,0 +1,207 @@
+// The steps that open topics and groups to their clients, and those for what a client keeps closed.
+
+import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
+import { compact, groupBy, joinTruncated } from '../../collections.ts'
+import { inspect, perform, type Step } from '../../engine/step.ts'
+import { errorMessage, onKdrError } from '../../errors.ts'
+import { type ClientScope, describeRunningClients, listRunningReaders } from '../../judgement/guards/clients.ts'
+import type { Survey } from '../../model/survey.ts'
+import { describeOpenedNames, type OpenedNames, shortfall } from '../../model/verdict.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { isRunningIn, waitForEmptyGroups, writeGroupOffsets } from './consumer-groups.ts'
+import { type RestoreContext, readChosenMetadata, toStepId } from './context.ts'
+import type { LiveClients } from './order.ts'
+import type { ProgressTracker } from './stages.ts'
+import type { NextWork } from './topic-states.ts'
+
+type IdPrefix = Pick<RestoreContext, 'idPrefix'>
+
+const BUDGET = { expected: seconds(1), deadline: minutes(10) }
+
+/** Lifts the fence from everything that clients may use by now. */
+export const liftFence = (stage: IdPrefix, { next }: ProgressTracker, { fence }: LiveClients): Step =>
+  fence.lift(toStepId(stage, 'lift-fence'), (world) => next(world).usable)
+
+/** Once every topic is restored, this also lifts what an earlier run has fenced beyond the topics of this one. */
+export const liftLastFence = ({ next, order }: ProgressTracker, { fence }: LiveClients): Step =>
+  fence.lift('last-lift-fence', (world) => {
+    const { unrestored, unconfirmed, usable } = next(world)
+    return unrestored.size + unconfirmed.length === 0 ? order.value().all : usable
+  })
+
+/** A Connect worker that the operator has restarted can then read the positions of the backup, and run its sources. */
+export const letConnectRead = ({ next }: ProgressTracker, { fence }: LiveClients): Step =>
+  fence.allowReading((world) => {
+    const { unconfirmed, unrestored } = next(world)
+    return unconfirmed.filter((topic) => !unrestored.has(topic))
+  })
+
+export const openTopics = (stage: IdPrefix, next: (world: ReadWorld) => Pick<NextWork, 'toOpen'>): Step =>
+  inspect<OpenedNames>({
+    id: toStepId(stage, 'open-topics'),
+    title: 'Open the topics and their groups',
+    why: 'Their clients may run from now on. A group opens when all its topics are loaded.',
+    budget: BUDGET,
+    resolve: async (world) => {
+      const { toOpen } = next(world)
+      const isEmpty = toOpen.topics.length + toOpen.groups.length === 0
+      return isEmpty ? { nothing: 'no further topic or group is ready' } : { target: toOpen }
+    },
+    opens: (names) => names,
+    preview: (names) => `then open: ${describeOpenedNames(names, 10)}`,
+    summary: (names) => describeOpenedNames(names, 10),
+  })
+
+/** Why the Schema Registry cannot start yet; null: the topic with its schemas is open. */
+export const explainClosedSchemas = async ({ result, next }: ProgressTracker, world: ReadWorld) => {
+  const topic = getBackupSchemasTopic(await readChosenMetadata(result, world))
+  return next(world).usable.topics.includes(topic) ? null : `${topic} is not open`
+}
+
+export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGroups }: ProgressTracker): Step => {
+  let hasWaited = false
+  return perform<{ readonly groups: readonly string[] }, NonNullable<typeof resetGroups.value>>({
+    id: 'reset-early-groups',
+    title: 'Commit the offsets of the groups that started too early',
+    why: 'Their consumers may have skipped restored records. Kafka accepts offsets only for a group without consumers.',
+    effect: 'change',
+    recheckOnResume: 'even-if-closed',
+    receipt: resetGroups,
+    guards: [],
+    budget: BUDGET,
+    resolve: async (world) => {
+      const { toReset, unrestored } = next(world)
+      if (toReset.length === 0) return { nothing: 'no group waits for its offsets' }
+      // A run that needs a resume anyway does not wait for consumers that were just stopped.
+      const now = await waitForEmptyGroups(world, hasWaited || unrestored.size > 0 ? [] : toReset)
+      hasWaited = true
+      const groups = toReset.filter((group) => !isRunningIn(now, group))
+      return groups.length === 0
+        ? { nothing: `the consumers of ${joinTruncated(toReset)} still run` }
+        : { target: { groups } }
+    },
+    preview: ({ groups }) => ({
+      sentence: `commit offsets of ${plural(groups.length, 'group')}: ${joinTruncated(groups, 10)}`,
+      changes: ['their consumers continue where the backup has them, and read all later records again'],
+    }),
+    act: async (world, target, signal) => {
+      const [groups, refusals]: [string[], string[]] = [[], []]
+      for (const planned of listEarlyGroups().filter(({ group }) => target.groups.includes(group)))
+        await writeGroupOffsets(world, planned, plan.value().shareGroups, signal).then(
+          () => groups.push(planned.group),
+          onKdrError(signal, (error) => refusals.push(`${planned.group}: ${errorMessage(error)}`)),
+        )
+      return { groups, refusals }
+    },
+    shortfalls: () =>
+      listEarlyGroups().map(({ group }) =>
+        shortfall('doubt', `group ${group} read during the restore, and may process records twice`),
+      ),
+    summary: ({ groups, refusals }) =>
+      compact([
+        `${plural(groups.length, 'group')} set`,
+        refusals.length > 0 && `NOT SET: ${joinTruncated(refusals, 3)}`,
+      ]).join('; '),
+  })
+}
+
+/** Ends the run without a question: only a resume comes back to the steps that finish the work. */
+const stopUntilResumed = (
+  texts: Pick<Step, 'id' | 'title' | 'why'>,
+  findReason: (world: ReadWorld) => Promise<{ readonly reason: string; readonly action: string } | null>,
+): Step =>
+  inspect<{ readonly reason: string; readonly action: string }>({
+    ...texts,
+    budget: BUDGET,
+    resolve: async (world) => {
+      const target = await findReason(world)
+      return target === null ? { nothing: 'no client is in the way' } : { target }
+    },
+    preview: ({ action }) => action,
+    done: (_, { reason, action }) => ({
+      state: 'not-started',
+      detail: reason,
+      fatalReason: `${reason}. ${action}`,
+      secondFailure: true,
+    }),
+  })
+
+const describeReaders = async (world: ReadWorld, now: Survey, scope: ClientScope): Promise<readonly string[]> => {
+  const signal = world.clock.deadline(minutes(1))
+  const running = await world.backup.runningGroups(signal).catch(onKdrError(signal, () => []))
+  const readers = listRunningReaders(running, now.rights, scope)
+  return readers.length === 0 ? [] : [describeRunningClients(readers)]
+}
+
+const MAX_NAMED_TOPICS = 20
+
+const describeClosedConnect = (topics: readonly string[]) => ({
+  reason: `the offsets topic of Kafka Connect is still closed: ${joinTruncated(topics, MAX_NAMED_TOPICS)}`,
+  action:
+    'Stop every Connect worker that has run since before the loss, or its sources will skip the lost records. ' +
+    'By resuming, you confirm that the workers are stopped',
+})
+
+export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClients): Step =>
+  stopUntilResumed(
+    {
+      id: 'require-topics-open',
+      title: 'Check that every topic is restored',
+      why: 'Applications that start now would also write to the topics that still lack their old records.',
+    },
+    async (world) => {
+      const { unrestored, unconfirmed, waitingGroups } = next(world)
+      const connect = unconfirmed.length === 0 ? null : describeClosedConnect(unconfirmed)
+      const topics = [...unrestored.keys()].filter((topic) => !unconfirmed.includes(topic))
+      if (topics.length === 0) return connect
+
+      const now = await world.survey(['contents', 'rights'])
+      const describe = (topic: string): string => {
+        const { isFenced, why, principals } = fence.describe(now, topic)
+        return compact([
+          unrestored.get(topic),
+          !isFenced && `no fence: ${why}`,
+          principals.length > 0 && `allowed to write: ${joinTruncated(principals)}`,
+        ]).join('; ')
+      }
+      const reasons = Array.from(
+        groupBy(topics, describe),
+        ([why, same]) => `${joinTruncated(same, MAX_NAMED_TOPICS)} (${why})`,
+      )
+      const readers = await describeReaders(world, now, { topics, groups: waitingGroups })
+      return {
+        reason: compact([
+          `all topics are restored except ${joinTruncated(reasons, MAX_NAMED_TOPICS)}`,
+          ...readers,
+          connect?.reason,
+        ]).join('; '),
+        action: compact([
+          `Stop the producers of ${topics.length === 1 ? 'this topic' : 'these topics'}${readers.length === 0 ? '' : ', and these consumers'}. ` +
+            'By resuming, you confirm that they are stopped. kdr then puts the new records after the old ones',
+          connect?.action,
+        ]).join('. '),
+      }
+    },
+  )
+
+export const requireGroupsOpen = ({ next }: ProgressTracker): Step =>
+  stopUntilResumed(
+    {
+      id: 'require-groups-open',
+      title: 'Check that every group has its offsets',
+      why: 'A consumer that started without its offsets may have skipped restored records.',
+    },
+    async (world) => {
+      const groups = next(world).waitingGroups
+      if (groups.length === 0) return null
+      const readers = await describeReaders(world, await world.survey(['rights']), { topics: [], groups })
+      return {
+        reason: [
+          `all records are restored, but the consumers of ${joinTruncated(groups, MAX_NAMED_TOPICS)} started without their offsets, and may have skipped records`,
+          ...readers,
+        ].join('; '),
+        action: 'Stop these consumers. A resume then sets their offsets',
+      }
+    },
+  )

@@ -1,0 +1,91 @@
+// A stage is the topics that a restore takes through its steps together: load, settings, group offsets, verification.
+// This file has the decisions of a stage. The lists in src/scenarios name its steps.
+
+import { compact } from '../../collections.ts'
+import { createReceipt, type Decision, decide, type Receipt } from '../../engine/step.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import type { ClientBaseline } from './clients.ts'
+import { type GroupOffsetsToRestore, type GroupRestorePlan, translateGroupOffsets } from './consumer-groups.ts'
+import { indexTopicPlans, type RestoreContext, toStepId, VERIFY_STEP_ID } from './context.ts'
+import type { RestoreOrder } from './order.ts'
+import { listPlannedTopics } from './plan-views.ts'
+import type { TopicTransition } from './topic-states.ts'
+import { checkRestoredTopics } from './verify.ts'
+
+interface VerifiedTopics {
+  readonly topics: readonly string[]
+  /** Groups that were running, with the offsets that they still need. */
+  readonly waiting: GroupOffsetsToRestore
+  /** An older kdr began the run, and has verified the whole restore. */
+  readonly wasVerified: boolean
+}
+
+export interface Stage extends RestoreContext {
+  readonly groups: Decision<GroupRestorePlan>
+  readonly verified: Decision<VerifiedTopics>
+  /** For `commitGroupOffsets`; omitted where a group that starts too early ends the run. */
+  readonly startedGroups?: Receipt<readonly string[]>
+}
+
+/** A stage in a cluster whose clients may run. Its plan shrinks by every topic that a client writes to. */
+export interface WatchedStage extends Stage {
+  /** The stage with all its topics. */
+  readonly planned: RestoreContext
+  readonly written: Decision<{ readonly topics: readonly string[] }>
+}
+
+export interface StageSources {
+  readonly order: Decision<RestoreOrder>
+  readonly clients: Pick<Decision<ClientBaseline>, 'value'>
+}
+
+const planGroups = (restore: RestoreContext, { order, clients }: StageSources): Decision<GroupRestorePlan> => {
+  const isInStage = (topic: string) => indexTopicPlans(restore.plan.value()).has(topic)
+  const narrowBaseline = (): ClientBaseline => {
+    const loaded = clients.value().loaded.filter(isInStage)
+    return { ...clients.value(), loaded, ...(restore.watch && { empty: loaded }) }
+  }
+  const listFencedGroups = () => {
+    const fenced = new Set(order.value().fenced.filter(isInStage))
+    return order.value().groups.flatMap(({ group, topics }) => (topics.some((each) => fenced.has(each)) ? [group] : []))
+  }
+  return translateGroupOffsets(restore, { value: narrowBaseline }, listFencedGroups)
+}
+
+const verifyTopics = (stage: Omit<Stage, 'verified'>): Decision<VerifiedTopics> =>
+  decide<VerifiedTopics>({
+    id: toStepId(stage, 'verify-topics'),
+    title: 'Verify the topics before they open',
+    why: 'Once clients use a topic, kdr can no longer compare it with the backup.',
+    closes: 'earlier-steps',
+    aspects: ['contents', 'declarations'],
+    budget: { expected: seconds(5), deadline: minutes(10) },
+    resolve: async (world) => {
+      const { groups, running } = stage.groups.value()
+      const waiting = [...running, ...groups.filter(({ group }) => stage.startedGroups?.value?.includes(group))]
+      return { target: { topics: listPlannedTopics(stage), waiting, wasVerified: world.hasSettled(VERIFY_STEP_ID) } }
+    },
+    isRoutine: () => true,
+    preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics.length, 'topic')}`,
+    done: (now, { topics, wasVerified }) =>
+      checkRestoredTopics(stage, now, { topics: topics.length, wasLoaded: true, wasVerified: () => wasVerified }),
+  })
+
+export const createStage = (restore: RestoreContext, sources: StageSources): Stage => {
+  const startedGroups = createReceipt<readonly string[]>()
+  const stage = { ...restore, groups: planGroups(restore, sources), ...(restore.watch && { startedGroups }) }
+  return { ...stage, verified: verifyTopics(stage) }
+}
+
+/** The changes of state that the steps of a stage have journalled. `why`: the reason for its written topics. */
+export const listStageTransitions = (
+  stage: Stage & Partial<WatchedStage>,
+  why?: string,
+): readonly TopicTransition[] => {
+  const [written, verified] = [stage.written?.valueOrNull(), stage.verified.valueOrNull()]
+  return compact<TopicTransition>([
+    written && { to: 'written', topics: written.topics, ...(why && { why }) },
+    written && { to: 'loaded', topics: listPlannedTopics(stage) },
+    verified && { to: 'verified', topics: verified.topics },
+  ])
+}

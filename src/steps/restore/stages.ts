@@ -1,0 +1,165 @@
+// Splits a restore into stages, and reads its progress from their decisions:
+// 1. The topics of `--first`, then the other topics of their groups. Each of these stages opens before the next begins.
+// 2. The main stage, with all other topics. Only it has workers, and its steps have the plain ids.
+// 3. Where clients may run, each stage is followed by attempts at the topics that clients have written to.
+// A resume replays the journalled decisions in the same order. ./topic-states.ts says what follows from them.
+
+import { compact } from '../../collections.ts'
+import { createReceipt, type Decision, forEach, type RunbookPart, SAMPLE_NAME } from '../../engine/step.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { watchClientWrites } from './client-writes.ts'
+import type { GroupOffsetsToRestore, GroupRestorePlan } from './consumer-groups.ts'
+import { indexTopicPlans, type RestoreContext } from './context.ts'
+import type { LiveClients } from './order.ts'
+import {
+  deriveDecision,
+  joinGroupOffsets,
+  joinGroupPlans,
+  listPlannedTopics,
+  narrowPlan,
+  overridePlan,
+} from './plan-views.ts'
+import { type Attempt, createAttempt, omitWorkers } from './replace-written.ts'
+import { createStage, listStageTransitions, type Stage, type StageSources, type WatchedStage } from './stage.ts'
+import { findNextWork, type TopicTransition } from './topic-states.ts'
+
+const NO_TOPICS: readonly string[] = []
+
+/** The restore of each stage, with its part of the plan. `orderTopics` makes at most two stages before the main one. */
+const splitRestore = (restore: RestoreContext, { order }: StageSources) => {
+  const firstTopics = deriveDecision(
+    order,
+    () => [order.value()],
+    ({ first }) => first.flat(),
+  )
+  const first = [0, 1].map(
+    (at): RestoreContext => ({
+      ...restore,
+      idPrefix: 'first-',
+      options: omitWorkers(restore.options),
+      sharing: undefined,
+      plan: narrowPlan(restore.plan, () => order.value().first[at] ?? NO_TOPICS),
+    }),
+  )
+  return { first, main: { ...restore, plan: narrowPlan(restore.plan, firstTopics.value, 'except') } }
+}
+
+/** Joins the decisions of all stages. `attempts` has those on the side path, which grow in number as the run goes on. */
+const trackProgress = (
+  restore: RestoreContext,
+  { order }: StageSources,
+  stages: readonly (Stage & Partial<WatchedStage>)[],
+  attempts: readonly Attempt[] = [],
+) => {
+  const listReplaced = () => attempts.flatMap(({ stage }) => (stage.verified.valueOrNull() ? [stage] : []))
+  const listStages = () => [...stages, ...listReplaced()]
+  const readPlans = () => [restore.plan.value(), ...listReplaced().map(({ plan }) => plan.value())] as const
+  const groups: Pick<Decision<GroupRestorePlan>, 'value'> = {
+    value: () => joinGroupPlans(compact(listStages().map((stage) => stage.groups.valueOrNull()))),
+  }
+  const listEarlyGroups = (): GroupOffsetsToRestore =>
+    joinGroupOffsets(listStages().flatMap(({ verified }) => verified.valueOrNull()?.waiting ?? []))
+  const resetGroups = createReceipt<{ readonly groups: readonly string[]; readonly refusals: readonly string[] }>()
+  const connectStopped = createReceipt<readonly string[]>()
+  const listWritten = () => stages.flatMap(({ written }) => written?.valueOrNull()?.topics ?? [])
+
+  /** `assumed`: transitions that no step of a stage has journalled. */
+  const next = (world: Pick<ReadWorld, 'listOpened'>, ...assumed: readonly TopicTransition[]) => {
+    const { behind, groups: planned } = groups.value()
+    return findNextWork({
+      order: order.value(),
+      transitions: [
+        { to: 'planned', topics: listPlannedTopics(restore) },
+        ...stages.flatMap((stage) => listStageTransitions(stage)),
+        { to: 'written', topics: connectStopped.value ?? [] },
+        ...attempts.flatMap((attempt) => attempt.listTransitions()),
+        ...assumed,
+      ],
+      opened: world.listOpened(),
+      tried: attempts.flatMap((attempt) => attempt.listTried()),
+      unconfirmed: connectStopped.value === undefined ? order.value().connect.closed : [],
+      earlyGroups: listEarlyGroups().map(({ group }) => group),
+      resetGroups: resetGroups.value?.groups ?? [],
+      misplacedGroups: behind.filter((name) => !planned.some(({ group }) => group === name)),
+    })
+  }
+
+  /** The whole restore as it has turned out, for the steps after the last stage. */
+  const result: RestoreContext = { ...restore, plan: deriveDecision(restore.plan, readPlans, overridePlan) }
+  return { order, result, groups, listEarlyGroups, listWritten, resetGroups, connectStopped, next }
+}
+
+export type ProgressTracker = ReturnType<typeof trackProgress>
+
+/** Repeats steps for each stage that comes before the main one. */
+export const forEachFirstStage = <S extends Stage>(
+  { first, order }: Pick<StageSources, 'order'> & { readonly first: readonly S[] },
+  listSteps: (stage: S) => readonly RunbookPart[],
+): RunbookPart => {
+  const items = first.map((stage, at) => ({ key: `${at + 1}`, title: `stage ${at + 1}`, parts: listSteps(stage) }))
+  return forEach({
+    id: 'first-topics',
+    title: 'for the topics that come first',
+    isRare: true,
+    items: () => items.slice(0, order.valueOrNull()?.first.length ?? 0),
+    sample: () => items[0]?.parts ?? [],
+  })
+}
+
+/** The stages of a restore in which a client that comes too early ends the run. */
+export const planStages = (restore: RestoreContext, sources: StageSources) => {
+  const split = splitRestore(restore, sources)
+  const [first, main] = [split.first.map((each) => createStage(each, sources)), createStage(split.main, sources)]
+  return { ...trackProgress(restore, sources, [...first, main]), first, main }
+}
+
+/** The three parts of an attempt. Each runs only if the one before it has left it a topic. */
+type AttemptSteps = Readonly<Record<'choose' | 'recreate' | 'load', readonly RunbookPart[]>>
+
+/** The stages of a restore that goes on while clients run. */
+export const planWatchedStages = (restore: RestoreContext, sources: StageSources, live: LiveClients) => {
+  const watch = (planned: RestoreContext): WatchedStage => {
+    const watched = watchClientWrites(
+      planned,
+      ({ was, target }) => was === 'written' || sources.order.value().saved.includes(target),
+    )
+    return { ...createStage(watched.restore, sources), planned, written: watched.written }
+  }
+  const split = splitRestore(restore, sources)
+  const [first, main] = [split.first.map(watch), watch(split.main)]
+  const attempts: Attempt[] = []
+  const tracker = trackProgress(restore, sources, [...first, main], attempts)
+
+  /** Repeats the side path while a stage has written topics that this process has not tried. */
+  const forEachAttempt = (stage: WatchedStage, listSteps: (attempt: Attempt) => AttemptSteps): RunbookPart => {
+    const create = (topics: readonly string[]) => createAttempt(restore, sources.order, live, topics)
+    const own: { readonly attempt: Attempt; readonly steps: AttemptSteps }[] = []
+    const listItems = () => {
+      const planned = stage.planned.plan.valueOrNull()
+      if (planned !== null && own.every(({ attempt }) => attempt.isOver())) {
+        const topics = tracker
+          .next({ listOpened: () => [] })
+          .toReplace.filter((topic) => indexTopicPlans(planned).has(topic))
+        if (topics.length > 0) {
+          const attempt = create(topics)
+          attempts.push(attempt)
+          own.push({ attempt, steps: listSteps(attempt) })
+        }
+      }
+      return own.flatMap(({ attempt, steps }, at) =>
+        compact([steps.choose, attempt.hasChosen() && steps.recreate, attempt.hasRecreated() && steps.load]).map(
+          (parts, part) => ({ key: `${at + 1}.${part + 1}`, title: `attempt ${at + 1}`, parts }),
+        ),
+      )
+    }
+    return forEach({
+      id: 'written-topics',
+      title: 'for the topics that clients have used too early',
+      isRare: true,
+      items: listItems,
+      sample: () => (stage === main ? Object.values(listSteps(create([SAMPLE_NAME]))).flat() : []),
+    })
+  }
+
+  return { ...tracker, first, main, forEachAttempt }
+}

@@ -1,0 +1,119 @@
+// The state of each topic of a restore, and what comes next for which topics and groups. Pure.
+//
+//   planned ──> loaded ──> verified ──> open
+//      │          ^
+//      v          │
+//   written ──> saved ──> recreated
+//
+// A topic takes the side path when a client has created it, or has written to it, before its old records were in place.
+// Until it is loaded, another write of a client takes it back to `written`, and a later attempt begins there.
+//
+// | State     | The step that journals it | What a resume does                                                        |
+// | --------- | ------------------------- | ------------------------------------------------------------------------- |
+// | planned   | order-topics              | creates the topic if it is missing, and loads the records that it lacks   |
+// | written   | find-written-topics       | begins a new attempt; the resume confirms that the producers are stopped  |
+// | saved     | written-combine-records   | deletes and creates the topic if the copy still has all its records       |
+// | recreated | written-check-replaced    | loads what the topic lacks of the backup's records, then of the saved ones |
+// | loaded    | find-written-topics       | compares records, restores the settings and commits the groups' offsets   |
+// | verified  | verify-topics             | lifts the fence; it never loads or deletes the topic again                |
+// | open      | open-topics               | nothing                                                                   |
+//
+// The offsets topic of Kafka Connect stays in its state until the operator confirms that the workers are stopped. If a
+// worker has written to it by then, it takes the side path even from `verified`, and kdr appends no saved record.
+//
+// Where no client may run, as in kdr backup restore, there is no side path, and a topic goes from planned to verified.
+
+import type { TopicOrder } from '../../backup/restore/topic-order.ts'
+import { unique } from '../../collections.ts'
+import type { OpenedNames } from '../../model/verdict.ts'
+
+type TopicState = 'planned' | 'written' | 'saved' | 'recreated' | 'loaded' | 'verified' | 'open'
+
+export interface TopicTransition {
+  readonly to: TopicState
+  readonly topics: readonly string[]
+  /** Why the topics cannot be replaced yet, if they go to `written`. */
+  readonly why?: string
+}
+
+/** What the journal of a restore says so far. */
+export interface RestoreProgress {
+  readonly order: TopicOrder & { readonly streamsGroups: readonly string[] }
+  /** In the order of the steps, without those to `open`. */
+  readonly transitions: readonly TopicTransition[]
+  readonly opened: readonly OpenedNames[]
+  /** The written topics that this process has tried to replace. Only a resume tries them again. */
+  readonly tried: readonly string[]
+  /** Connect's offsets topics whose workers may still run. */
+  readonly unconfirmed: readonly string[]
+  /** Groups that ran when their offsets were due, and those of them that this process has reset since. */
+  readonly earlyGroups: readonly string[]
+  readonly resetGroups: readonly string[]
+  /** Groups whose offsets kdr will not set. The report names them. */
+  readonly misplacedGroups: readonly string[]
+}
+
+export interface NextWork extends Pick<RestoreProgress, 'unconfirmed'> {
+  /** The topics whose stage has yet to load them. */
+  readonly planned: readonly string[]
+  /** The topics on the side path, each with the reason why it is still there. */
+  readonly unrestored: ReadonlyMap<string, string>
+  /** The topics for another attempt on the side path. */
+  readonly toReplace: readonly string[]
+  /** The groups that lack their offsets because they ran too early, and those of them whose topics are all there. */
+  readonly waitingGroups: readonly string[]
+  readonly toReset: readonly string[]
+  /** Everything that clients may use by now, and the part of it that is not announced yet. */
+  readonly usable: OpenedNames
+  readonly toOpen: OpenedNames
+}
+
+const NOT_CONFIRMED = 'it is silent, but its producers may still be running'
+
+export const findNextWork = (progress: RestoreProgress): NextWork => {
+  const { order, transitions, opened, unconfirmed } = progress
+  const states = new Map<string, Omit<TopicTransition, 'topics'>>()
+  for (const transition of [...transitions, ...opened.map(({ topics }) => ({ to: 'open' as const, topics }))])
+    for (const topic of transition.topics) {
+      // A resume replays the steps in order. A topic is open only once the replay has come to its verification.
+      if (transition.to !== 'open' || states.get(topic)?.to === 'verified') states.set(topic, transition)
+    }
+  const listIn = (...wanted: readonly TopicState[]) =>
+    [...states].flatMap(([topic, { to }]) => (wanted.includes(to) ? [topic] : []))
+
+  const unrestored = new Map(
+    listIn('written', 'saved', 'recreated').map((topic) => [topic, states.get(topic)?.why ?? NOT_CONFIRMED]),
+  )
+  const notNow = new Set([...progress.tried, ...unconfirmed])
+
+  // Tied topics open together.
+  const topics = new Set(listIn('verified', 'open').filter((topic) => !unconfirmed.includes(topic)))
+  for (const topic of order.tied.filter((tie) => !tie.every((each) => topics.has(each))).flat()) topics.delete(topic)
+
+  // A Kafka Streams application may write to any topic, except Connect's.
+  const isComplete = [...states.keys()].every((topic) => topics.has(topic) || unconfirmed.includes(topic))
+  const closedStreams = isComplete ? [] : order.streamsGroups
+
+  // A group opens once, with all its topics and its offsets.
+  const openGroups = new Set(opened.flatMap(({ groups }) => groups))
+  const reset = progress.earlyGroups.filter((group) => openGroups.has(group) || progress.resetGroups.includes(group))
+  const waitingGroups = progress.earlyGroups.filter((group) => !reset.includes(group))
+  const closed = new Set([...waitingGroups, ...progress.misplacedGroups, ...closedStreams])
+  const ready = order.groups.filter((each) => !closed.has(each.group) && each.topics.every((at) => topics.has(at)))
+  const delayed = order.groups.flatMap((each) => (each.topics.some((at) => unrestored.has(at)) ? [each.group] : []))
+  const usable = { topics: [...topics], groups: unique([...ready.map(({ group }) => group), ...reset]) }
+
+  return {
+    planned: listIn('planned'),
+    unconfirmed,
+    unrestored,
+    toReplace: [...unrestored.keys()].filter((topic) => !notNow.has(topic)),
+    waitingGroups,
+    toReset: waitingGroups.filter((group) => !delayed.includes(group) && !closedStreams.includes(group)),
+    usable,
+    toOpen: {
+      topics: usable.topics.filter((topic) => states.get(topic)?.to !== 'open'),
+      groups: usable.groups.filter((group) => !openGroups.has(group)),
+    },
+  }
+}

@@ -1,0 +1,271 @@
+// What a complete loss does for Kafka Streams and Kafka Connect, and what it tells the owners of all other clients.
+import { describe, expect, it } from 'vitest'
+import { createDrillApprover } from '../../src/engine/approval.ts'
+import { encodeBatches } from '../../src/model/batches/records.ts'
+import { patchForProduce } from '../../src/model/batches/rewrite.ts'
+import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
+import { isFenceMarker } from '../../src/model/fence-acls.ts'
+import { mapKnown } from '../../src/model/known.ts'
+import type { Survey } from '../../src/model/survey.ts'
+import { authorizeByAcls, parseAcl } from './authorizer.ts'
+import { onceAt, openLiveLoss } from './live-clients-setup.ts'
+import { backUpSimulation, dumpPartition, openSourceCluster, SOURCE_TOPICS, signal } from './restore-setup.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
+
+const ACLS = ['TOPIC', 'GROUP'].map((type) => parseAcl(`ALLOW User:app ALL ${type} *`))
+const FENCED = { rights: { acls: ACLS } }
+
+/** A loss whose backup also has what `prepare` adds to the cluster. */
+const openLossAfter = async (prepare: (source: Simulation) => unknown, options: Partial<SimulationOptions> = {}) => {
+  const loss = await openLiveLoss(options)
+  const source = await openSourceCluster({ mode: 'kraft', ...options })
+  await prepare(source)
+  loss.store.objects.clear()
+  expect(await backUpSimulation(source, loss.store)).toBe(loss.name)
+  return loss
+}
+
+type Loss = Awaited<ReturnType<typeof openLossAfter>>
+type Ending = Awaited<ReturnType<Loss['run']>>
+
+const findNeed = ({ verdict }: Ending, kind: string) => verdict.followUps?.find((each) => each.kind === kind)
+const listAcls = ({ simulation }: Loss) => [...(simulation.state.security.acls?.values() ?? [])]
+
+describe('Kafka Streams', () => {
+  const withTopic = (name: string) => [...SOURCE_TOPICS, { name, partitions: 1, configs: {} }]
+  const commitOffset = (metadata: string) => (source: Simulation) =>
+    source.write.restore.commitOffsets(
+      'counter',
+      [{ topic: 'people', partition: 0, offset: 3n, leaderEpoch: -1, metadata }],
+      signal,
+    )
+
+  it.each([
+    ['a changelog', 'counter-sums-changelog', ''],
+    ['only the metadata of its offsets', 'other', 'AgAAAZvQ7sAA'],
+  ])('opens its group after the last topic; it has %s', async (_, topic, metadata) => {
+    const loss = await openLossAfter(commitOffset(metadata), { ...FENCED, topics: withTopic(topic) })
+    const may = authorizeByAcls(loss.simulation, 'User:app')
+    const seen: boolean[] = []
+    const client = onceAt('load-data', () => seen.push(may('TOPIC', 'people', 'READ'), may('GROUP', 'counter', 'READ')))
+
+    const { exit, why, opened } = await loss.run({ client, backup: { first: ['people'] } })
+
+    expect([exit, ...seen], why).toEqual(['ok', true, false])
+    expect(opened.map((names) => names.split(',').includes('counter'))).toEqual([false, true])
+  })
+
+  it('opens a plain consumer group with its topic', async () => {
+    const loss = await openLossAfter(commitOffset('plain'), FENCED)
+    expect((await loss.run({ backup: { first: ['people'] } })).opened[0]).toBe('counter,people')
+  })
+
+  it('is told to empty its local state, before the load and at the end', async () => {
+    const loss = await openLossAfter(commitOffset(''), { topics: withTopic('counter-sums-changelog') })
+    const ending = await loss.run()
+    const need = { kind: 'empty-streams-state', when: 'before-opening', groups: ['counter'] }
+    const settled = ending.lines.filter((line) => line.type === 'step.settled')
+    const beforeLoad = settled.slice(
+      0,
+      settled.findIndex(({ step }) => step === 'create-topics'),
+    )
+    expect(beforeLoad.flatMap(({ followUps = [] }) => followUps)).toContainEqual(expect.objectContaining(need))
+    expect(ending.verdict.followUps?.filter(({ kind }) => kind === need.kind)).toMatchObject([need])
+  })
+})
+
+describe('Kafka Connect outside the platform', () => {
+  const TOPIC = 'shipper-offsets'
+  const topics = [...SOURCE_TOPICS, { name: TOPIC, partitions: 1, configs: { 'cleanup.policy': 'compact' } }]
+
+  const storePosition = async ({ state, write, clock }: Simulation, line: number, key = '["lines",{"file":"a"}]') => {
+    if (!state.topics.has(TOPIC))
+      await write.restore.createTopics([{ name: TOPIC, partitions: 1, replicationFactor: 1, configs: {} }], signal)
+    const record = {
+      offset: 0n,
+      timestamp: clock.now(),
+      key: Buffer.from(key),
+      value: Buffer.from(`${line}`),
+      headers: [],
+    }
+    for (const { batch } of encodeBatches([record], { codec: 0, maxBytes: 1000 })) {
+      patchForProduce(batch, await write.restore.producer(signal), 0)
+      expect((await write.restore.produceRaw([{ topic: TOPIC, partition: 0, batch }], signal))[0]?.error).toBeNull()
+    }
+  }
+  const openLoss = (options: Partial<SimulationOptions> = {}) =>
+    openLossAfter((source) => storePosition(source, 100), { topics, ...options })
+  const readPositions = async ({ simulation }: Loss) =>
+    (await dumpPartition(simulation, TOPIC, 0)).slice(1).map((line) => line.split(' ')[3])
+
+  it('may only read its offsets topic until a resume confirms that the workers are stopped', async () => {
+    const loss = await openLoss(FENCED)
+    const may = authorizeByAcls(loss.simulation, 'User:app')
+
+    const first = await loss.run({ backup: { first: [TOPIC] } })
+    expect(first, first.why).toMatchObject({ exit: 'stopped', opened: ['billing,empty,orders,people'] })
+    expect(first.why).toContain('Stop every Connect worker')
+    expect(findNeed(first, 'stop-connect')?.topics).toEqual([TOPIC])
+    expect([may('TOPIC', TOPIC, 'READ'), may('TOPIC', TOPIC, 'WRITE')]).toEqual([true, false])
+
+    const second = await loss.run({ resume: first.run })
+    expect([second.exit, second.opened.at(-1)], second.why).toEqual(['ok', TOPIC])
+    expect(findNeed(second, 'stop-connect')).toBeUndefined()
+    expect([await readPositions(loss), listAcls(loss)]).toEqual([['100'], ACLS])
+  })
+
+  it.each(['check-target', 'restore-configs', 'require-topics-open'])(
+    'continues from the backup although a worker without a fence stores a position at %s',
+    async (step) => {
+      const loss = await openLoss()
+      const first = await loss.run({ client: onceAt(step, () => storePosition(loss.simulation, 200)) })
+      if (step === 'require-topics-open') await storePosition(loss.simulation, 200)
+      expect(first.exit, first.why).toBe('stopped')
+      const stored = loss.store.objects.size
+
+      const second = await loss.run({ resume: first.run })
+
+      expect([second.exit, await readPositions(loss)], second.why).toEqual(['ok', ['100']])
+      expect(loss.store.objects.size, 'the newer position is saved').toBeGreaterThan(stored)
+      await loss.expectAllRecords()
+    },
+  )
+
+  it('takes one command with --connect-stopped, and appends no position that came before it', async () => {
+    const loss = await openLoss()
+    const client = onceAt('check-target', () => storePosition(loss.simulation, 200))
+    const { exit, why } = await loss.run({ client, backup: { connectStopped: true } })
+    expect([exit, await readPositions(loss)], why).toEqual(['ok', ['100']])
+  })
+
+  it('takes one command at a terminal', async () => {
+    const { exit, why, gates } = await (await openLoss(FENCED)).run({ approver: createDrillApprover(true) })
+    expect(exit, why).toBe('ok')
+    expect(gates.flatMap(({ text }) => text)).toContainEqual(expect.stringContaining('you confirm that every Connect'))
+  })
+
+  it('takes no resume for a confirmation if the run was killed before it asked', async () => {
+    const loss = await openLoss(FENCED)
+    await expect(loss.run({ client: onceAt('load-data', () => loss.simulation.kill()) })).rejects.toThrow('killed')
+    loss.simulation = loss.simulation.reboot()
+    const resume = loss.simulation.store.list()[0] ?? ''
+    expect([(await loss.run({ resume })).exit, (await loss.run({ resume })).exit]).toEqual(['stopped', 'ok'])
+  })
+
+  it('ends with the positions of the backup after a kill of the resume', { timeout: 3_600_000 }, async () => {
+    const begin = async () => {
+      const loss = await openLoss()
+      const { run, lines } = await loss.run()
+      await storePosition(loss.simulation, 200)
+      loss.simulation = loss.simulation.reboot()
+      return { loss, run, before: lines.length }
+    }
+    const whole = await begin()
+    const lines = (await whole.loss.run({ resume: whole.run })).lines.slice(whole.before, -1)
+    for (const [at, line] of lines.entries()) {
+      const isUsual = line.type === 'step.acted' && /^(confirm-connect-stopped|written-replace-topics)$/.test(line.step)
+      if (!isUsual && process.env['KDR_KILLS'] !== 'all') continue
+      const { loss, run } = await begin()
+      loss.simulation.crashAfterLine(at + 1)
+      await expect(loss.run({ resume: run })).rejects.toThrow('killed')
+      loss.simulation = loss.simulation.reboot()
+      const { exit, why } = await loss.run({ resume: run })
+      expect([exit, await readPositions(loss)], `line ${at + 1}: ${why}`).toEqual(['ok', ['100']])
+    }
+  })
+
+  it('needs no confirmation if kdr has stopped the workers itself', async () => {
+    const loss = await openLoss({ applications: [{ name: 'worker', topic: 'bills' }] })
+    const amend = (now: Survey): Survey => ({
+      ...now,
+      applications: mapKnown(now.applications, (all) => all.map((each) => ({ ...each, role: 'connect' as const }))),
+    })
+    const { exit, why } = await loss.run({ amend })
+    expect(exit, why).toBe('ok')
+  })
+
+  it('is not assumed for a compacted topic with other keys', async () => {
+    const loss = await openLossAfter((source) => storePosition(source, 100, 'truck-7'), { topics })
+    expect((await loss.run()).exit).toBe('ok')
+  })
+})
+
+describe('the fence', () => {
+  const findFenceQuestion = ({ gates }: Ending) => gates.find(({ text }) => text[0]?.startsWith('deny clients'))
+
+  it('warns of dropped records in its question, and gives its period from the start of the brokers', async () => {
+    const ending = await (await openLiveLoss(FENCED)).run()
+    const timeOf = (type: string, key: string) =>
+      ending.lines.find((line) => line.type === type && 'key' in line && line.key === key)?.at ?? ''
+
+    expect(ending.exit, ending.why).toBe('ok')
+    expect(findFenceQuestion(ending)?.text.join()).toContain('some producers drop the record')
+    const { text, period } = findNeed(ending, 'check-dropped-records') ?? {}
+    expect(text).toContain('kdr cannot count')
+    expect(period?.until).toBe(timeOf('step.settled', 'open-topics'))
+    expect(period?.from).toSatisfy(
+      (from: string) =>
+        from >= timeOf('step.intent', 'apply-deployment') && from < timeOf('step.settled', 'await-built-brokers'),
+    )
+  })
+
+  it('gives its own period where the brokers may allow everyone', async () => {
+    const ending = await (await openLiveLoss({ ...FENCED, faults: { files: { [ALLOW_EVERYONE_KEY]: 'true' } } })).run()
+    const planned = ending.lines.find((line) => line.type === 'step.settled' && line.key === 'plan-fence')
+    expect(findNeed(ending, 'check-dropped-records')?.period?.from).toSatisfy(
+      (from: string) => from > (planned?.at ?? 'z'),
+    )
+  })
+
+  it('is not raised with --no-fence; the ending still names the time without ACLs', async () => {
+    const loss = await openLiveLoss(FENCED)
+    const client = () => expect(listAcls(loss).filter(isFenceMarker)).toEqual([])
+    const ending = await loss.run({ client, backup: { fence: false } })
+    expect([ending.exit, findFenceQuestion(ending)], ending.why).toEqual(['ok', undefined])
+    expect(findNeed(ending, 'check-dropped-records')?.text).toMatch(/refused clients from .* until its ACLs were back/)
+  })
+
+  it('is not mentioned for a cluster without an authorizer', async () => {
+    const { verdict } = await (await openLiveLoss()).run()
+    expect(verdict.followUps?.map(({ kind }) => kind)).toEqual(['restart-clients'])
+  })
+
+  it('is named by a run that stops while it is up', async () => {
+    const loss = await openLiveLoss(FENCED)
+    const interruption = new AbortController()
+    const ending = await loss.run({
+      backup: { first: ['people'] },
+      client: onceAt('load-data', () => interruption.abort()),
+      interrupt: { signal: interruption.signal, cause: () => 'SIGINT' },
+    })
+    expect(ending.verdict.cause).toBe('SIGINT')
+    expect(findNeed(ending, 'lift-fence')).toMatchObject({ topics: ['empty', 'orders'], groups: ['billing'] })
+  })
+
+  it('does not count under an authorizer that may ignore it, so a written topic needs a confirmation', async () => {
+    const files = { [ALLOW_EVERYONE_KEY]: 'true', 'authorizer.class.name': 'example.KeycloakAuthorizer' }
+    const loss = await openLiveLoss({ ...FENCED, faults: { files } })
+    const { exit, why } = await loss.run({ client: onceAt('plan-fence', () => loss.write('orders')) })
+    expect([exit, why]).toEqual(['stopped', expect.stringContaining('KeycloakAuthorizer may ignore DENY ACLs')])
+  })
+
+  it('lets a broker describe the topics whose grant is only in the backup', async () => {
+    const acls = [
+      ...ACLS,
+      ...['CLUSTER_ACTION CLUSTER', 'DESCRIBE TOPIC *'].map((grant) => parseAcl(`ALLOW User:broker ${grant}`)),
+    ]
+    const loss = await openLiveLoss({ rights: { acls } })
+    const [broker, app] = ['User:broker', 'User:app'].map((principal) => authorizeByAcls(loss.simulation, principal))
+    const seen: unknown[] = []
+    const client = onceAt('load-data', () =>
+      seen.push(broker?.('TOPIC', 'orders', 'DESCRIBE'), app?.('TOPIC', 'orders', 'WRITE')),
+    )
+    await loss.run({ client })
+    expect(seen).toEqual([true, false])
+  })
+})
+
+it('names the groups that had members at the backup and have none now', async () => {
+  const loss = await openLossAfter(({ state }) => Object.assign(state.groups.get('billing') ?? {}, { state: 'Stable' }))
+  expect(findNeed(await loss.run(), 'start-consumers')?.groups).toEqual(['billing'])
+})

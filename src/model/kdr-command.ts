@@ -102,6 +102,8 @@ export type TextPart = string | AdvisedCommand
 
 const findSelectors = (words: readonly string[]): readonly Selector[] => {
   const table: Readonly<Record<string, readonly Selector[]>> = COMMAND_SELECTORS
+  // This drill reads the real store. Any other would put backups of its own there.
+  if (words[0] === 'drill' && words.includes('--backup-of')) return ['config', 'store']
   return words.includes('--help') ? [] : (table[words.slice(0, 2).join(' ')] ?? table[words[0] ?? ''] ?? [])
 }
 

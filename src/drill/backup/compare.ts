@@ -33,7 +33,7 @@ import { MIB, plural } from '../../units.ts'
 
 type RestoredClusterReader = Pick<KafkaBackupReader, 'fetchRaw' | 'groupOffsets' | 'shareGroupOffsets'>
 
-export interface BackupComparison {
+export interface LabComparison {
   readonly partitions: number
   /** The partitions whose records have new offsets, as after any restore of this backup. */
   readonly renumbered: number
@@ -188,7 +188,7 @@ export interface ComparisonRequest {
 }
 
 /** Throws `not-compared` (exit 7), and the errors of the archives and of Kafka. */
-export const compareWithBackup = async (request: ComparisonRequest): Promise<BackupComparison> => {
+export const compareWithBackup = async (request: ComparisonRequest): Promise<LabComparison> => {
   const { archives, topics, kafka, signal } = request
   const metadata = await (archives.at(-1) as RestoreArchive).metadata(signal)
   const chosen = new Set(topics)

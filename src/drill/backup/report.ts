@@ -11,7 +11,7 @@ import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.t
 import type { BackupStoreReader, BackupStoreWriter } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
 import type { DrillReport } from '../report.ts'
-import type { BackupComparison } from './compare.ts'
+import type { LabComparison } from './compare.ts'
 
 /** The reasons to fail a drill, the worst first. The worst one decides the exit code. */
 const PROBLEM_EXITS = {
@@ -41,7 +41,7 @@ export interface BackupDrillReport {
   /** The number of topics to restore; null if kdr could not open the backup. */
   readonly topics: number | null
   /** null if the drill ended before the comparison. */
-  readonly compared: Omit<BackupComparison, 'differences'> | null
+  readonly compared: Omit<LabComparison, 'differences'> | null
   readonly phases: DrillReport['phases']
   /** A pass rests on the records that were compared. */
   readonly result: GoodNews<'PASS'> | 'FAIL'
@@ -50,7 +50,7 @@ export interface BackupDrillReport {
 }
 
 export interface BackupDrillFindings extends Pick<BackupDrillReport, 'scope' | 'topics' | 'phases' | 'problems'> {
-  readonly comparison: BackupComparison | null
+  readonly comparison: LabComparison | null
 }
 
 export const chooseBackupDrillExit = (problems: readonly BackupDrillProblem[]): ExitName =>
@@ -79,7 +79,7 @@ export const buildBackupDrillReport = (
     kafka: subject.kafka,
     scope,
     topics,
-    compared: comparison && (counts as Omit<BackupComparison, 'differences'>),
+    compared: comparison && (counts as Omit<LabComparison, 'differences'>),
     phases,
     result: evidence === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', evidence),
     exitCode: EXIT_CODES[chooseBackupDrillExit(problems)].code,

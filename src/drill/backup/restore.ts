@@ -8,9 +8,10 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { buildRestoreRunbook } from '../../scenarios/restore-backup.ts'
-import { type BackupComparison, compareWithBackup } from './compare.ts'
+import { compareWithBackup, type LabComparison } from './compare.ts'
 import { keepOnlyRecords } from './records-only.ts'
 import type { BackupDrillProblem } from './report.ts'
+import { createSlowBrokerHandler } from './slow-broker.ts'
 
 /**
  * All that the run gets. Own steps, a notifier and the sharing of the run are not among it, so the run cannot reach
@@ -18,18 +19,7 @@ import type { BackupDrillProblem } from './report.ts'
  */
 export type LabRunDeps = Pick<
   RunDeps<RestoreOptions>,
-  | 'ports'
-  | 'observe'
-  | 'write'
-  | 'store'
-  | 'lock'
-  | 'events'
-  | 'interrupt'
-  | 'redact'
-  | 'actor'
-  | 'pace'
-  | 'timeout'
-  | 'failureHandler'
+  'ports' | 'observe' | 'write' | 'store' | 'lock' | 'events' | 'interrupt' | 'redact' | 'actor' | 'pace' | 'timeout'
 >
 
 export interface DrilledBackup {
@@ -60,8 +50,15 @@ const judgeRestore = ({ exit, verdict, why }: RunResult): LabRestoreOutcome => {
 export const restoreIntoLab = async (deps: LabRunDeps, backup: DrilledBackup): Promise<LabRestoreOutcome> => {
   // The chain has no precheck: the load checks every segment, and a lab has nothing that damage could harm.
   const chain = { archives: backup.archives.map(keepOnlyRecords), lossy: null }
+  const failureHandler = createSlowBrokerHandler(deps.ports.clock)
+
   const result = await executeRun<RestoreOptions>({
     ...deps,
+    events: (event) => {
+      failureHandler.sink(event)
+      deps.events(event)
+    },
+    failureHandler,
     scenario: buildRestoreRunbook({ open: async () => chain }),
     options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: backup.name, topics: backup.globs, ignoresSchemas: true },
     diagnose: diagnoseCluster,
@@ -81,7 +78,7 @@ export const compareLab = async (
   { ports, interrupt: { signal } }: LabRunDeps,
   { archives, topics }: DrilledBackup,
   onProgress: (bytes: number) => void,
-): Promise<{ readonly comparison: BackupComparison | null; readonly problems: readonly BackupDrillProblem[] }> => {
+): Promise<{ readonly comparison: LabComparison | null; readonly problems: readonly BackupDrillProblem[] }> => {
   const readLogStart = async (at: TopicPartition): Promise<bigint> => {
     const [row] = await ports.kafka.offsets({ kind: 'log-start' }, [at], signal)
     if (row?.offset.known === true) return row.offset.value

@@ -26,8 +26,8 @@ import { kdr } from '../../../../model/kdr-command.ts'
 import { formatBytes, plural, seconds } from '../../../../units.ts'
 import { openTransferLine } from '../../../output/progress.ts'
 import { loadTextStyle, printLines, printWrapped } from '../../../output/text.ts'
-import { STOP_ON_FAILURE } from '../../../run/approval.ts'
 import { RUN_PACE } from '../../../run/session.ts'
+import { refineSelection } from '../../../terminal.ts'
 import { chooseBackupStore, createArchiveSource, withStore } from '../../../wiring/backup-store.ts'
 import { withClusterName } from '../../../wiring/cluster-names.ts'
 import { preloadAllModules } from '../../../wiring/preload.ts'
@@ -71,7 +71,7 @@ const openDrillBackup = async (
   if (unmatched.length > 0)
     throw usageError(
       `${name} has no topic to restore that matches ${unmatched.join(' or ')}`,
-      kdr('backup', 'show', name, '--cluster', clusters.name),
+      kdr('backup', 'show', name),
       'no-such-topic',
     )
 
@@ -110,7 +110,6 @@ const restoreAndCompare = async (
     events: progress.sink,
     interrupt: interruption,
     redact: terminal.redact,
-    failureHandler: STOP_ON_FAILURE,
     pace: RUN_PACE,
   }
   const restored = await restoreIntoLab(deps, backup).finally(progress.close)
@@ -170,6 +169,8 @@ const toDamageFindings = ({ options }: BackupDrillInvocation, error: unknown): B
 export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster: string): Promise<ExitName> => {
   const { terminal, interruption, options, env } = invocation
   const clusters = readConfiguredClusters(invocation, cluster)
+  // Advice about the backups needs the store of this cluster.
+  refineSelection(terminal, { cluster: { name: cluster } })
   const chosen = chooseBackupStore(withClusterName(invocation, cluster))
 
   return withStore(chosen, async (store) => {

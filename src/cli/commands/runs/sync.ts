@@ -1,6 +1,6 @@
 // kdr runs sync: sends the runs that the backup store has missed, and fetches those of colleagues. With --worker it is
 // the process that does this for every other command.
-import { type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { type ExitName, KdrError } from '../../../errors.ts'
 import { plural } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
@@ -17,18 +17,14 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { options, terminal } = invocation
   if (options.worker) return serveTeamWorker(process).then(() => 'ok')
   const { views } = await openRunHistory(invocation)
-  if (views.length === 0)
-    throw usageError(
-      'kdr knows no backup store that shares runs',
-      'name one with --store, or set backup: { store: … } without shareRuns: false in the configuration',
-      'no-store',
-    )
   const stores = views.map(({ team, problem, sent }) => {
     if (problem !== null) throw problem
     if (sent instanceof KdrError) throw sent
     return { store: team.where, runs: team.cache.list().length, sent }
   })
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/runs-sync/1', stores })
+  else if (stores.length === 0)
+    printWrapped(terminal, 'Nothing to sync: no backup store is named, or backup.shareRuns is false.', 'out')
   else
     for (const { store, runs, sent } of stores)
       printWrapped(terminal, `${store} has ${plural(runs, 'run')}; kdr caught up on ${sent.length}.`, 'out')

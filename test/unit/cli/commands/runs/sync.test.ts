@@ -16,6 +16,10 @@ beforeAll(() => {
 })
 afterAll(() => kdr.remove())
 
+it('succeeds without a store, so that it can end every job', async () => {
+  expect(await kdr(['runs', 'sync'])).toMatchObject({ code: 0, out: expect.stringContaining('Nothing to sync') })
+})
+
 it('the worker ends in order after a line that a kill has cut', async () => {
   expect(await kdr(WORKER, {}, '{"id":7,"name":"ho')).toMatchObject({ code: 0, err: '' })
 })

@@ -77,7 +77,7 @@ describe('kdr verify', () => {
   it('passes on a healthy cluster, for people, scripts and CI', async () => {
     const junit = path.join(lab.sandbox.home, 'verify.xml')
     const ran = await lab.sandbox.kdr(['verify', '--config', config, '--junit', junit], { env: { COLUMNS: '80' } })
-    expect(ran.out).toMatch(/^PASS: \d+ inconclusive, \d+ passed of \d+ checks$/m)
+    expect(ran.out).toMatch(/^PASS: \d+ inconclusive, \d+ passed of \d+ checks; \d+ not checked$/m)
     expect(ran.out).toMatch(/A test event arrives in its topic/)
     expectExit(ran, 0)
     expect(readFileSync(junit, 'utf8')).toMatch(/failures="0" errors="0"/)

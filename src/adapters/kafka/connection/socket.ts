@@ -2,7 +2,7 @@
 import type { Duplex } from 'node:stream'
 import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import { adviseLongerTimeout, kdr } from '../../../model/kdr-command.ts'
+import { adviseLongerTimeout } from '../../../model/kdr-command.ts'
 import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
 import { HttpAnswerError } from './raw-frames.ts'
@@ -67,6 +67,9 @@ const getFailureHint = (error: unknown): string | undefined => {
     : error.hint
 }
 
+/** No command of kdr could tell more: each would fail in the same way. */
+const UNREACHABLE_HINT = 'check the address of the brokers, that they run, and the network between kdr and them'
+
 /** The hint of a refused login comes first. `problem`: what kdr lacks to connect. */
 export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], problem?: KdrError | null): KdrError => {
   const hint = problem?.hint ?? failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
@@ -75,7 +78,7 @@ export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], prob
   const isSlow = failures.some(({ error }) => hasCode(error, 'broker-silent'))
   return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
-    hint: hint ?? (isSlow ? adviseLongerTimeout() : `Check that the brokers run and can be reached: ${kdr('doctor')}`),
+    hint: hint ?? (isSlow ? adviseLongerTimeout() : UNREACHABLE_HINT),
   })
 }
 

@@ -16,6 +16,7 @@ import { checkDeploymentData } from './deployment-data.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 import { checkBackupStore } from './store.ts'
+import { blameUnreachableBrokers } from './unreachable.ts'
 
 export const spec = defineCommand({
   flags: { ...STORE_FLAG, ...CLUSTER_FLAGS },
@@ -44,7 +45,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
         ...(await checkRebuildPlan(world, survey, signal)),
       ]
-      return { cluster: world.name, findings: [...findings, ...ofCluster] }
+      return { cluster: world.name, findings: [...findings, ...blameUnreachableBrokers(ofCluster, survey)] }
     })
   } catch (error) {
     signal.throwIfAborted()
@@ -68,7 +69,8 @@ export const printDoctorReport = (
   { cluster, findings }: DoctorReport,
   missing: readonly DoctorFinding[],
 ): void => {
-  for (const each of spellCommands(findings, terminal.selection)) {
+  const hasOwnCause = ({ blockedBy }: DoctorFinding): boolean => blockedBy === undefined
+  for (const each of spellCommands(findings.filter(hasOwnCause), terminal.selection)) {
     terminal.out(
       ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '),
     )
@@ -78,9 +80,13 @@ export const printDoctorReport = (
     // Printed as it is, so that it can be copied.
     printLines(terminal, manifest)
   }
+  const blocked = findings.filter((each) => !hasOwnCause(each)).map(({ title }) => title)
+  if (blocked.length > 0)
+    terminal.out(...wrapText(`Not checked until a broker answers: ${blocked.join(', ')}.`, terminal.columns))
   terminal.out('')
   const what = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
   const limited = findings
+    .filter(hasOwnCause)
     .filter(({ required, result }) => !required && isFailedOrUnknown({ result }))
     .map(({ title }) => title)
   if (limited.length > 0)
@@ -96,7 +102,13 @@ export const printDoctorReport = (
       ? `${what} has everything it needs.`
       : `kdr has the access that it needs to ${cluster}. A complete loss could not be recovered as planned: ${lacks.join(', and ')}.`
   const ready = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : usable
-  const verdict = missing.length === 0 ? ready : `${what} lacks: ${missing.map(({ title }) => title).join(', ')}.`
+  const verdict =
+    missing.length === 0
+      ? ready
+      : `${what} lacks: ${missing
+          .filter(hasOwnCause)
+          .map(({ title }) => title)
+          .join(', ')}.`
   terminal.out(...wrapText(verdict, terminal.columns))
 }
 

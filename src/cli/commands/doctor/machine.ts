@@ -25,6 +25,8 @@ export interface DoctorFinding {
   readonly detail: string
   /** How to fix the problem; null if there is none. */
   readonly fix: string | null
+  /** The id of the finding whose problem kept kdr from checking this one. */
+  readonly blockedBy?: 'brokers'
 }
 
 /** The functions that make the findings of one check. */

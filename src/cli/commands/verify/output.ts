@@ -78,7 +78,8 @@ const formatVerdictLine = (view: VerificationView): string => {
   })
   const summary =
     checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
-  return `${computeOverallGrade(listChecks(view))}: ${summary}`
+  const skipped = view.parts.flatMap(listNotChecked).length
+  return `${computeOverallGrade(listChecks(view))}: ${summary}${skipped === 0 ? '' : `; ${skipped} not checked`}`
 }
 
 const formatNextStep = (view: VerificationView, { bold }: TextStyle): readonly string[] =>
@@ -90,13 +91,32 @@ export const formatVerificationLogLine = (view: VerificationView): string => {
   return `${formatInstant(view.at)} ${formatVerdictLine(view)}${details.join('')}`
 }
 
+/** If kdr could judge nothing, as when no broker answers, the first unknown check says why. The others would repeat it. */
+const findOnlyCause = (view: VerificationView): ReportedCheck | undefined => {
+  const checks = listChecks(view)
+  const unknown = checks.filter(({ result }) => result === 'UNKNOWN')
+  const hasJudged = checks.some(({ result }) => result === 'PASS' || result === 'FAIL')
+  return hasJudged || unknown.length < 2 ? undefined : unknown[0]
+}
+
 export const formatVerification = (
   view: VerificationView,
   style: TextStyle,
   columns: number,
   verbose: boolean,
-): readonly string[] => [
-  ...view.parts.flatMap((report) => [
+): readonly string[] => {
+  const cause = verbose ? undefined : findOnlyCause(view)
+  return [
+    ...(cause === undefined
+      ? formatParts(view, style, columns, verbose)
+      : [...formatCheck(cause, style, columns, false), 'No other check has a result either; -v lists them.', '']),
+    ...wrapText(formatVerdictLine(view), columns, '', '  '),
+    ...formatNextStep(view, style),
+  ]
+}
+
+const formatParts = (view: VerificationView, style: TextStyle, columns: number, verbose: boolean): readonly string[] =>
+  view.parts.flatMap((report) => [
     style.bold(PART_HEADINGS[report.part]),
     ...listGradedChecks(report).flatMap((check) => formatCheck(check, style, columns, verbose)),
     ...listNotChecked(report).flatMap(({ what, why }) =>
@@ -108,10 +128,7 @@ export const formatVerification = (
       ),
     ),
     '',
-  ]),
-  ...wrapText(formatVerdictLine(view), columns, '', '  '),
-  ...formatNextStep(view, style),
-]
+  ])
 
 /** The result first, then what has not passed: a terminal is too short for every check. */
 export const formatVerificationScreen = (

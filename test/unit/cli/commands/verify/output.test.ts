@@ -57,7 +57,7 @@ describe('a verification', () => {
       'INCONCLUSIVE  Check three: too early',
       'not checked   Kafka Connect: the cluster has none',
       '',
-      'FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks',
+      'FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; 1 not checked',
       'Next: kdr diagnose --cluster prod',
     ])
     expect(formatVerification(MIXED, style, 80, true).filter((line) => line.includes('$'))).toHaveLength(3)
@@ -67,7 +67,7 @@ describe('a verification', () => {
 
   it('is one line in a log, and changes only with a result', () => {
     expect(formatVerificationLogLine(MIXED)).toBe(
-      '1970-01-01T00:00:00.000Z FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; FAIL Check two: orders-3 <b> & more',
+      '1970-01-01T00:00:00.000Z FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; 1 not checked; FAIL Check two: orders-3 <b> & more',
     )
     expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).toBe(
       computeVerificationKey(view(check('one', 'PASS', 'b'))),

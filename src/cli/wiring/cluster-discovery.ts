@@ -180,7 +180,10 @@ export const discoverClusters = async (
   ): Promise<ClusterSearchResult & { readonly late?: true }> => {
     const signal = deadline(timeout, interruption)
     try {
-      return { place: source.place, at: source.at, ...(await source.search(signal)) }
+      const result = { place: source.place, at: source.at, ...(await source.search(signal)) }
+      // A search skips the containers that it could not identify in time, so it may lack a cluster.
+      const problem = `no complete answer within ${formatDuration(timeout)}, so a cluster may be missing`
+      return signal.aborted ? { ...result, problem, late: true } : result
     } catch (error) {
       interruption.throwIfAborted()
       if (!signal.aborted) return failedSearch(source.place, errorMessage(error), source.at)

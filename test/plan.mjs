@@ -27,7 +27,7 @@ const BUNDLE_FILES = take('bundle/*', 'unit/backup/(write/write-archive|verify/w
 // Without real servers, but too slow for the quick run.
 const SLOW_FILES = take(
   // They start kdr or other programs many times.
-  'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/backup-drill|commands/escalate|commands/completion|*/policies)',
+  'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/backup-drill|commands/unreachable|commands/escalate|commands/completion|*/policies)',
   'unit/cli/commands/readiness/install/environment',
   'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',

@@ -33,15 +33,28 @@ export const groupFlags = <Flags extends FlagTable>(group: string, flags: Flags)
     Object.entries(flags).map(([syntax, entry]) => [syntax, { ...toFlag(entry), group }]),
   ) as FlagTable as Flags
 
+/** The other flags, also the global ones, are still parsed and completed. */
+const limitFlagsInHelp = (command: Command, shown: readonly string[]): void => {
+  const listShown = (): Option[] =>
+    [...command.options, ...(command.parent?.options ?? [])].filter(({ long = '' }) => shown.includes(long))
+  command.configureHelp({
+    ...command.configureHelp(),
+    showGlobalOptions: false,
+    visibleOptions: listShown,
+    groupItems: (_, visible) => new Map(visible.length === 0 ? [] : [['Common options:', visible]]),
+  })
+}
+
 const applySpec = (
   command: Command,
-  { arguments: argumentHelp, flags = {}, moreHelp, examples }: CommandSpec,
+  { arguments: argumentHelp, flags = {}, flagsInHelp, moreHelp, examples }: CommandSpec,
 ): Command => {
   for (const argument of command.registeredArguments) {
     const { help, choices } = toFlag(argumentHelp?.[argument.name()] ?? '')
     argument.description = help
     if (choices !== undefined) argument.choices(choices)
   }
+  if (flagsInHelp !== undefined) limitFlagsInHelp(command, flagsInHelp)
   if (moreHelp !== undefined) command.addHelpText('after', moreHelp)
   return addFlags(command, flags).addHelpText(
     'after',
@@ -55,7 +68,7 @@ const variants = new WeakMap<Command, CommandSpec['variant']>()
 export const findVariant = (command: Command, word = ''): Command | undefined => {
   const found = variants.get(command)?.(word)
   if (found === undefined) return undefined
-  const variant = new Command(word).copyInheritedSettings(command).description(found.summary)
+  const variant = new Command(word).copyInheritedSettings(command.parent ?? command).description(found.summary)
   // Gives the name and the global flags. The flags of the command itself are not global.
   variant.parent = new Command(command.name())
   variant.parent.parent = command.parent

@@ -154,6 +154,12 @@ export const UNFENCED_FLAG = {
 
 export const DRY_RUN_FLAG = { '-n, --dry-run': 'show every step, question and refusal; change nothing' } as const
 
+export const formatNamespaceHint = (name: string): string => `write --namespace ${name}: in kdr, -n means --dry-run`
+
+/** The hint for a stray argument after `-n`, where kubectl takes a namespace; null if it does not follow `-n`. */
+export const adviseOnNamespace = (argv: readonly string[] | undefined, argument: string): string | null =>
+  argv?.some((word, at) => word === argument && argv[at - 1] === '-n') ? formatNamespaceHint(argument) : null
+
 export const STORE_FLAG = {
   '--store <where>':
     'a folder, or a bucket: s3://NAME/prefix, gs://… or az://… (else backup.store of the configuration)',

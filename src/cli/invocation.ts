@@ -30,6 +30,8 @@ export interface CommandSpec {
   /** Help for the arguments that the table in tree.ts names. */
   readonly arguments?: Readonly<Record<string, string | Pick<Flag, 'help' | 'choices'>>>
   readonly flags?: FlagTable
+  /** The flags that its help lists, if its variants explain the others. Omitted: all. */
+  readonly flagsInHelp?: readonly string[]
   /** Help between the flags and the examples. */
   readonly moreHelp?: () => string
   readonly examples: readonly string[]

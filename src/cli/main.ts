@@ -1,12 +1,12 @@
 // The entry point: builds the command tree, runs one command, prints its error and sets the exit code.
 import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
-import { EXIT_CODES, hasCode, type KdrError, usageError } from '../errors.ts'
-import { formatKdrCommand, kdr } from '../model/kdr-command.ts'
+import { EXIT_CODES, hasCode, usageError } from '../errors.ts'
+import { formatKdrCommand } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
-import { getSignalExitCode, type Interruption, listenForSignals, surviveHangUp } from './signals.ts'
+import { type Interruption, listenForSignals, signalError, surviveHangUp } from './signals.ts'
 import {
   flushOutput,
   type GlobalOptions,
@@ -19,7 +19,8 @@ import {
   registerPublicNames,
   type Terminal,
 } from './terminal.ts'
-import { buildCommandTree, SCENARIO_IDS_TEXT } from './tree.ts'
+import { buildCommandTree } from './tree.ts'
+import { toUsageError } from './usage-errors.ts'
 
 const isOutputFormat = (word: unknown): word is OutputFormat => OUTPUT_FORMATS.some((format) => format === word)
 
@@ -73,20 +74,6 @@ const guessOutputFormat = (argv: readonly string[], environment: NodeJS.ProcessE
 const toOwnSpelling = (word: string): string =>
   word === '--json' ? '--output=json' : word.replace(/^--bootstrap-server(?==|$)/, '--bootstrap')
 
-const adviseOnUsage = (message: string): string => {
-  if (message.includes("argument 'scenario'")) return `${SCENARIO_IDS_TEXT}: ${kdr('diagnose')} says which one fits`
-  if (message.includes("command 'restore'")) return kdr('backup', 'restore', '--help')
-  return /option '(-y|--yes)'/.test(message)
-    ? 'name the effects that you allow, as in --non-interactive --allow restart,change; --dry-run lists them'
-    : 'kdr --help, or --help after the command'
-}
-
-/** Commander's error as a KdrError: its message, its suggestion, exit 2. */
-const fromCommanderError = ({ message }: CommanderError): KdrError => {
-  const hint = adviseOnUsage(message)
-  return usageError(message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' '), hint)
-}
-
 /** Runs the command line and exits with its code; never returns while a handle is open. */
 export const start = async (typed: readonly string[], host: NodeJS.Process = process): Promise<void> => {
   const argv = typed.map(toOwnSpelling)
@@ -133,20 +120,24 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
     // kdr has only printed help: no handle is open, so Node ends by itself after the output.
     if (hasCode(error, 'commander.helpDisplayed', 'commander.version')) return
     terminal ??= openTerminal({ color: true, quiet: false, verbose: false }, guessOutputFormat(argv, host.env), host)
-    exitCode = reportFailure(terminal, error, interruption)
+    exitCode = reportFailure(terminal, error, interruption, argv.slice(2))
   }
   await flushOutput(host)
   host.exit(exitCode)
 }
 
 /** Prints the error, or that a signal ended the command. Returns the exit code. */
-const reportFailure = (terminal: Terminal, error: unknown, interruption: Interruption): number => {
+const reportFailure = (
+  terminal: Terminal,
+  error: unknown,
+  interruption: Interruption,
+  words: readonly string[],
+): number => {
   if (error instanceof CommanderError)
-    return error.code === 'commander.help' ? EXIT_CODES.usage.code : printError(terminal, fromCommanderError(error))
+    return error.code === 'commander.help' ? EXIT_CODES.usage.code : printError(terminal, toUsageError(error, words))
   const cause = interruption.cause()
   if (cause === null) return printError(terminal, error)
-  terminal.err(cause === 'SIGINT' ? 'kdr: interrupted' : 'kdr: terminated')
-  return getSignalExitCode(cause, interruption.acted())
+  return printError(terminal, signalError(cause, interruption.acted()))
 }
 
 const joinArgument = (argument: unknown): string | undefined => {

@@ -58,9 +58,12 @@ const formatForcedExit = (state: RunProgressState): readonly string[] =>
       : [`Show the run: ${kdr('runs', 'show', state.run)}`, `Continue:     ${state.resumeCommand}`]),
   ])
 
-/** Exit code of a command that a signal ended. */
-export const getSignalExitCode = (cause: SignalName, acted: boolean): number =>
-  EXIT_CODES[acted ? 'stopped' : SIGNAL_EXITS[cause]].code
+/** The error of a command that a signal ended. `acted`: it had begun to change something. */
+export const signalError = (cause: SignalName, acted: boolean): KdrError =>
+  new KdrError(cause === 'SIGINT' ? 'interrupted' : 'terminated', {
+    code: 'interrupted',
+    exit: acted ? 'stopped' : SIGNAL_EXITS[cause],
+  })
 
 export const listenForSignals = (host: NodeJS.Process, printError: (text: string) => void): Interruption => {
   const controller = new AbortController()
@@ -80,12 +83,11 @@ export const listenForSignals = (host: NodeJS.Process, printError: (text: string
     if (cause !== null) {
       // A finished run has already printed its result.
       if (!state.finished) for (const line of formatForcedExit(state)) printError(line)
-      host.exit(getSignalExitCode(signal, state.acted))
+      host.exit(EXIT_CODES[signalError(signal, state.acted).exit].code)
     }
     cause = signal
     onFirst()
-    const message = signal === 'SIGINT' ? 'interrupted' : 'terminated'
-    controller.abort(new KdrError(message, { code: 'interrupted', exit: SIGNAL_EXITS[signal] }))
+    controller.abort(signalError(signal, false))
   }
   host.on('SIGINT', () => raise('SIGINT'))
   host.on('SIGTERM', () => raise('SIGTERM'))

@@ -31,3 +31,10 @@ export const formatDidYouMean = (word: string, candidates: readonly string[]): s
   const near = findNearestWord(word, candidates)
   return near === undefined ? '' : ` (did you mean ${near}?)`
 }
+
+const sortLetters = (word: string): string => [...word].sort().join('')
+
+/** Whether `typed` is `meant` with one wrong letter (two in a long word), or with its letters in another order. */
+export const isTypingError = (typed: string, meant: string): boolean =>
+  computeEditDistance(typed, meant) <= (meant.replace(/^-+/, '').length >= 8 ? 2 : 1) ||
+  sortLetters(typed) === sortLetters(meant)

@@ -16,17 +16,19 @@ import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../scenarios/scenario.ts'
 import { RESTORE_FLAG_NAMES } from '../commands/backup/restore/flags.ts'
-import { toFlagName } from '../flags.ts'
+import { adviseOnNamespace, toFlagName } from '../flags.ts'
 import type { World } from '../wiring/world-type.ts'
 
-/** Throws `scenario-not-found` (exit 2) with a suggestion. */
-export const resolveScenario = (id: string | undefined): Scenario => {
+/** Throws `scenario-not-found` (exit 2) with a suggestion. `argv`: the command line, if the operator has typed `id`. */
+export const resolveScenario = (id: string | undefined, argv?: readonly string[]): Scenario => {
   const ids = ALL_SCENARIOS.map((scenario) => scenario.id)
   const scenario = ALL_SCENARIOS.find((each) => id !== undefined && [each.id, ...(each.aliases ?? [])].includes(id))
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,
-    isPairRunKind(id) ? formatKdrCommand(id.replace('-', ' --').split(' ')) : `scenarios: ${ids.join(', ')}`,
+    isPairRunKind(id)
+      ? formatKdrCommand(id.replace('-', ' --').split(' '))
+      : (adviseOnNamespace(argv, id ?? '') ?? `scenarios: ${ids.join(', ')}`),
     'scenario-not-found',
   )
 }

@@ -42,10 +42,10 @@ it('suggests a topic for an unknown word', async () => {
   expect(err).toContain('did you mean guards')
 })
 
-it('the help of recover lists the scenarios and says which scenario takes each flag', async () => {
+it('the help of recover fits 60 lines, and lists each scenario with its own flags', async () => {
   const { out } = await kdr(['recover', '--help'])
   for (const { id, title } of SCENARIOS) expect(out).toMatch(new RegExp(`^ {2}${id} +${title.slice(0, 30)}`, 'm'))
-  expect(out).toMatch(/--gone <ids> +multi-broker, complete-loss|--gone <ids> +complete-loss, multi-broker/)
+  expect(out.trimEnd().split('\n').length).toBeLessThanOrEqual(60)
   expect(out).toMatch(/^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only,\s+--restore-retention$/m)
 })
 

@@ -1,10 +1,12 @@
 // kdr recover [scenario]: runs the recovery, or its dry run.
+
 import { resolve } from 'node:path'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { replayZooKeeperFiles } from '../../../model/formats/zookeeper-data.ts'
 import { kdr } from '../../../model/kdr-command.ts'
-import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
+import type { RecoveryOptions, Scenario } from '../../../scenarios/scenario.ts'
+import { adviseOnNamespace } from '../../flags.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { isInClusterRequested } from '../../jobs/job-spec.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
@@ -43,10 +45,15 @@ const readSnapshotFlag = async (named: string | undefined): Promise<RecoveryOpti
   return { paths, sha256 }
 }
 
+const adviseOnStrayName = ({ id, subject, flags }: Scenario, name: string): string => {
+  if (subject === 'group') return kdr('recover', id, '--group', name)
+  return 'broker' in flags && /^\d+$/.test(name) ? `write --broker ${name}` : kdr('recover', id, '--help')
+}
+
 /** `assumed`: the world of --assume-failure. */
 const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<ExitName> => {
   const { dryRun = false, schemas, snapshot, backup } = invocation.options
-  const entry = resolveScenario(invocation.args[0])
+  const entry = resolveScenario(invocation.args[0], invocation.argv)
   // Checks the flags before the survey, so that a typing error fails at once.
   validateScenarioFlags(entry, invocation.options)
   if (!isInClusterRequested(invocation) && invocation.options.workers !== undefined)
@@ -55,7 +62,7 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
   if (name !== undefined && entry.subject !== 'topic')
     throw usageError(
       `${entry.id} takes no name, but got ${name}`,
-      entry.subject === 'group' ? kdr('recover', entry.id, '--group', name) : kdr('recover', entry.id, '--help'),
+      adviseOnNamespace(invocation.argv, name) ?? adviseOnStrayName(entry, name),
     )
   const data = entry.subject && {
     data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, entry),
@@ -104,6 +111,6 @@ export const run = async (given: RecoverInvocation): Promise<ExitName> => {
   if (!given.options.assumeFailure) return recover(given)
   if (!given.options.dryRun) throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
   const { assumeFailure } = await import('./assume-failure.ts')
-  const { invocation, world } = await assumeFailure(given, resolveScenario(given.args[0]))
+  const { invocation, world } = await assumeFailure(given, resolveScenario(given.args[0], given.argv))
   return recover(invocation, { ...world, close: async () => {} }).finally(world.close)
 }

@@ -78,8 +78,8 @@ const formatScenarioRows = (scenario: Scenario): readonly string[] => {
   const flags = Object.keys(listOwnFlags(scenario)).map((syntax) => syntax.replace(/ .*/, ''))
   return [
     `  ${id.padEnd(17)}${title}`,
+    ...(aliases.length > 0 ? [`${' '.repeat(19)}also named ${aliases.join(' or ')}`] : []),
     ...(flags.length > 0 ? wrapText(flags.join(', '), HELP_COLUMNS, ' '.repeat(21)) : []),
-    ...aliases.map((alias) => `  ${alias.padEnd(17)}the same as ${id}`),
   ]
 }
 
@@ -102,10 +102,11 @@ export const spec = defineCommand({
     name: 'topic: the name of the topic',
   },
   flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS), ...REBUILD_FLAGS },
+  flagsInHelp: ['--dry-run', '--cluster', '--namespace', '--store', '--non-interactive', '--allow'],
   moreHelp: () =>
     [
       '',
-      'Scenarios and their own flags (kdr recover SCENARIO --help explains them):',
+      'Scenarios and their own flags (kdr recover SCENARIO --help has all flags):',
       ...ALL_SCENARIOS.flatMap(formatScenarioRows),
     ].join('\n'),
   examples: [
@@ -113,7 +114,6 @@ export const spec = defineCommand({
     'kdr recover --namespace kafka --dry-run',
     'kdr recover single-broker --cluster prod --dry-run',
     'kdr recover multi-broker --cluster prod --dry-run --assume-failure',
-    'kdr recover multi-broker --cluster prod',
     'kdr recover complete-loss --namespace kafka --store s3://backups/kafka',
     'kdr recover topic orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],

@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events'
 import { expect, it } from 'vitest'
 import { createLoadProgressReporter } from '../../../../../../src/cli/commands/backup/restore/shard.ts'
-import { getSignalExitCode, listenForSignals } from '../../../../../../src/cli/signals.ts'
+import { listenForSignals, signalError } from '../../../../../../src/cli/signals.ts'
 import type { Terminal } from '../../../../../../src/cli/terminal.ts'
 
 it('has stopped half-way once it has loaded a record', () => {
@@ -12,9 +12,9 @@ it('has stopped half-way once it has loaded a record', () => {
     { now: () => 0, monotonic: () => 0 },
   )
   heard({ detail: 'waiting for broker 1', measure: { done: 0, total: 10, unit: 'records' } })
-  expect(getSignalExitCode('SIGINT', interruption.acted())).toBe(130)
+  expect(signalError('SIGINT', interruption.acted()).exit).toBe('interrupted')
   heard({ detail: '1 MB/s', measure: { done: 5, total: 10, unit: 'records' } })
-  expect(getSignalExitCode('SIGINT', interruption.acted())).toBe(6)
+  expect(signalError('SIGINT', interruption.acted()).exit).toBe('stopped')
 })
 
 it('does not fill the log of a pod with progress', () => {

@@ -1,0 +1,71 @@
+// Turns commander's errors into kdr's, and points a newcomer's first guess to the right command.
+//
+// Commander suggests the nearest word even if it means something else, as failback for rollback. kdr keeps a suggestion
+// only for a plain typing error. The words that people bring from other tools have a pointer of their own.
+import type { CommanderError } from 'commander'
+import { isTypingError } from '../config/suggest.ts'
+import { type KdrError, usageError } from '../errors.ts'
+import { kdr } from '../model/kdr-command.ts'
+import { ALL_SCENARIOS } from '../scenarios/index.ts'
+import { formatNamespaceHint } from './flags.ts'
+import { SCENARIO_IDS_TEXT } from './tree.ts'
+
+const GRANT_HINT =
+  'name the effects that you allow, as in --non-interactive --allow restart,change; --dry-run lists them'
+const DIAGNOSE_HINT = `${kdr('diagnose')} says what is broken, and changes nothing`
+const UNDO_HINT = `${kdr('runs', 'show')} lists what the last run has changed; kdr has no command that undoes a run`
+const PLAN_HINT = `${kdr('recover', '--dry-run')} shows the plan, and changes nothing`
+
+/** For a word in the place of a command. A pointer only reads, or leads to help or to a command that asks first. */
+const HINT_BY_COMMAND: ReadonlyMap<string, string> = new Map([
+  ...['status', 'health', 'check', 'info'].map((word) => [word, DIAGNOSE_HINT] as const),
+  ...['rollback', 'undo', 'revert'].map((word) => [word, UNDO_HINT] as const),
+  ...['plan', 'dry-run'].map((word) => [word, PLAN_HINT] as const),
+  ['resume', kdr('runs', 'resume')],
+  ['report', kdr('runs', 'report')],
+  ['handover', kdr('runs', 'handover')],
+  ['init', kdr('config', 'init')],
+  ['restore', kdr('backup', 'restore', '--help')],
+  ['version', 'kdr --version'],
+])
+
+const NAMESPACE_HINT = formatNamespaceHint('NAME')
+
+const HINT_BY_FLAG: ReadonlyMap<string, string> = new Map([
+  ...['-y', '--yes', '--auto-approve', '-auto-approve', '--assume-yes'].map((flag) => [flag, GRANT_HINT] as const),
+  ['-n', NAMESPACE_HINT],
+])
+
+const adviseOnCommand = (word: string, argv: readonly string[]): string | undefined => {
+  // Below a group, as in kdr lab status, the same word may mean something else.
+  const groups = ['runs', 'backup', 'schemas', 'config', 'lab']
+  const group = argv.slice(0, argv.indexOf(word)).find((each) => groups.includes(each))
+  if (group !== undefined) return `kdr ${group} --help lists its commands`
+
+  const isScenario = ALL_SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(word))
+  return isScenario
+    ? `${kdr('recover', word, '--dry-run')} shows the plan; without --dry-run, kdr recovers and asks before every change`
+    : HINT_BY_COMMAND.get(word)
+}
+
+const findPointer = ({ code }: CommanderError, quoted: string, argv: readonly string[]): string | undefined => {
+  if (code === 'commander.unknownCommand') return adviseOnCommand(quoted, argv)
+  if (code === 'commander.unknownOption') return HINT_BY_FLAG.get(quoted.replace(/=.*/s, ''))
+  if (code === 'commander.excessArguments' && argv.includes('-n')) return NAMESPACE_HINT
+  if (code === 'commander.missingArgument' && quoted === 'scenario')
+    return `${SCENARIO_IDS_TEXT}: ${kdr('diagnose')} says which one fits`
+  return undefined
+}
+
+/** `argv`: the words after `kdr`. */
+export const toUsageError = (error: CommanderError, argv: readonly string[]): KdrError => {
+  const [problem = '', suggestion] = error.message.replace(/^error: /, '').split(/\s*\(Did you mean (?:one of )?/)
+  const quoted = /'([^']*)'/.exec(problem)?.[1] ?? ''
+
+  const meant = suggestion
+    ?.replace('?)', '')
+    .split(', ')
+    .find((word) => isTypingError(quoted, word))
+  const message = problem.replace(/\s*\n\s*/g, ' ') + (meant === undefined ? '' : ` (Did you mean ${meant}?)`)
+  return usageError(message, findPointer(error, quoted, argv) ?? 'kdr --help, or --help after the command')
+}

@@ -1,0 +1,46 @@
+// What commands say about an address where no broker answers, and how a waiting command ends at SIGTERM.
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
+import { join } from 'node:path'
+import { afterAll, expect, it, onTestFinished } from 'vitest'
+import { findClosedAddress } from '../../../helpers/closed-address.ts'
+import { createKdrRunner } from '../../../helpers/kdr.ts'
+import { expectExit, flattenOutput } from '../../../real/kdr-run.ts'
+
+const kdr = createKdrRunner()
+afterAll(() => kdr.remove())
+
+it.each([
+  ['doctor', 1, /kdr (diagnose|doctor)|grant /],
+  ['diagnose', 7, /kdr doctor/],
+  ['verify', 7, /kdr (verify|doctor)/],
+])(
+  'kdr %s names a refused connection once, and gives no advice that goes in a circle',
+  async (command, code, circle) => {
+    const output = flattenOutput(expectExit(await kdr([command, '--bootstrap', await findClosedAddress()]), code))
+    expect(output.match(/ECONNREFUSED/g)).toHaveLength(1)
+    expect(output).not.toMatch(circle)
+  },
+)
+
+it('reports SIGTERM as an error document if the output is JSON', async () => {
+  const silent = createServer((socket) => socket.on('error', () => {})).listen(0, '127.0.0.1')
+  onTestFinished(() => void silent.close())
+  await once(silent, 'listening')
+
+  const address = `127.0.0.1:${(silent.address() as AddressInfo).port}`
+  const args = ['assess', '--bootstrap', address, '--timeout', '1m', '--output', 'json']
+  const bin = join(import.meta.dirname, '../../../../bin/kdr.js')
+  const child = spawn(process.execPath, [bin, ...args], { cwd: kdr.home, env: { HOME: kdr.home } })
+  const chunks = child.stderr.toArray()
+  await once(silent, 'connection')
+  child.kill('SIGTERM')
+
+  expect(await once(child, 'close')).toEqual([143, null])
+  expect(JSON.parse((await chunks).join(''))).toMatchObject({
+    schema: 'kdr/error/1',
+    code: 'interrupted',
+    exitCode: 143,
+  })
+})

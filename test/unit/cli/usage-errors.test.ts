@@ -1,0 +1,55 @@
+// A newcomer's first guess leads to the right command, and never to one that only looks alike.
+import type { CommanderError } from 'commander'
+import { expect, it } from 'vitest'
+import { loadCommandTree } from '../../../src/cli/command-loader.ts'
+import { resolveScenario } from '../../../src/cli/run/scenario.ts'
+import { buildCommandTree } from '../../../src/cli/tree.ts'
+import { toUsageError } from '../../../src/cli/usage-errors.ts'
+import { spellCommands } from '../../../src/model/kdr-command.ts'
+
+const explain = async (line: string) => {
+  const program = await loadCommandTree(buildCommandTree('0', async () => {}))
+  for (const command of [program, ...program.commands.flatMap((each) => [each, ...each.commands])])
+    command.exitOverride().configureOutput({ outputError: () => {} })
+
+  const words = line.split(' ')
+  const error = await program.parseAsync(words, { from: 'user' }).catch((thrown: unknown) => thrown)
+  const { message, hint = '' } = toUsageError(error as CommanderError, words)
+  return { message, hint: spellCommands(hint) }
+}
+
+it.each([
+  ['status', 'kdr diagnose'],
+  ['health', 'kdr diagnose'],
+  ['resume', 'kdr runs resume'],
+  ['report', 'kdr runs report'],
+  ['init', 'kdr config init'],
+  ['version', 'kdr --version'],
+  ['plan', 'kdr recover --dry-run'],
+  ['rollback', 'kdr runs show'],
+  ['single-broker', 'kdr recover single-broker --dry-run'],
+  ['backup status', 'kdr backup --help'],
+  ['recover --yes', '--allow'],
+  ['recover --auto-approve', '--allow'],
+  ['diagnose -n kafka', '--namespace'],
+  ['backup restore latest all -n kafka', '--namespace'],
+])('points kdr %s to %s, and suggests nothing else', async (line, pointer) => {
+  const { message, hint } = await explain(line)
+  expect(hint).toContain(pointer)
+  expect(message).not.toContain('Did you mean')
+})
+
+it.each([
+  ['diagnsoe', 'diagnose'],
+  ['drlil', 'drill'],
+  ['backup lst', 'list'],
+  ['diagnose --namespce kafka', '--namespace'],
+])('suggests for the typing error in kdr %s', async (line, meant) => {
+  expect((await explain(line)).message).toContain(`(Did you mean ${meant}?)`)
+})
+
+it('takes a word after -n for a namespace if it is no scenario', () => {
+  expect(() => resolveScenario('kafka', ['recover', '-n', 'kafka'])).toThrow(
+    expect.objectContaining({ hint: expect.stringContaining('--namespace kafka') }),
+  )
+})

@@ -220,6 +220,16 @@ export const hasLoadMarker = (overrides: TopicOverrideValues): boolean =>
   hasMarkedRetention(overrides) ||
   (overrides.get(LOAD_MARKER.key) === LOAD_MARKER.value && hasUsualLoadConfigs(overrides))
 
+/** The settings that `showsLoadMarker` reads. Every survey asks for them, so they are few. */
+export const LOAD_MARKER_KEYS = ['retention.ms', LOAD_MARKER.key, 'cleanup.policy'] as const
+
+/** Like `hasLoadMarker`, from the values in effect of `LOAD_MARKER_KEYS` alone. */
+export const showsLoadMarker = (effective: TopicOverrideValues): boolean =>
+  hasMarkedRetention(effective) ||
+  (effective.get(LOAD_MARKER.key) === LOAD_MARKER.value &&
+    effective.get('retention.ms') === '-1' &&
+    effective.get('cleanup.policy') === 'delete')
+
 /** Whether a topic still has the settings of an interrupted restore, also of an older kdr, which set no marker. */
 export const hasLoadModeConfigs = (overrides: TopicOverrideValues): boolean =>
   hasMarkedRetention(overrides) || hasUsualLoadConfigs(overrides)

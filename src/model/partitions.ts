@@ -52,6 +52,8 @@ export interface TopicInfo {
   readonly cleanupPolicy: Known<string>
   /** remote.storage.enable (KIP-405). Omitted: not known, or a Kafka without that setting. */
   readonly isTiered?: boolean
+  /** The topic has the marker that a restore sets while it loads the records. */
+  readonly isLoading?: true
 }
 
 /** A view of one partition. `leader` is -1 if it has none. */

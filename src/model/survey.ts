@@ -167,6 +167,14 @@ export interface OpenTransaction {
   readonly hangs?: boolean | 'unclear'
 }
 
+/** What a restore sets in the cluster while it works, and takes back at its end. Names are sorted. */
+export interface RestoreSigns {
+  /** The topics with the load marker, among those whose settings kdr could read. */
+  readonly loading: readonly string[]
+  /** The topics and groups that the fence closes to clients. */
+  readonly fenced: Known<{ readonly topics: readonly string[]; readonly groups: readonly string[] }>
+}
+
 export interface Survey {
   readonly takenAt: Instant
   readonly target: TargetIdentity
@@ -188,6 +196,8 @@ export interface Survey {
   readonly lagging: Known<readonly LaggingReplica[]>
   /** Omitted if it was not asked for, or kdr sees no tiered topic. */
   readonly tiered?: Known<readonly TieredLog[]>
+  /** Omitted if it was not asked for, or no broker answers. */
+  readonly restoreSigns?: RestoreSigns
   readonly throttles: Known<readonly ReplicationThrottle[]>
   readonly transactions: Known<readonly OpenTransaction[]>
   /** null: no Schema Registry is expected. */
@@ -277,6 +287,8 @@ export type SurveyAspect =
   | 'tiered'
   /** `tiered`, with a fetch from the start of some logs. */
   | 'first-records'
+  /** Needs `partitions` in the same survey. */
+  | 'restore-signs'
   | 'throttles'
   | 'transactions'
   | 'registry'
@@ -330,6 +342,7 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'all-signals',
   'quick-schemas',
   'declarations',
+  'restore-signs',
 ]
 
 /** Empty also if the brokers could not be read. */
@@ -415,6 +428,13 @@ export interface Incident extends DiagnosisAdvice {
   readonly consequenceOf: ProblemVerdict | null
 }
 
+/** The topics and groups that a restore has yet to finish. */
+export interface UnfinishedRestore {
+  readonly loadingTopics: readonly string[]
+  readonly fencedTopics: readonly string[]
+  readonly fencedGroups: readonly string[]
+}
+
 /** A verdict that needs no evidence of health: something is broken, or not known. */
 export type ProblemVerdict = Exclude<Verdict, 'healthy'>
 
@@ -428,6 +448,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly compound: readonly Verdict[]
   /** The same problems, each with what to do about it. */
   readonly incidents: readonly Incident[]
+  /** Set if this is the reason for the verdict. */
+  readonly unfinishedRestore?: UnfinishedRestore
   /** Other questions that could not be answered. */
   readonly notSeen: readonly string[]
   /** Each is true of this survey. The most important first. */

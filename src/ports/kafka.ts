@@ -1,7 +1,7 @@
 // The requests that kdr sends to Kafka. A partition without a leader or a hung broker never makes a call fail: missing
 // values are reported for each broker or partition.
 import type { ClusterCapabilities } from '../model/capabilities.ts'
-import type { GroupDescription } from '../model/contents.ts'
+import type { AclBinding, GroupDescription } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { QuorumVoter } from '../model/quorum.ts'
@@ -219,6 +219,8 @@ export interface KafkaReader {
   transactions(signal: AbortSignal): Promise<readonly TransactionState[]>
   /** With an authorizer: whether it is proven that `transactions` hides none. */
   readonly mayDescribeAllTransactions?: (signal: AbortSignal) => Promise<boolean>
+  /** The ACLs that mark the fence of a restore. Known and empty if the cluster has no ACLs. */
+  readonly fenceMarkers?: (signal: AbortSignal) => Promise<Known<readonly AclBinding[]>>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** By the id of each registered broker. Throws `no-broker-answered`. */
   servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>

@@ -32,6 +32,7 @@ import {
   type SurveyTimeBudget,
   unknownNotAsked,
 } from './requests.ts'
+import { readRestoreSigns } from './restore-signs.ts'
 import { ALL_SCHEMAS_TIMEOUT_MS, DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
 import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
@@ -205,6 +206,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     }
     const metadata = suppressUnhandledRejection(readSurveyMetadata(context))
     const pendingDetails = suppressUnhandledRejection(readReplicaDetails(context, metadata))
+    const restoreSigns = suppressUnhandledRejection(readRestoreSigns(context, metadata))
     const first = await discoverCluster(context, metadata)
     // Only this part waits for all schemas.
     const schemas = suppressUnhandledRejection(readRegistryAspect(context, first.members))
@@ -232,6 +234,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...pick(first, ['reassigning', 'groups', 'connect']),
       ...omitUndefined({ capabilities: first.capabilities }),
       ...details,
+      ...(await restoreSigns),
       ...(await contents),
       ...(await rebuilding),
       ...(await declarations),

@@ -3,7 +3,8 @@
 import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
-import { ALLOW_EVERYONE_KEY } from '../../model/contents.ts'
+import { ALLOW_EVERYONE_KEY, showsLoadMarker } from '../../model/contents.ts'
+import { isFenceMarker } from '../../model/fence-acls.ts'
 import { kdrNext } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
@@ -72,6 +73,7 @@ const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInf
   uncleanElection: known(isUncleanAllowed(cluster, topic), by),
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
   isTiered: topic.configs.get('remote.storage.enable') === 'true',
+  ...(showsLoadMarker(topic.configs) && { isLoading: true }),
 })
 
 const toPartitionRow = ({
@@ -339,6 +341,10 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
       )
       return []
     }),
+  fenceMarkers: (signal) =>
+    callBroker('kafka.fenceMarkers', signal, ({ address }) =>
+      known([...(cluster.security.acls?.values() ?? [])].filter(isFenceMarker), `DescribeAcls from ${address}`),
+    ),
   groups: (signal) =>
     callBroker('kafka.groups', signal, async () => {
       await connectToAllBrokers(cluster, 'not every broker listed its groups', 'groups-incomplete', signal)

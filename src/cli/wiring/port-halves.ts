@@ -61,6 +61,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'metadataOffset',
     'controllerMetadata',
     'mayDescribeAllTransactions',
+    'fenceMarkers',
   ]),
   ...pick(kafka, ['offsets', 'endOfEpoch', 'fetch', 'producers', 'transactions', 'groups', 'describeGroup', 'close']),
 })

@@ -124,10 +124,12 @@ const createRuleMatcher =
     }
     const evaluated = selectRules(survey, table).map((row): EvaluatedRule => ({ row, answer: row.evaluate(facts) }))
     const lastQuorumRule = table.rows.findLast(({ layer, serves }) => layer === 'quorum' && serves !== true)
+    const overriding = evaluated.find(({ row, answer }) => row.overridesUnknown === true && answer.holds === true)
     const counterEvidence: DiagnosisClue[] = []
     for (const each of evaluated) {
       const { row, answer } = each
       if (answer.holds === true) return diagnoseProblem(each, evaluated, facts, table)
+      if (answer.holds === null && overriding !== undefined) return diagnoseProblem(overriding, evaluated, facts, table)
       const doubt = `not known: ${answer.because}`
       if (answer.holds === null) {
         const clues = [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)]

@@ -1,6 +1,6 @@
 // The diagnosis of a broken cluster, from the rules that hold: which failure explains the others, what to run or to do
 // by hand, and what not to do.
-import { compact, unique } from '../../collections.ts'
+import { compact, omitUndefined, unique } from '../../collections.ts'
 import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import {
   DEPENDENCY_LAYERS,
@@ -135,7 +135,7 @@ export const buildProblemDiagnosis = (
   // The layer on which the others depend comes first, even if another rule matched first.
   const own = toIncident(match, survey, table)
   // The recovery of a service refuses while brokers wait for a repair by hand.
-  const isKafkaFirst = own.layer === 'brokers' && own.verdict !== 'at-risk'
+  const isKafkaFirst = own.layer === 'brokers' && (own.verdict !== 'at-risk' || match.answer.blocksServices === true)
   const isByHand =
     own.instead !== null && (match.answer.final === true || match.row.blocksAllBrokers === true || isBlocking(own))
   const first = incidents.find(
@@ -152,6 +152,7 @@ export const buildProblemDiagnosis = (
       consequenceOf:
         each.layer === own.layer || each === first ? null : findCause(each, own, together[at] ?? match, survey),
     })),
+    ...omitUndefined({ unfinishedRestore: match.answer.unfinishedRestore }),
     notSeen: listOpenQuestions(evaluated),
     doNot: listWarnings([match, ...together], facts),
     next: first?.next ?? [],

@@ -17,6 +17,7 @@ import {
   listUnmatchedBrokerNodes,
   type ProblemVerdict,
   type Survey,
+  type UnfinishedRestore,
   type Verdict,
 } from '../../model/survey.ts'
 import {
@@ -84,6 +85,10 @@ export interface RuleResult {
   readonly command?: readonly string[]
   /** With `scenario`: how to do the same by hand. */
   readonly byHand?: string
+  /** The restore that the answer is about. */
+  readonly unfinishedRestore?: UnfinishedRestore
+  /** The recovery of a service would do harm before this is repaired. */
+  readonly blocksServices?: boolean
   /** What not to do in this case, instead of the rule's own list. */
   readonly doNot?: readonly DiagnosisWarning[]
 }
@@ -104,6 +109,8 @@ export interface DiagnosisRule {
   readonly serves?: true
   /** No broker can start. This also holds if no broker ids are known, and its advice comes before the quorum's. */
   readonly blocksAllBrokers?: true
+  /** If the rule holds, it gives the verdict even after an earlier rule that could not be decided. */
+  readonly overridesUnknown?: true
   /** What not to do while the rule holds, the most important first. */
   readonly doNot: readonly DiagnosisWarning[]
   /** For a service: Kafka does not give it what it needs, so its failure is a consequence. */

@@ -7,6 +7,7 @@ import { clientsAtRiskRule } from './at-risk.ts'
 import { rejectedSettingsRule } from './rejected-settings.ts'
 import type { DiagnosisRule, DiagnosisTableRule } from './rules.ts'
 import { applicationFailureRule, connectFailureRule } from './services.ts'
+import { unfinishedRestoreRule } from './unfinished-restore.ts'
 
 /**
  * Whether a scenario applies, by the function with which its first step decides. `broker`: the value of `--broker`.
@@ -45,10 +46,10 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
   const own = scenarios.flatMap(({ id, diagnosis }) =>
     (diagnosis?.rules ?? []).map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
   )
+  const general = [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule]
   return {
-    rows: [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort(
-      (one, other) => getRuleRank(one) - getRuleRank(other),
-    ),
+    // A restore can only go on once every other problem of the brokers is repaired.
+    rows: [...general, ...own, unfinishedRestoreRule].sort((one, other) => getRuleRank(one) - getRuleRank(other)),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),
     scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
   }

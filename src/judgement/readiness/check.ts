@@ -89,7 +89,7 @@ export interface StoredBackupDrill {
 
 export interface ReadinessFacts {
   readonly survey: Survey
-  readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'next'>
+  readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'next' | 'unfinishedRestore'>
   readonly commands: PlatformCommands
   /** null: the platform has no such settings. */
   readonly precautions: Known<readonly NodePrecautions[]> | null
@@ -103,6 +103,8 @@ export interface ReadinessFacts {
   /** A restore of the last backup; omitted: there is none, or kdr has not opened it. */
   readonly restore?: Known<RestoreFacts>
   readonly heldRetention?: Known<readonly HeldRetentionFacts[]>
+  /** The run of the restore that the survey shows as unfinished; omitted: kdr has no journal of it. */
+  readonly openRestore?: string
   readonly drills: readonly DrillFacts[]
   /** Why kdr cannot see the drills of other machines; omitted: it can. */
   readonly drillsUnseen?: string

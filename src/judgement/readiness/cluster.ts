@@ -162,8 +162,11 @@ const buildMinIsrTest =
     return mapKnown(getEffectiveMinIsr(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
   }
 
+/** A restore switches compaction off while it loads a topic. Compacting that topic would break the load. */
 const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): ReadinessAnswer => {
-  const services = listNonProbeTopics(table).filter(({ name }) => SERVICE_TOPIC_PATTERN.test(name))
+  const services = listNonProbeTopics(table).filter(
+    ({ name, isLoading }) => SERVICE_TOPIC_PATTERN.test(name) && !isLoading,
+  )
   const losing = services
     .filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact'))
     .map(({ name }) => name)
@@ -229,7 +232,10 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
   },
 ]
 
-const checkCurrentHealth = ({ diagnosis: { verdict, because, next }, survey }: ReadinessFacts): ReadinessAnswer => {
+const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAnswer => {
+  const { verdict, because, next, unfinishedRestore } = diagnosis
+  // It has a check of its own.
+  if (unfinishedRestore !== undefined) return null
   if (verdict === 'healthy')
     return passReadiness(
       toEvidence(listServingBrokers(survey).length, 'broker'),

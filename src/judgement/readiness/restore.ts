@@ -10,7 +10,9 @@ import {
 import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import { joinTruncated, unique } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { plural } from '../../units.ts'
+import { describeUnfinishedRestore, findUnfinishedRestore } from '../diagnosis/unfinished-restore.ts'
 import {
   adviseOnUnseen,
   failReadiness,
@@ -66,8 +68,20 @@ const checkHeldRetention = ({ heldRetention }: ReadinessFacts): ReadinessAnswer 
   )
 }
 
+/** Left out unless the cluster shows a restore that has not ended. */
+const checkUnfinishedRestore = ({ survey, openRestore }: ReadinessFacts): ReadinessAnswer => {
+  const restore = findUnfinishedRestore(survey)
+  if (restore === null) return null
+
+  const evidence = describeUnfinishedRestore(restore)
+  return openRestore === undefined
+    ? failReadiness(evidence, 'kdr has no journal of that restore; the diagnosis lists your choices', [kdr('diagnose')])
+    : failReadiness(evidence, 'resume that run, unless it still works', [kdr('runs', 'resume', openRestore)])
+}
+
 /** Many machines have only the public key and cannot open a backup, so what is unknown here is of low severity. */
 export const RESTORE_READINESS_CHECKS: readonly ReadinessCheck[] = [
+  { id: 'unfinished-restore', title: 'Unfinished restore', severity: 'critical', evaluate: checkUnfinishedRestore },
   { id: 'restore-time', title: 'Time of a restore', severity: 'high', evaluate: checkRestoreTime },
   { id: 'restore-space', title: 'Disk space for a restore', severity: 'high', evaluate: checkRestoreSpace },
   { id: 'retention', title: 'Retention after a restore', severity: 'high', evaluate: checkHeldRetention },

@@ -1,9 +1,10 @@
 // Reads topics and partitions from Metadata: the partition table, the topics for a backup, and a few topics alone.
 // A value that cannot be read is unknown, never assumed.
 import { randomBytes } from 'node:crypto'
-import { inChunks } from '../../../collections.ts'
+import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, onCode, unlessAborted } from '../../../errors.ts'
 import { describeMissingSetting } from '../../../model/capabilities.ts'
+import { LOAD_MARKER_KEYS, showsLoadMarker } from '../../../model/contents.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
 import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
@@ -170,7 +171,13 @@ export const MIN_ISR_CONFIG = 'min.insync.replicas'
 export const UNCLEAN_ELECTION_CONFIG = 'unclean.leader.election.enable'
 export const CLEANUP_POLICY_CONFIG = 'cleanup.policy'
 export const TIERING_CONFIG = 'remote.storage.enable'
-const POLICY_KEYS = [MIN_ISR_CONFIG, UNCLEAN_ELECTION_CONFIG, CLEANUP_POLICY_CONFIG, TIERING_CONFIG]
+const POLICY_KEYS = unique([
+  MIN_ISR_CONFIG,
+  UNCLEAN_ELECTION_CONFIG,
+  CLEANUP_POLICY_CONFIG,
+  TIERING_CONFIG,
+  ...LOAD_MARKER_KEYS,
+])
 const TOPICS_PER_REQUEST = 1000
 
 const FETCH_API_KEY = 1
@@ -194,6 +201,7 @@ const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCap
   return {
     minIsrCapped,
     ...(tiering != null && { isTiered: tiering === 'true' }),
+    ...(showsLoadMarker(answer.values) && { isLoading: true }),
     minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : unknown(describeMissingSetting(MIN_ISR_CONFIG), source),
     uncleanElection:
       unclean === 'true' || unclean === 'false'

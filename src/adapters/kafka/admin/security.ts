@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
+import { isFenceMarker } from '../../../model/fence-acls.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type {
   AclOperations,
@@ -184,6 +185,19 @@ export const listAclBindings = async (
       "the broker listed no ACLs, but its authorizer may not be Kafka's own and may store its rules elsewhere",
       by,
     )
+  })
+}
+
+/** Every authorizer that takes the ACLs of a fence also lists them. Throws `no-broker-answered`. */
+export const listFenceMarkers = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<Known<readonly AclBinding[]>> => {
+  const { by: endpoint } = await cluster.metadata([], signal)
+  return readOrUnknown(`DescribeAcls from ${endpoint}`, signal, async (by) => {
+    const answer = await cluster.request(endpoint, 'read', DescribeAllAcls, null, signal)
+    if (answer.error === SECURITY_DISABLED) return known([], by)
+    return knownUnlessRefused(answer, answer.bindings.filter(isFenceMarker), by)
   })
 }
 

@@ -5,6 +5,7 @@ import { compact, pick } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
+import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
 import { listDataNodes } from '../../../judgement/loss/complete-loss.ts'
 import { getRegistryView } from '../../../judgement/schema-registry.ts'
 import { addSelection } from '../../../model/kdr-command.ts'
@@ -93,6 +94,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     notChecked: listNotChecked(survey),
     nodes: listIdentifiedNodes(survey),
     left: listLeftChanges(survey),
+    unfinishedRestore: findUnfinishedRestore(survey),
     detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {
       id: openRun.id,
@@ -240,17 +242,17 @@ export const diagnoseOnce = async (
     clock.deadline(LOCK_TIMEOUT_MS, signal),
   ).catch(() => 'unreadable' as const)
   signal.throwIfAborted()
-  const unseen = history.views.flatMap(({ problem }) =>
-    problem === null ? [] : `whether a colleague works on it: ${problem.message}`,
+  const unreadRuns = history.views.flatMap(({ problem }) =>
+    problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
   )
-  const general = found.verdict === 'healthy' ? found : { ...found, notSeen: [...found.notSeen, ...unseen] }
+  const general = { ...found, notSeen: [...found.notSeen, ...unreadRuns] }
   const hasPlatform = world.settings.platform.kind !== 'none'
   const diagnosis = hasPlatform ? general : (await import('../../wiring/no-platform.ts')).withManualRecovery(general)
-  const run = findOpenRun(history.store, lock, survey.target, clock.now())
+  const run = findOpenRun(history.store, lock, survey.target, clock.now(), diagnosis.unfinishedRestore !== undefined)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
   const view = buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)
-  return { ...view, runs: history.store }
+  return { ...view, runs: history.store, unreadRuns }
 }
 
 /** Returns the loss of the incident that a healthy cluster has ended; null: there is none. */

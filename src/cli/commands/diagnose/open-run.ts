@@ -34,24 +34,52 @@ const MAX_JOURNALS = 30
 
 const computeIdleTime = ({ lines }: RunSummary, now: Instant): number => now - parseInstant(lines.at(-1)?.at ?? '')
 
+const findScenarioOfRun = ({ started }: RunSummary) => SCENARIOS.find(({ id }) => id === started?.scenario)
+
+/** Whether the run restores records. The cluster may then look healthy although the run has not done its work. */
+const isRestoring = (summary: RunSummary): boolean => {
+  const scenario = findScenarioOfRun(summary)
+  return scenario === undefined || scenario.rebuilds === true
+}
+
 /** A run that ended before it changed anything does not replace the one before it. */
-const findLatestRecovery = (store: RunStore, target: TargetIdentity): RunSummary | null => {
+const findLatestRecovery = (
+  store: RunStore,
+  target: TargetIdentity,
+  matches: (summary: RunSummary) => boolean = () => true,
+): RunSummary | null => {
   const runs = store.list().filter((run) => !run.includes(`-${VERIFY_RUNBOOK_ID}-`))
   for (const run of runs.slice(0, MAX_JOURNALS)) {
     const summary = readRunSummary(store, run)
     const { started, finished } = summary
     if (started === null || !isSameCluster(target, started.identity) || !hasObjectives(getRunKind(started))) continue
+    if (!matches(summary)) continue
     if (isResumable(summary) || finished?.outcome === 'recovered' || summary.replayed?.changed === true) return summary
   }
   return null
 }
 
-/** The holder of the lock; otherwise the latest recovery or restore of this cluster, if it can be resumed. */
+/** The latest restore of this cluster, if it can be resumed. Its age and later repairs of brokers do not matter. */
+export const findResumableRestore = (store: RunStore, target: TargetIdentity): RunSummary | null => {
+  const summary = findLatestRecovery(store, target, isRestoring)
+  return summary !== null && isResumable(summary) ? summary : null
+}
+
+/** Whether a resume is still worth advising. A restore that the cluster shows as unfinished never gets too old. */
+const isStillOpen = (summary: RunSummary, now: Instant, showsRestore: boolean): boolean =>
+  isResumable(summary) &&
+  ((showsRestore && isRestoring(summary)) || computeIdleTime(summary, now) <= MAX_INCIDENT_IDLE_MS)
+
+/**
+ * The holder of the lock; otherwise the latest recovery or restore of this cluster, if it can be resumed.
+ * `showsRestore`: the diagnosis has found an unfinished restore, whose run then comes before later ones.
+ */
 export const findOpenRun = (
   store: RunStore,
   lock: LockReading,
   target: TargetIdentity,
   now: Instant,
+  showsRestore = false,
 ): OpenRun | null => {
   if (lock !== null && lock !== 'unreadable') {
     const { run, user, host } = lock.holder
@@ -59,10 +87,9 @@ export const findOpenRun = (
     const summary = store.list().includes(run) ? readRunSummary(store, run) : null
     return { id: run, state: state[`${lock.alive}`], by: `${user}@${host}`, hasLock: true, summary }
   }
-  const summary = findLatestRecovery(store, target)
+  const summary = (showsRestore ? findResumableRestore(store, target) : null) ?? findLatestRecovery(store, target)
   const last = summary?.lines.at(-1)
-  if (summary === null || last === undefined) return null
-  if (!isResumable(summary) || computeIdleTime(summary, now) > MAX_INCIDENT_IDLE_MS) return null
+  if (summary === null || last === undefined || !isStillOpen(summary, now, showsRestore)) return null
   const unfinished = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
   const state = summary.finished === null ? unfinished : 'stopped'
   return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary }
@@ -87,22 +114,15 @@ const findBrokerOfRun = (lines: readonly JournalLine[]): unknown =>
     .map(({ target }) => (target as { readonly broker?: unknown } | null)?.broker)
     .find((broker) => typeof broker === 'number')
 
-const findScenarioOfRun = ({ started }: RunSummary) => SCENARIOS.find(({ id }) => id === started?.scenario)
-
-/** It restores records: the cluster may look healthy although the run has not done its work. */
-const isRestoring = (summary: RunSummary): boolean => {
-  const scenario = findScenarioOfRun(summary)
-  return scenario === undefined || scenario.rebuilds === true
-}
-
 /**
  * Whether the rest of the run repairs what is broken now. Half-way through a recovery, a cluster looks like a smaller
  * failure: one that comes later in the list of scenarios.
  */
-const repairsDiagnosis = (summary: RunSummary, { verdict, brokers, next }: Diagnosis): boolean => {
+const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean => {
+  const { verdict, brokers, next, unfinishedRestore } = diagnosis
   const scenario = findScenarioOfRun(summary)
   if (verdict === 'healthy' || scenario?.rebuilds === true) return true
-  if (scenario === undefined) return false
+  if (scenario === undefined) return unfinishedRestore !== undefined
   if ('broker' in scenario.flags && brokers.length > 0) {
     const broker = findBrokerOfRun(summary.lines)
     if (broker !== undefined && !brokers.includes(Number(broker))) return false
@@ -150,8 +170,7 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
       ? { ...first, next: [], instead: `wait until that run has ended, or ask ${by}` }
       : { ...first, next: ['runs', 'show', id, '--follow'], instead: null }
   }
-  const open =
-    summary !== null && isResumable(summary) && computeIdleTime(summary, now) <= MAX_INCIDENT_IDLE_MS ? summary : null
+  const open = summary !== null && isStillOpen(summary, now, diagnosis.unfinishedRestore !== undefined) ? summary : null
   const resume = ['runs', 'resume', id]
   const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis)
   const shouldResume = isOnTrack && canEndDifferently(open)

@@ -79,7 +79,8 @@ const listOtherFailures = ({ diagnosis, survey }: DiagnosisView): readonly Scree
 const getFirstClause = (text: string): string => text.split(': ')[0] ?? text
 
 /** What limits the word `healthy`, in one line; null: nothing. */
-const summarizeCaveats = ({ diagnosis: { notSeen }, survey }: DiagnosisView): ScreenEntry | null => {
+const summarizeCaveats = ({ diagnosis, survey, unreadRuns = [] }: DiagnosisView): ScreenEntry | null => {
+  const notSeen = diagnosis.notSeen.filter((text) => !unreadRuns.includes(text))
   const [only, ...more] = notSeen
   const unchecked = listNotChecked(survey).map(getFirstClause).join(', ')
   if (only === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
@@ -88,7 +89,7 @@ const summarizeCaveats = ({ diagnosis: { notSeen }, survey }: DiagnosisView): Sc
 }
 
 const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean): readonly ScreenEntry[] => {
-  const { diagnosis, survey, run, mirror } = view
+  const { diagnosis, survey, run, mirror, unreadRuns = [] } = view
   const isMirrorImpact = mirror !== null && diagnosis.verdict === 'healthy' && !verbose
   const caveats = diagnosis.verdict === 'healthy' && !verbose ? summarizeCaveats(view) : null
   return compact<ScreenEntry>([
@@ -99,6 +100,8 @@ const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean):
     ...listOtherFailures(view),
     mirror !== null && ['Mirror:', mirror.text],
     run !== null && ['Run:', run],
+    // With -v, they are among the evidence.
+    !verbose && unreadRuns.length > 0 && ['Unknown:', unreadRuns.join('; ')],
   ])
 }
 
@@ -205,7 +208,7 @@ export const formatDiagnosis = (
   }
   const all = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
   const ending = [...choices, ...formatEnding(view, style, width, SCREEN_ROWS - all.length - choices.length)]
-  const isQuiet = verdict === 'healthy' && view.run === null
+  const isQuiet = verdict === 'healthy' && view.run === null && (view.unreadRuns ?? []).length === 0
   const rows = isQuiet ? all.length : SCREEN_ROWS - sumBy(ending, (line) => countScreenRows(line, columns))
   const texts = all.map(([, text]) => text)
   const fitted = fitTexts(texts, rows, width, style.busy)

@@ -51,6 +51,8 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Diagnosis, 'doNot'
   readonly run: string | null
   /** The journals in which kdr has looked for it. */
   readonly runs?: RunStore
+  /** The entries of `notSeen` about stores whose shared runs kdr could not read in time. */
+  readonly unreadRuns?: readonly string[]
   /** `instead` as data. */
   readonly advice: Advice | null
   /** `next` as a shell line; null: there is none. */

@@ -55,6 +55,7 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
   producers: [],
   transactions: [],
   mayDescribeAllTransactions: [],
+  fenceMarkers: [['DESCRIBE', 'cluster']],
   groups: [['DESCRIBE', 'cluster']],
   // A broker answers this before authentication.
   servers: [],

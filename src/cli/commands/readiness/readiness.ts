@@ -47,7 +47,7 @@ import type { World } from '../../wiring/world-type.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
 import { readBackupDrillResults } from '../drill/backup/results.ts'
 import { buildReadinessMetrics, formatPrometheusText, serveMetrics } from './metrics.ts'
-import { readHeldRetention, readRestoreFacts } from './restore-facts.ts'
+import { findOpenRestore, readHeldRetention, readRestoreFacts } from './restore-facts.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -201,7 +201,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
   const readWithTimeout = <T>(by: string, work: (until: AbortSignal) => Promise<T>) =>
     readOrUnknown(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
   const survey = await world.observe(
-    [...STANDARD_ASPECTS, 'throttles', 'lagging', 'stalls', 'all-signals'],
+    [...STANDARD_ASPECTS, 'throttles', 'lagging', 'stalls', 'all-signals', 'restore-signs'],
     null,
     signal,
   )
@@ -228,6 +228,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     loginUntil: getClientCertExpiry(world),
     backups,
     ...(await gatherRestoreFacts(invocation, world, { survey, backups })),
+    ...(await findOpenRestore(invocation, survey)),
     ...drills,
     ...(await gatherBackupDrills(invocation, world, { survey, backups })),
     ...(pair.known ? pair.value && { pair: known(pair.value, pair.by) } : { pair }),

@@ -1,16 +1,18 @@
-// Reads what the readiness checks need to know of restores: the costs of the next one, and the topics that an earlier
-// one has left without a retention.
+// Reads what the readiness checks need to know of restores: the costs of the next one, the run of an unfinished one,
+// and the topics that an earlier one has left without a retention.
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { measureChainCosts } from '../../../backup/restore/costs.ts'
 import { forecastRestore } from '../../../backup/restore/forecast.ts'
 import { hasUnlimitedRetention, RETENTION_KEYS } from '../../../backup/restore/topic-configs.ts'
 import { compact, unique } from '../../../collections.ts'
-import type { HeldRetentionFacts, RestoreFacts } from '../../../judgement/readiness/check.ts'
+import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
+import type { HeldRetentionFacts, ReadinessFacts, RestoreFacts } from '../../../judgement/readiness/check.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { KafkaReader } from '../../../ports/kafka.ts'
 import { listMeasuredLoads, type RestoreRecord } from '../../../report/restore-records.ts'
+import type { Invocation } from '../../invocation.ts'
 
 /** Throws the errors of the store and the key. */
 export const readRestoreFacts = async (
@@ -44,4 +46,19 @@ export const readHeldRetention = async (
     if (found?.known !== true) throw new Error(`the settings of ${each.topic}: ${found?.why ?? 'no answer'}`)
     return { ...each, isHeld: hasUnlimitedRetention(found.value) }
   })
+}
+
+/** Reads the journals, also those that colleagues share, only if the survey shows an unfinished restore. */
+export const findOpenRestore = async (
+  invocation: Invocation,
+  survey: Survey,
+): Promise<Pick<ReadinessFacts, 'openRestore'>> => {
+  if (findUnfinishedRestore(survey) === null) return {}
+
+  const [{ openRunHistory }, { findResumableRestore }] = await Promise.all([
+    import('../../run/team-history.ts'),
+    import('../diagnose/open-run.ts'),
+  ])
+  const summary = findResumableRestore((await openRunHistory(invocation)).store, survey.target)
+  return summary === null ? {} : { openRestore: summary.run }
 }

@@ -7,7 +7,7 @@ import { type ExitName, errorMessage } from '../../../errors.ts'
 import { formatKdrCommand, kdr, spellCommands } from '../../../model/kdr-command.ts'
 import { isSameCluster } from '../../../model/node.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
-import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
+import { nameNextCommand, nameVerdict, STANDARD_ASPECTS } from '../../../model/survey.ts'
 import type { TeamLock } from '../../../ports/run-store.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../../report/history.ts'
@@ -21,7 +21,7 @@ import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
-import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
+import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 
 export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr runs handover', 'kdr runs handover d990a4'] })
@@ -72,8 +72,9 @@ const readClusterState = async (
     const pair = isPairRunKind(started.scenario) ? await selectPair(ofRun, started.cluster) : null
     const target = pair?.[started.scenario === 'failback' ? 'primary' : 'standby'].cluster
     return await withWorld(target === undefined ? ofRun : withClusterName(ofRun, target), 'read', async (world) => {
-      const survey = await surveyAllAspects(
-        world,
+      const survey = await world.observe(
+        [...STANDARD_ASPECTS, 'restore-signs'],
+        null,
         world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),
       )
       if (!isSameCluster(survey.target, started.identity))

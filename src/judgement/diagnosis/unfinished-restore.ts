@@ -1,0 +1,69 @@
+// The rule for a cluster that shows a restore which has not ended. It needs no journal: the restore's fence and load
+// marker are in the cluster. It names no command, because the same signs may be left over in a cluster that is in use.
+import { compact } from '../../collections.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { valueOr } from '../../model/known.ts'
+import type { Survey, UnfinishedRestore } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { joinTruncated } from '../findings.ts'
+import { getRegistryView } from '../schema-registry.ts'
+import { type DiagnosisTableRule, RULE_NOT_APPLICABLE, ruleMatches } from './rules.ts'
+
+/** What the survey shows of an unfinished restore; null: nothing. A retention that was left off is no such sign. */
+export const findUnfinishedRestore = ({ restoreSigns }: Survey): UnfinishedRestore | null => {
+  if (restoreSigns === undefined) return null
+
+  const { loading } = restoreSigns
+  const { topics, groups } = valueOr(restoreSigns.fenced, { topics: [], groups: [] })
+  const hasSigns = loading.length + topics.length + groups.length > 0
+  return hasSigns ? { loadingTopics: loading, fencedTopics: topics, fencedGroups: groups } : null
+}
+
+const countAndName = (names: readonly string[], noun: string): string | false =>
+  names.length > 0 && `${plural(names.length, noun)} (${joinTruncated(names)})`
+
+export const describeUnfinishedRestore = ({ loadingTopics, fencedTopics, fencedGroups }: UnfinishedRestore): string => {
+  const loading = countAndName(loadingTopics, 'topic')
+  const fenced = compact([countAndName(fencedTopics, 'topic'), countAndName(fencedGroups, 'group')]).join(' and ')
+  const signs = compact([
+    loading && `${loading} may lack records, and ${loadingTopics.length === 1 ? 'is' : 'are'} still in load mode`,
+    fenced !== '' && `its DENY ACLs keep clients out of ${fenced}`,
+  ])
+  return `a restore has not finished: ${signs.join('; ')}`
+}
+
+const describeChoices = (): string =>
+  `choose one. Resume the restore on the machine that has its journal: ${kdr('runs', 'resume')}. ` +
+  `Or repeat the command that began it, which after a complete loss is: ${kdr('recover', 'complete-loss')}. ` +
+  'Or, if these topics are in use and have their records, remove what the restore has left (docs/diagnosing.md)'
+
+/** A registry that starts on half of its topic gives out schema ids that are taken. */
+const includesSchemas = (survey: Survey, { loadingTopics, fencedTopics }: UnfinishedRestore): boolean =>
+  [...loadingTopics, ...fencedTopics].some((topic) => topic === getRegistryView(survey)?.topic)
+
+export const unfinishedRestoreRule: DiagnosisTableRule = {
+  layer: 'brokers',
+  verdict: 'at-risk',
+  serves: true,
+  overridesUnknown: true,
+  scenario: null,
+  doNot: [],
+  evaluate: ({ survey, status }) => {
+    // While a broker is down, its own rule reports the cause.
+    if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
+
+    const restore = findUnfinishedRestore(survey)
+    if (restore !== null)
+      return {
+        ...ruleMatches('at-risk', describeUnfinishedRestore(restore), 'DescribeAcls, DescribeConfigs'),
+        advice: describeChoices(),
+        unfinishedRestore: restore,
+        blocksServices: includesSchemas(survey, restore),
+      }
+
+    const fenced = survey.restoreSigns?.fenced
+    return fenced?.known === false
+      ? { ...RULE_NOT_APPLICABLE, stillUnknown: `whether a restore has left its DENY ACLs: ${fenced.why}` }
+      : RULE_NOT_APPLICABLE
+  },
+}

@@ -22,6 +22,8 @@ export interface Invocation<Options = CommonOptions> {
   readonly program: Command
   /** It names a second cluster, beside the one that the operator's command is about. */
   readonly isOtherCluster?: boolean
+  /** The command rebuilds a cluster, so `rebuildLogin` of the configuration applies. A login from a flag still wins. */
+  readonly usesRebuildLogin?: boolean
   /** Gets the events of the run, for a command that starts one run after another. */
   readonly onRunEvent?: EventSink
 }

@@ -56,6 +56,9 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   kafka: 'How kdr reaches the brokers.',
   bootstrap: 'host:port of brokers, as they advertise themselves. Default: kdr asks the platform.',
   'kafka.user': "Under Strimzi or Bitnami's chart: the user whose Secret has the login.",
+  rebuildLogin:
+    'The login for complete-loss, which must work on an empty cluster. It has the keys of kafka. Default: that login.',
+  'rebuildLogin.user': "Under Strimzi or Bitnami's chart: the user whose Secret has the login.",
   commandConfig: 'A client.properties with TLS and login, instead of tls and sasl.',
   movedFiles: 'Where the files that the client.properties names are on this machine.',
   from: 'The path as the client.properties has it.',

@@ -277,6 +277,13 @@ export interface ClusterSettings {
    * all passwords.
    */
   readonly scramPassword?: (user: string) => Known<string>
+  /**
+   * The same settings with `rebuildLogin`; undefined if that is not configured. Its secrets are read only by this call,
+   * because few machines have them. Throws `bad-reference`, `bad-config`.
+   */
+  readonly withRebuildLogin?: () => ClusterSettings
+  /** These settings are the result of `withRebuildLogin`. */
+  readonly isRebuildLogin?: true
   /** The dedicated MirrorMakers of its pairs; undefined if it has none. */
   readonly mirrors?: readonly string[]
   readonly notes: string | null

@@ -198,6 +198,21 @@ const resolveCommandConfig = (
   return toKafkaAccess(client, bootstrap && { text: bootstrap.join(), source: `${path}.bootstrap` })
 }
 
+/** The section `kafka` as a rebuild uses it. Addresses that `rebuildLogin` lacks, and TLS for its `sasl`, stay as usual. */
+export const mergeRebuildLogin = ({ kafka = {}, rebuildLogin = {} }: ClusterSection): NonNullable<ClusterSection['kafka']> => ({
+  ...omitUndefined({ bootstrap: kafka.bootstrap, tls: rebuildLogin.sasl && kafka.tls }),
+  ...rebuildLogin,
+})
+
+type KafkaAccess = Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'kafkaUser' | 'commandConfig' | 'clientInputs'>
+
+/** The usual login still gives the password with which the rebuild creates kdr's own SCRAM user. */
+const applyRebuildLogin = (usual: ClusterSettings, login: KafkaAccess): ClusterSettings => {
+  const { kafkaUser, commandConfig, clientInputs, ...rest } = usual
+  const bootstrap = login.bootstrap.length > 0 ? login.bootstrap : usual.bootstrap
+  return { ...rest, ...login, bootstrap, isRebuildLogin: true }
+}
+
 /** Relative paths begin at the folder of the configuration file. Throws `bad-reference`, `bad-config`. */
 export const resolveClusterSettings = (config: LoadedConfig, name: string, request: ConfigRequest): ClusterSettings => {
   const cluster = findClusterSection(config, name)
@@ -210,13 +225,14 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
   const path = `clusters.${name}`
   const resolver = createReferenceResolver(base, request)
   const absolute = (file: string) => resolveConfigPath(file, base, config.home)
-  const kafka =
-    resolveCommandConfig(cluster, `${path}.kafka`, request, absolute) ??
-    resolveKafkaSection(cluster.kafka ?? {}, `${path}.kafka`, resolver)
+  const resolveAccess = (key: 'kafka' | 'rebuildLogin', section: ClusterSection['kafka'] = {}): KafkaAccess =>
+    resolveCommandConfig({ ...cluster, kafka: section }, `${path}.${key}`, request, absolute) ??
+    resolveKafkaSection(section, `${path}.${key}`, resolver)
+  const kafka = resolveAccess('kafka', cluster.kafka)
   const mirrors = Object.entries(config.settings.pairs ?? {}).flatMap(([pair, section]) =>
     Object.values(section.clusters).includes(name) ? listMirrorServices(resolvePairSettings(pair, section)) : [],
   )
-  return {
+  const settings: ClusterSettings = {
     name,
     platform: resolvePlatform(cluster.platform ?? {}, absolute),
     ...kafka,
@@ -232,6 +248,10 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     ...(mirrors.length > 0 && { mirrors }),
     notes: cluster.notes ?? null,
   }
+  if (cluster.rebuildLogin === undefined) return settings
+
+  const withRebuildLogin = () => applyRebuildLogin(settings, resolveAccess('rebuildLogin', mergeRebuildLogin(cluster)))
+  return { ...settings, withRebuildLogin }
 }
 
 // Who is called for a cluster: its own escalation levels, else the general ones.

@@ -243,6 +243,15 @@ const kafkaSchema = v.pipe(
   })),
 )
 
+const rebuildLoginSchema = v.pipe(
+  kafkaSchema,
+  checkForProblem(({ commandConfig, sasl, tls, user }) =>
+    (commandConfig ?? sasl ?? user ?? tls?.cert ?? tls?.keystore) === undefined
+      ? 'has no login: set commandConfig, sasl, user, or a client certificate in tls'
+      : null,
+  ),
+)
+
 /** A REST service beside Kafka. */
 const restServiceSchema = strictObjectSchema({
   urls: commaListSchema(serviceUrlSchema, 'expected a list of http://host:port'),
@@ -326,6 +335,7 @@ const restoreSchema = strictObjectSchema({
 const clusterKeysSchema = strictObjectSchema({
   platform: v.optional(platformSectionSchema),
   kafka: v.optional(kafkaSchema),
+  rebuildLogin: v.optional(rebuildLoginSchema),
   zookeeper: v.optional(zooKeeperSchema),
   connect: v.optional(restServiceSchema),
   schemaRegistry: v.optional(registrySchema),
@@ -367,6 +377,22 @@ const clusterSchema = v.pipe(
       'has user, which needs platform.kubernetes: the login is in a Secret there',
     ),
     ['kafka'],
+  ),
+  v.forward(
+    v.check(
+      ({ platform, rebuildLogin }) => rebuildLogin?.user === undefined || platform?.kubernetes !== undefined,
+      'has user, which needs platform.kubernetes: the login is in a Secret there',
+    ),
+    ['rebuildLogin'],
+  ),
+  // Without the TLS settings of that file, kdr could send the password over a plain connection.
+  v.forward(
+    v.check(
+      ({ kafka, rebuildLogin }) =>
+        kafka?.commandConfig === undefined || rebuildLogin?.sasl === undefined || rebuildLogin.tls !== undefined,
+      'has sasl, which cannot use the TLS settings of kafka.commandConfig: name a commandConfig of its own, or add tls',
+    ),
+    ['rebuildLogin'],
   ),
 )
 

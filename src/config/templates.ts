@@ -234,6 +234,10 @@ clusters:
   #     - { name: deployment/shop, health: http://shop:8080/health }
   #   # At the end kdr posts one event to this URL (JSON with an id) and waits until it is in the topic.
   #   event: { url: http://shop:8080/events, topic: orders }
+  #   # The login for complete-loss, if the one above needs ACLs or a SCRAM password: an empty cluster has neither.
+  #   # It has the keys of kafka. No other command needs its secrets.
+  #   rebuildLogin:
+  #     sasl: { mechanism: plain, username: admin, password: { env: ADMIN_PASSWORD } }
   #   # SCRAM users that complete-loss creates again. Kafka gives no passwords out, so no backup has them.
   #   scramUsers:
   #     - { username: billing, password: { env: BILLING_PASSWORD } }

@@ -9,6 +9,7 @@ export type ValueSource = string
 
 /** The reasons for an unknown value that code tells apart. `why` is only for people. */
 export type UnknownCode =
+  | 'login-refused'
   | 'no-identity'
   | 'no-quorum-leader'
   | 'no-topic'
@@ -55,6 +56,8 @@ const REFUSAL_CODES: readonly ErrorCode[] = [
 export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
   if (hasCode(error, 'api-not-offered')) return 'not-offered'
   if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
+  if ([error, error instanceof Error && error.cause].some((each) => hasCode(each, 'authentication-failed')))
+    return 'login-refused'
   if (hasCode(error, ...REFUSAL_CODES)) return 'refused'
   return hasCode(error, 'timeout') || (error instanceof Error && error.name === 'TimeoutError') ? 'timeout' : undefined
 }

@@ -432,6 +432,9 @@ export const KAFKA_SETTING_KEYS = [
   // How long a registration outlasts its broker.
   'zookeeper.session.timeout.ms',
   'broker.session.timeout.ms',
+  // Who may use a cluster that has no ACLs. The brokers do not reveal these values.
+  'super.users',
+  'allow.everyone.if.no.acl.found',
 ]
 /** kdr's own key for server.1, server.2 … in ZooKeeper's files, which the images have as one variable. */
 const ZOOKEEPER_SETTING_KEYS = ['servers']

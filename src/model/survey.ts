@@ -198,6 +198,8 @@ export interface Survey {
   readonly tiered?: Known<readonly TieredLog[]>
   /** Omitted if it was not asked for, or no broker answers. */
   readonly restoreSigns?: RestoreSigns
+  /** Why the brokers refuse kdr; null: they accept it. Unknown if none answers. Omitted if it was not asked for. */
+  readonly refusal?: Known<string | null>
   readonly throttles: Known<readonly ReplicationThrottle[]>
   readonly transactions: Known<readonly OpenTransaction[]>
   /** null: no Schema Registry is expected. */
@@ -289,6 +291,7 @@ export type SurveyAspect =
   | 'first-records'
   /** Needs `partitions` in the same survey. */
   | 'restore-signs'
+  | 'refusal'
   | 'throttles'
   | 'transactions'
   | 'registry'

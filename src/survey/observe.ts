@@ -16,6 +16,7 @@ import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './d
 import { findFlappingBrokers } from './flapping.ts'
 import { readLogSignals } from './log-signals.ts'
 import { isPartialSurvey, readSurveyMetadata } from './partitions.ts'
+import { readRefusal } from './refusal.ts'
 import {
   readLaggingReplicas,
   readLogEndOffsets,
@@ -207,6 +208,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const metadata = suppressUnhandledRejection(readSurveyMetadata(context))
     const pendingDetails = suppressUnhandledRejection(readReplicaDetails(context, metadata))
     const restoreSigns = suppressUnhandledRejection(readRestoreSigns(context, metadata))
+    const refusal = suppressUnhandledRejection(readRefusal(context))
     const first = await discoverCluster(context, metadata)
     // Only this part waits for all schemas.
     const schemas = suppressUnhandledRejection(readRegistryAspect(context, first.members))
@@ -235,6 +237,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...omitUndefined({ capabilities: first.capabilities }),
       ...details,
       ...(await restoreSigns),
+      ...(await refusal),
       ...(await contents),
       ...(await rebuilding),
       ...(await declarations),

@@ -5,6 +5,7 @@ import { basename } from 'node:path'
 import { getConfigBaseDir, loadConfig } from '../../config/load.ts'
 import { resolvePairSettings } from '../../config/pairs.ts'
 import { resolveConfigPath } from '../../config/references.ts'
+import { mergeRebuildLogin } from '../../config/resolve-cluster.ts'
 import type { ClusterSection } from '../../config/schema.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Invocation } from '../invocation.ts'
@@ -174,7 +175,9 @@ export const readClusterSections = (invocation: Invocation, chosen: ChosenCluste
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const own = chosen.kind === 'config' ? config.settings.clusters?.[chosen.name] : undefined
-  const kafka = buildKafkaSection(chosen, own?.kafka)
+  // The fence of a rebuild would also stop pods that had the usual login.
+  const rebuildLogin = own !== undefined && chosen.settings.isRebuildLogin ? mergeRebuildLogin(own) : null
+  const kafka = buildKafkaSection(chosen, rebuildLogin ?? own?.kafka) ?? rebuildLogin
   return {
     base: getConfigBaseDir(config, request.cwd),
     home: config.home,

@@ -285,7 +285,12 @@ export const selectCluster = async (
   access: WorldAccess,
 ): Promise<ChosenCluster> => {
   const { kafkaUser, commandConfig } = invocation.options
-  if (kafkaUser === undefined) return findCluster(invocation, labs, access)
+  if (kafkaUser === undefined) {
+    const chosen = await findCluster(invocation, labs, access)
+    const usesRebuildLogin = invocation.usesRebuildLogin === true && commandConfig === undefined
+    const settings = usesRebuildLogin ? chosen.settings.withRebuildLogin?.() : undefined
+    return settings === undefined ? chosen : { ...chosen, settings }
+  }
   if (!KAFKA_USER_PATTERN.test(kafkaUser))
     throw usageError(
       `--kafka-user ${shellQuote(kafkaUser)} is not the name of a user`,

@@ -12,6 +12,7 @@ import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { PairFacts } from '../../survey/mirror/pair-state.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
+import type { RebuildLoginVerdict } from '../rebuild-login.ts'
 
 /** The worst first. */
 export const READINESS_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
@@ -99,6 +100,8 @@ export interface ReadinessFacts {
   readonly servers: Known<ReadonlyMap<number, Known<BrokerServerInfo>>> | null
   /** When kdr's own client certificate expires; null: it has none. */
   readonly loginUntil: Instant | null
+  /** Omitted or null: kdr has not tried the login of a rebuild, or has none that could be lost. */
+  readonly rebuildLogin?: RebuildLoginVerdict | null
   readonly backups: Known<BackupFacts>
   /** A restore of the last backup; omitted: there is none, or kdr has not opened it. */
   readonly restore?: Known<RestoreFacts>

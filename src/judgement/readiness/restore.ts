@@ -13,6 +13,7 @@ import { toEvidence } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { plural } from '../../units.ts'
 import { describeUnfinishedRestore, findUnfinishedRestore } from '../diagnosis/unfinished-restore.ts'
+import { REBUILD_LOGIN_FIX } from '../rebuild-login.ts'
 import {
   adviseOnUnseen,
   failReadiness,
@@ -79,10 +80,20 @@ const checkUnfinishedRestore = ({ survey, openRestore }: ReadinessFacts): Readin
     : failReadiness(evidence, 'resume that run, unless it still works', [kdr('runs', 'resume', openRestore)])
 }
 
+const checkRebuildLogin = ({ rebuildLogin = null }: ReadinessFacts): ReadinessAnswer => {
+  if (rebuildLogin === null) return null
+
+  const { state, because } = rebuildLogin
+  if (state === 'survives') return passReadiness(toEvidence(1, 'login'), because)
+  return state === 'lost' ? failReadiness(because, REBUILD_LOGIN_FIX) : unknownReadiness(because, REBUILD_LOGIN_FIX)
+}
+
 /** Many machines have only the public key and cannot open a backup, so what is unknown here is of low severity. */
 export const RESTORE_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'unfinished-restore', title: 'Unfinished restore', severity: 'critical', evaluate: checkUnfinishedRestore },
   { id: 'restore-time', title: 'Time of a restore', severity: 'high', evaluate: checkRestoreTime },
   { id: 'restore-space', title: 'Disk space for a restore', severity: 'high', evaluate: checkRestoreSpace },
   { id: 'retention', title: 'Retention after a restore', severity: 'high', evaluate: checkHeldRetention },
+  // Only a warning: the recovery kit or the deployment may have a login that kdr does not see from here.
+  { id: 'rebuild-login', title: 'Login for a complete loss', severity: 'low', evaluate: checkRebuildLogin },
 ]

@@ -1,5 +1,6 @@
 // Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record
 // through each.
+import { omitUndefined } from '../../collections.ts'
 import {
   act,
   type Decision,
@@ -10,6 +11,7 @@ import {
   type StepProgress,
   type WriteStepSpec,
 } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
@@ -20,7 +22,8 @@ import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { type Instant, minutes, plural, seconds } from '../../units.ts'
+import { applyRefusal, trackRefusal } from './refused-login.ts'
 
 interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
   readonly changes: readonly string[]
@@ -77,12 +80,23 @@ const checkBrokersRegistered = (now: Survey): StepProgress => {
   }
 }
 
-/** The first Ctrl-C ends the wait. A resumed run continues it. */
-const pollRegistration = async (world: WriteWorld): Promise<boolean> => {
-  world.interruptSignal.throwIfAborted()
-  const { state, ...progress } = checkBrokersRegistered(await world.survey(['members', 'brokers', 'coordination']))
-  world.reportProgress(progress)
-  return state === 'done'
+/**
+ * Returns the function with which the platform asks whether every broker is registered. That function throws after the
+ * first Ctrl-C, and when the brokers keep refusing kdr. A resumed run continues the wait.
+ */
+const createRegistrationPoll = (world: WriteWorld): (() => Promise<boolean>) => {
+  let refusedSince: Instant | null = null
+  return async () => {
+    world.interruptSignal.throwIfAborted()
+    const now = await world.survey(['members', 'brokers', 'coordination', 'refusal'])
+    refusedSince = trackRefusal(now, refusedSince)
+
+    const { state, fatalReason, repair, ...progress } = applyRefusal(checkBrokersRegistered(now), now, refusedSince)
+    if (fatalReason !== undefined)
+      throw new KdrError(fatalReason, { code: 'authentication-failed', ...omitUndefined({ hint: repair }) })
+    world.reportProgress(progress)
+    return state === 'done'
+  }
 }
 
 export const applyDeployment = (files: readonly string[], declared: DeclaredLosses): Step =>
@@ -132,7 +146,7 @@ export const buildDeployStep = (
       }
       await world.change.platform.builder?.deploy(
         files,
-        { digest, lost, registered: () => pollRegistration(world), report, run: world.run },
+        { digest, lost, registered: createRegistrationPoll(world), report, run: world.run },
         signal,
       )
     },
@@ -141,17 +155,7 @@ export const buildDeployStep = (
     followUps: ({ followUps = [] }) => followUps,
   })
 
-/** Running processes prove nothing. A leader that a majority follows does. */
-export const waitForNewQuorum = (): Step =>
-  inspect<{ readonly nodes: number }>({
-    id: 'await-election',
-    title: 'Wait until the new quorum has elected a leader',
-    why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
-    aspects: ['members', 'coordination'],
-    budget: { expected: seconds(30), deadline: minutes(10) },
-    resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
-    preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', commands: [commands.list()] }),
-    done: (now) => {
+const checkQuorumElected = (now: Survey): StepProgress => {
       const quorum = getQuorumStatus(now)
       if (!quorum.known) return { state: 'unknown', detail: `the quorum could not be read: ${quorum.why}` }
       const { held, members, synced } = quorum.value
@@ -169,22 +173,46 @@ export const waitForNewQuorum = (): Step =>
         detail: `a leader is elected, and all ${members.length} nodes of the quorum are in sync`,
         measure,
       }
-    },
+    }
+
+interface NewNodes {
+  readonly nodes: number
+  readonly refusedSince?: Instant | null
+}
+
+const trackNewNodes = (now: Survey, target: NewNodes): NewNodes => ({
+  ...target,
+  refusedSince: trackRefusal(now, target.refusedSince ?? null),
+})
+
+/** Running processes prove nothing. A leader that a majority follows does. */
+export const waitForNewQuorum = (): Step =>
+  inspect<NewNodes>({
+    id: 'await-election',
+    title: 'Wait until the new quorum has elected a leader',
+    why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
+    aspects: ['members', 'coordination', 'refusal'],
+    budget: { expected: seconds(30), deadline: minutes(10) },
+    resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
+    preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', commands: [commands.list()] }),
+    track: trackNewNodes,
+    done: (now, { refusedSince = null }) => applyRefusal(checkQuorumElected(now), now, refusedSince),
   })
 
 export const waitForNewBrokers = (): Step =>
-  inspect<{ readonly nodes: number }>({
+  inspect<NewNodes>({
     id: 'await-built-brokers',
     title: 'Wait until every broker is registered',
     why: 'kdr creates topics with replicas on all brokers. A broker that comes later would get none.',
-    aspects: ['members', 'brokers', 'coordination'],
+    aspects: ['members', 'brokers', 'coordination', 'refusal'],
     budget: { expected: minutes(1), deadline: minutes(20) },
     resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
     preview: (_, commands) => ({
       sentence: 'wait until every broker is registered and answers',
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
-    done: checkBrokersRegistered,
+    track: trackNewNodes,
+    done: (now, { refusedSince = null }) => applyRefusal(checkBrokersRegistered(now), now, refusedSince),
   })
 
 export const recordNewBrokers = (): Decision<{ readonly brokers: readonly number[] }> =>

@@ -79,6 +79,7 @@ export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], prob
   return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
     hint: hint ?? (isSlow ? adviseLongerTimeout() : UNREACHABLE_HINT),
+    cause: failures.find(({ error }) => hasCode(error, 'authentication-failed'))?.error,
   })
 }
 

@@ -172,6 +172,8 @@ const checkConfiguration = async (invocation: Invocation) => {
     },
     ...listCertificateChecks(settings),
     { path: '', check: () => validateLoginSupport(settings.sasl) },
+    // A machine that only makes backups does not have its secrets.
+    { path: '', check: () => settings.withRebuildLogin?.() },
   ])
   const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
   const warnings = problems.length > 0 ? [] : (await Promise.all([...optional, ...calls].map(runConfigCheck))).flat()

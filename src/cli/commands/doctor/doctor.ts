@@ -7,12 +7,14 @@ import { spellCommands } from '../../../model/kdr-command.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
+import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import type { Terminal } from '../../terminal.ts'
 import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import { checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
 import { checkRebuildPlan } from './deployment.ts'
 import { checkDeploymentData } from './deployment-data.ts'
+import { toRebuildLoginFindings } from './login.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 import { checkBackupStore } from './store.ts'
@@ -44,6 +46,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
         ...(await checkRebuildPlan(world, survey, signal)),
+        ...toRebuildLoginFindings(await checkRebuildLogin(invocation, world, survey)),
       ]
       return { cluster: world.name, findings: [...findings, ...blameUnreachableBrokers(ofCluster, survey)] }
     })
@@ -96,6 +99,7 @@ export const printDoctorReport = (
     !hasBackup && 'kdr found no recent backup',
     findings.some(({ id, result }) => ['loss-deployment', 'deployment-data'].includes(id) && result !== 'PASS') &&
       'its deployment did not pass the check',
+    findings.some(({ id, result }) => id === 'loss-login' && result === 'FAIL') && "an empty cluster would refuse kdr's login",
   ])
   const usable =
     lacks.length === 0

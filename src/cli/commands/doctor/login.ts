@@ -1,5 +1,7 @@
-// Checks the login that kdr takes from Strimzi or Bitnami's chart, and the Role that lets it read that login.
+// Checks the login that kdr takes from Strimzi or Bitnami's chart, and the Role that lets it read that login. Also
+// checks that the login of a rebuild would work on an empty cluster.
 import { listMissingPermissions, renderRole } from '../../../judgement/kubernetes.ts'
+import { REBUILD_LOGIN_FIX, type RebuildLoginVerdict } from '../../../judgement/rebuild-login.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import type { PlatformReader } from '../../../ports/platform.ts'
 import { formatMissingPermissions } from '../../run/permissions.ts'
@@ -29,4 +31,12 @@ export const checkDeclaredLogin = async (
   if (problem !== null) return [check.fail(problem.message, problem.hint)]
   const secrets = reads.flatMap(({ resource, name }) => (resource === 'secrets' ? `Secret ${name}` : []))
   return [check.pass(toEvidence(all.length, 'permission'), `kdr reads ${secrets.join(' and ') || 'no Secret'}`)]
+}
+
+const REBUILD_LOGIN = defineDoctorCheck('loss-login', 'Login for a complete loss', 'optional')
+
+export const toRebuildLoginFindings = (verdict: RebuildLoginVerdict | null): readonly DoctorFinding[] => {
+  if (verdict === null) return []
+  if (verdict.state === 'survives') return [REBUILD_LOGIN.pass(toEvidence(1, 'login'), verdict.because)]
+  return [(verdict.state === 'lost' ? REBUILD_LOGIN.fail : REBUILD_LOGIN.unknown)(verdict.because, REBUILD_LOGIN_FIX)]
 }

@@ -39,6 +39,7 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
+import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import { readRestoreRecords } from '../../run/restore-records.ts'
 import { chooseBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
@@ -208,7 +209,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
   const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
   const { precautions } = ports.platform
   const { servers } = ports.kafka
-  const [taken, configs, facts, backups, drills, pair] = await Promise.all([
+  const [taken, configs, facts, backups, drills, pair, rebuildLogin] = await Promise.all([
     precautions === undefined ? null : readWithTimeout('platform', precautions),
     readWithTimeout('DescribeConfigs', (until) => ports.kafka.configs('broker', ids, READINESS_BROKER_CONFIGS, until)),
     servers === undefined ? null : readWithTimeout('ApiVersions', servers),
@@ -217,6 +218,8 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     readOrUnknown(signal, 'configuration', () =>
       withPairOfCluster(invocation, world.name, (opened) => readPairFacts(opened, world.surveyTimeout, signal)),
     ),
+    // Metrics are taken every minute, on machines that do not have the secrets of the rebuild's login.
+    invocation.options.format === 'prometheus' ? null : checkRebuildLogin(invocation, world, survey),
   ])
   return {
     survey,
@@ -226,6 +229,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     settings: configs.known ? configs.value : new Map(ids.map((id) => [id, configs])),
     servers: facts,
     loginUntil: getClientCertExpiry(world),
+    rebuildLogin,
     backups,
     ...(await gatherRestoreFacts(invocation, world, { survey, backups })),
     ...(await findOpenRestore(invocation, survey)),

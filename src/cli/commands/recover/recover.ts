@@ -75,7 +75,8 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
     schemas: await readSchemasFlag(schemas, invocation.terminal),
     snapshot: await readSnapshotFlag(snapshot),
   }
-  const world = assumed ?? (await openWorld(invocation, dryRun ? 'read' : 'write'))
+  const usesRebuildLogin = entry.rebuilds === true
+  const world = assumed ?? (await openWorld({ ...invocation, usesRebuildLogin }, dryRun ? 'read' : 'write'))
   if (world.settings.platform.kind === 'none' && entry.subject === undefined)
     return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
   const session = await openScenarioSession(invocation, world, entry, { dryRun })

@@ -128,10 +128,12 @@ export const listScheduleVariables = (
 ): readonly string[] => {
   const { env } = invocation
   const { settings } = loadCommandConfig(invocation)
-  // Only a recovery reads the passwords of SCRAM users, and the secrets of the escalation and of own steps.
+  // Only a recovery reads the passwords of SCRAM users, and the secrets of the rebuild's login, the escalation and
+  // own steps.
   const own = compact([name, lab]).map((each) => ({
     ...settings.clusters?.[each],
     scramUsers: null,
+    rebuildLogin: null,
     escalation: null,
     steps: null,
   }))

@@ -1,0 +1,68 @@
+// Tries the login that a rebuild would use on the running cluster, for kdr doctor and kdr readiness. Changes nothing.
+import { errorMessage } from '../../errors.ts'
+import { findOperator } from '../../judgement/operator.ts'
+import {
+  judgeRebuildLogin,
+  type LoginFacts,
+  type RebuildLoginVerdict,
+  SAMPLE_NEW_TOPIC,
+} from '../../judgement/rebuild-login.ts'
+import { isManagedService } from '../../model/capabilities.ts'
+import { type Known, toUnknownCode } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { AclOperations } from '../../ports/kafka-backup.ts'
+import type { Invocation } from '../invocation.ts'
+import { withWorld } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
+
+const requireOperations = (operations: Known<AclOperations> | undefined): AclOperations => {
+  if (operations?.known === true) return operations.value
+  throw new Error(operations?.why ?? 'the brokers did not report its permissions')
+}
+
+const readLoginFacts = async ({ ports, settings, surveyTimeout }: World, interrupt: AbortSignal): Promise<LoginFacts> => {
+  const signal = ports.clock.deadline(surveyTimeout, interrupt)
+  const [acls, { principal, cluster, topics }] = await Promise.all([
+    ports.backup.acls(signal),
+    ports.backup.authorizedOperations([SAMPLE_NEW_TOPIC], [], signal),
+  ])
+  return {
+    principal,
+    mechanism: settings.sasl?.mechanism ?? null,
+    acls,
+    onCluster: requireOperations(cluster),
+    onTopic: requireOperations(topics.get(SAMPLE_NEW_TOPIC)),
+  }
+}
+
+/** A cluster without ACLs that takes kdr without SASL has no login that could be lost. */
+const isOpenCluster = ({ acls, mechanism, onCluster }: LoginFacts): boolean =>
+  mechanism === null && acls.known && acls.value.length === 0 && onCluster.has('ALTER')
+
+/**
+ * Whether the login of a rebuild would work on an empty cluster. null if the question does not arise: the cluster is
+ * open to everyone, a service keeps the logins, or an operator creates them again. Also null if no broker answers.
+ */
+export const checkRebuildLogin = async (
+  invocation: Invocation,
+  world: World,
+  survey: Survey,
+): Promise<RebuildLoginVerdict | null> => {
+  const { signal } = invocation.interruption
+  const hasOwnLogin = world.settings.withRebuildLogin !== undefined
+  if (!survey.clusterId.known || isManagedService(survey)) return null
+  if (findOperator(survey) !== null && !hasOwnLogin) return null
+
+  try {
+    const facts = hasOwnLogin
+      ? await withWorld({ ...invocation, usesRebuildLogin: true }, 'read', (own) => readLoginFacts(own, signal))
+      : await readLoginFacts(world, signal)
+    return isOpenCluster(facts) && !hasOwnLogin ? null : judgeRebuildLogin(facts, survey)
+  } catch (error) {
+    signal.throwIfAborted()
+    const login = hasOwnLogin ? 'rebuildLogin' : 'its login'
+    return toUnknownCode(error) === 'login-refused'
+      ? { state: 'lost', because: `the brokers refuse ${login} even now: ${errorMessage(error)}` }
+      : { state: 'unknown', because: `kdr could not try ${login} on this machine: ${errorMessage(error)}` }
+  }
+}

@@ -1,0 +1,37 @@
+// What the waits of a rebuild do when the new brokers refuse kdr. They say so at once. They go on for two minutes,
+// because a deployment may create its users and ACLs just after the start. An operator gets the whole time of the step.
+import type { StepProgress } from '../../engine/step.ts'
+import { findOperator } from '../../judgement/operator.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { valueOr } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import { formatDuration, type Instant, minutes } from '../../units.ts'
+
+const REFUSAL_TIMEOUT_MS = minutes(2)
+
+/** Since when the brokers have refused kdr; null: they do not. A survey that reaches no broker changes nothing. */
+export const trackRefusal = ({ refusal, takenAt }: Survey, since: Instant | null): Instant | null => {
+  if (refusal?.known !== true) return since
+  return refusal.value === null ? null : (since ?? takenAt)
+}
+
+const adviseOnRefusal = (): string =>
+  'an empty cluster has no ACLs and no SCRAM users. Name a super user as rebuildLogin in the configuration, or ' +
+  `have an administrator create kdr's user and its ACLs. Then run ${kdr('runs', 'resume')}`
+
+/** The progress of a wait, with the refusal as its reason if there is one. `since` is the result of `trackRefusal`. */
+export const applyRefusal = (progress: StepProgress, now: Survey, since: Instant | null): StepProgress => {
+  const why = now.refusal === undefined ? null : valueOr(now.refusal, null)
+  if (why === null) return progress
+
+  const refusal = `the brokers refuse kdr: ${why}`
+  const operator = findOperator(now)
+  if (operator !== null)
+    return { state: 'under-way', detail: `${refusal}; kdr waits until ${operator.name} has created its login` }
+
+  const timeout = formatDuration(REFUSAL_TIMEOUT_MS)
+  if (since === null || now.takenAt - since < REFUSAL_TIMEOUT_MS)
+    return { state: 'under-way', detail: `${refusal}; kdr gives up if that lasts ${timeout}` }
+  const fatalReason = `the brokers have refused kdr for ${timeout}: ${why}`
+  return { state: 'under-way', detail: refusal, fatalReason, repair: adviseOnRefusal() }
+}

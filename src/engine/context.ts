@@ -119,6 +119,7 @@ type RunStartDetails = Pick<
   | 'planDigest'
   | 'config'
   | 'clusterFlags'
+  | 'command'
   | 'ownSteps'
   | 'sharedIn'
   | 'earlierRuns'

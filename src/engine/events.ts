@@ -101,6 +101,8 @@ type DurableEntry<Word> =
       readonly config?: string
       /** The flags that name the cluster, for a resume; omitted if its name is enough. */
       readonly clusterFlags?: readonly string[]
+      /** The words after `kdr` that began the run, without the flags that approve. An older kdr does not write it. */
+      readonly command?: readonly string[]
       /** The team's own steps; omitted if the run has none. */
       readonly ownSteps?: readonly OwnStepOutline[]
       /** The other runs of its incident, oldest first. Only the recovery of a cluster has it. */

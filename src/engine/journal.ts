@@ -92,6 +92,7 @@ const RUN_STARTED_FIELDS: FieldChecks = {
   planDigest: isString,
   config: optional(isString),
   clusterFlags: optional(isStringArray),
+  command: optional(isStringArray),
   earlierRuns: optional(isStringArray),
   ownSteps: optional(arrayOf(objectWith({ id: isString, title: isString, effect: isString, anchor: isString }))),
   sharedIn: optional(isString),

@@ -194,6 +194,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
         ...omitUndefined({
           config: config || undefined,
           clusterFlags,
+          command: deps.typed?.words,
           ownSteps: outlineOwnSteps(deps.ownSteps),
           sharedIn: deps.sharing?.store,
           earlierRuns: earlier?.map((each) => each.run),

@@ -47,9 +47,15 @@ import { openLocalState, openWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 import { runRetentionRestore } from '../backup/restore/retention.ts'
+import { listRepeatableFlags, requireSameFlags } from './repeated-flags.ts'
+
+const OWN_FLAGS = { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...DEPLOYMENT_FLAG, ...CLUSTER_FLAGS }
+const REPEATABLE_FLAGS = listRepeatableFlags(OWN_FLAGS)
 
 export const spec = defineCommand({
-  flags: { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...DEPLOYMENT_FLAG, ...CLUSTER_FLAGS },
+  // The type leaves the repeatable flags out, because a resume takes its options from the journal.
+  flags: { ...OWN_FLAGS, ...REPEATABLE_FLAGS } as typeof OWN_FLAGS,
+  moreHelp: () => '\nIt also takes every flag of the command that began the run, with the same value.',
   examples: [
     'kdr runs resume',
     'kdr runs resume <run> --non-interactive --allow restart',
@@ -144,6 +150,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
       'remove --cluster: the journal has the name of the cluster',
       'other-cluster',
     )
+  if (past.started !== null) requireSameFlags(invocation.argv ?? [], past.started, REPEATABLE_FLAGS)
   requireTeamLock(invocation, resumed)
   const runInvocation = withClusterOfSummary(invocation, past)
   if (past.started?.config !== undefined && loadCommandConfig(runInvocation).path === null)

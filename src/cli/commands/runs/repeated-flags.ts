@@ -1,0 +1,139 @@
+// The flags that `kdr runs resume` takes over from the commands that begin a run, so that the operator can paste the
+// flags of the first command. They change nothing: a run keeps the options with which it was approved. Each must
+// therefore have the value that it had then.
+import { isDeepStrictEqual, parseArgs } from 'node:util'
+import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import type { RunStarted } from '../../../engine/events.ts'
+import { decodeJournalValue } from '../../../engine/journal-values.ts'
+import { usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { PairRunOptions } from '../../../scenarios/failover.ts'
+import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
+import type { Flag, FlagTable } from '../../flags.ts'
+import { spec as restoreSpec } from '../backup/restore/restore.ts'
+import { spec as failbackSpec } from '../failback.ts'
+import { spec as failoverSpec } from '../failover.ts'
+import { spec as recoverSpec } from '../recover/spec.ts'
+
+const FIRST_COMMANDS = [recoverSpec, restoreSpec, failoverSpec, failbackSpec]
+
+/** No run that can be resumed has begun with these. */
+const REHEARSAL_FLAGS = ['dry-run', 'assume-failure']
+
+/** `to-time` for `--to-time <time>`. */
+const getLongName = (syntax: string): string => /--([\w-]+)/.exec(syntax)?.[1] ?? syntax
+
+/** The flags of the first commands that are not among `own`, without help and without defaults. */
+export const listRepeatableFlags = (own: FlagTable): Readonly<Record<string, Flag>> => {
+  const taken = new Set([...Object.keys(own).map(getLongName), ...REHEARSAL_FLAGS])
+  const repeatable: Record<string, Flag> = {}
+  for (const [syntax, entry] of FIRST_COMMANDS.flatMap(({ flags }) => Object.entries<string | Flag>(flags))) {
+    if (taken.has(getLongName(syntax))) continue
+    taken.add(getLongName(syntax))
+
+    const { default: _, group, ...flag }: Flag = typeof entry === 'string' ? { help: entry } : entry
+    repeatable[syntax] = { ...flag, hidden: true }
+  }
+  return repeatable
+}
+
+interface TypedFlag {
+  /** As it was typed, with every repetition. */
+  readonly text: string
+  /** True for a flag without a value. */
+  readonly value: unknown
+}
+
+/** The flags of this table that are among the words of a command, by their long names. */
+const readTypedFlags = (words: readonly string[], flags: Readonly<Record<string, Flag>>) => {
+  const typed = new Map<string, TypedFlag>()
+  const entries = Object.entries(flags).map(([syntax, flag]) => ({
+    name: getLongName(syntax),
+    type: syntax.includes('<') ? ('string' as const) : ('boolean' as const),
+    flag,
+  }))
+  const options = Object.fromEntries(entries.map(({ name, type }) => [name, { type, multiple: true }]))
+  const { values } = parseArgs({ args: [...words], options, strict: false })
+
+  for (const { name, type, flag } of entries) {
+    const texts = [values[name] ?? []].flat().map(String)
+    if (texts.length === 0) continue
+    if (type === 'boolean') typed.set(name, { text: `--${name}`, value: true })
+    else
+      typed.set(name, {
+        text: texts.map((text) => `--${name} ${shellQuote(text)}`).join(' '),
+        value: texts.reduce<unknown>((before, text) => (flag.parse ? flag.parse(text, before) : text), undefined),
+      })
+  }
+  return typed
+}
+
+/**
+ * The values of flags as the options of a run show them. The journal of an older kdr has nothing else. A flag that is
+ * newer than `command` in the journal needs no entry.
+ */
+const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<string, unknown>> => {
+  const all = decodeJournalValue(options) as Partial<RecoveryOptions & RestoreOptions & PairRunOptions>
+  const { rebuild, data } = all
+  const restore: Partial<RestoreOptions> = rebuild?.backup ?? all
+  const { pods } = restore
+  return {
+    broker: all.broker,
+    gone: [...(all.gone ?? []), ...(rebuild?.goneNodes ?? [])],
+    schemas: all.schemas?.path,
+    snapshot: all.snapshot?.paths.join(),
+    group: scenario === 'offsets' ? data?.name : undefined,
+    backup: data?.backup ?? rebuild?.backup?.name,
+    'to-time': data?.toTime ?? restore.toTime,
+    'retained-only': data?.retainedOnly ?? restore.retainedOnly,
+    'restore-retention': restore.restoreRetention,
+    topic: restore.topics,
+    'topic-prefix': restore.topicPrefix,
+    first: restore.first,
+    'exclude-topic': restore.excludeTopics,
+    existing: restore.existing,
+    offsets: restore.offsets,
+    'replication-factor': restore.replicationFactor,
+    rate: restore.bytesPerSecond,
+    'verify-first': restore.verifyFirst,
+    lossy: restore.acceptLossy,
+    'no-groups': restore.groups === false,
+    shard: restore.shards && { shard: 1, of: restore.shards },
+    'in-cluster': pods !== undefined,
+    workers: pods?.workers,
+    image: pods?.image,
+    secret: pods?.secret,
+    claim: pods?.claim,
+    'run-as': pods?.runAs,
+    'cpu-limit': pods?.cpuLimit,
+    mesh: pods?.mesh,
+    planned: scenario === 'failover-planned',
+    replay: scenario === 'failback' && all.replay === true,
+    'no-replay': scenario === 'failback' && all.replay === false,
+  }
+}
+
+/** The order of a list does not matter. */
+const isSameValue = (one: unknown, other: unknown): boolean =>
+  Array.isArray(one) && Array.isArray(other)
+    ? isDeepStrictEqual(new Set(one), new Set(other))
+    : isDeepStrictEqual(one, other)
+
+/** Throws a usage error (exit 2) if the words of the resume have one of `flags` with another value than the run. */
+export const requireSameFlags = (
+  words: readonly string[],
+  started: RunStarted,
+  flags: Readonly<Record<string, Flag>>,
+): void => {
+  const original = readTypedFlags(started.command ?? [], flags)
+  for (const [name, { text, value }] of readTypedFlags(words, flags)) {
+    const before = original.get(name)
+    if (isSameValue(value, before?.value) || isSameValue(value, deriveFlagValues(started)[name])) continue
+
+    const difference = before === undefined ? `did not begin with ${text}` : `began with ${before.text}, not ${text}`
+    throw usageError(
+      `run ${started.run} ${difference}, and a resume cannot change the options of its run`,
+      `leave out --${name} to continue the run as it began; to change it, repeat the first command with ${text}`,
+    )
+  }
+}

@@ -105,11 +105,17 @@ export const computeBackupLossWindow = (
   { now, toTime }: Pick<BackupCriteria, 'now' | 'toTime'>,
 ): Millis => (Number.isNaN(at) ? Number.NaN : Math.max(0, now - Math.min(at, toTime ?? at)))
 
-const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string =>
-  unchecked === null
-    ? 'there is no complete backup'
-    : `none of the newest ${all.indexOf(unchecked)} can be used; ` +
+const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string => {
+  if (unchecked !== null)
+    return (
+      `none of the newest ${all.indexOf(unchecked)} can be used; ` +
       `kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
+    )
+  // A backup that needs another key may well be complete.
+  return all.some(({ defect }) => defect?.kind === 'wrong-key')
+    ? 'without the right key, kdr can restore no other backup either'
+    : 'there is no complete backup'
+}
 
 const ADD_KEY_HINT =
   'add its private key to the configuration, as backup: { encryption: { identity: { file: … } } }, or its passphrase'
@@ -128,8 +134,9 @@ export class UnusableBackupError extends KdrError {
     { selected: best, all, next: unchecked }: BackupSearchResult,
     criteria: BackupCriteria,
   ) {
+    const state = named.defect.kind === 'wrong-key' ? 'needs another key' : 'is not good'
     const what =
-      criteria.name === null ? `the newest backup, ${named.name}, is not good` : `kdr cannot restore ${named.name}`
+      criteria.name === null ? `the newest backup, ${named.name}, ${state}` : `kdr cannot restore ${named.name}`
     const next =
       best === null
         ? describeNoUsableBackup(all, unchecked)

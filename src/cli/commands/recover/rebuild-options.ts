@@ -88,8 +88,9 @@ export const formatCandidateTable = (
       candidate === taken ? `${state}, taken` : state,
     ]
   })
+  // A wrong key has the same reason for every backup, and the error below the table gives it.
   const defects = shown.flatMap(({ name, defect }) =>
-    defect === null ? [] : wrapText(`${name}: ${defect.why}`, columns, '  ', '    '),
+    defect === null || defect.kind === 'wrong-key' ? [] : wrapText(`${name}: ${defect.why}`, columns, '  ', '    '),
   )
   const more = all.length - shown.length
   const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]

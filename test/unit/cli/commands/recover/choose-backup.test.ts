@@ -99,7 +99,9 @@ describe('the newest backup', () => {
     )
     const error = await refused(choose(store))
     expect(error.exit).toBe(exit)
-    expect(error.message).toContain(`the newest backup, ${SECOND}, is not good`)
+    expect(error.message).toContain(
+      `the newest backup, ${SECOND}, ${exit === 'wrongKey' ? 'needs another key' : 'is not good'}`,
+    )
     expect(error.message).toContain(`the next best is ${FIRST}; it lacks the records of at most 1 h 30 min`)
     expect(error.hint).toContain(`recover --backup ${FIRST}`)
   })
@@ -148,6 +150,16 @@ describe('backups with another key', () => {
     return { name: `full_backup_${date.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '_')}`, date }
   }
   const sealed = async () => createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null })
+
+  it('give the reason once, and are not called incomplete', async () => {
+    const store = createMemoryStore()
+    for (const hour of [3, 2, 1]) await writeSampleArchive({ store, ...at(hour), sealer: await sealed() })
+    const error = await refused(choose(store))
+    const table = formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), 80)
+    expect(table.slice(1)).toEqual(Array(3).fill(expect.stringMatching(/ WRONG KEY$/)))
+    expect(error.message).toMatch(/needs another key: .*; without the right key, kdr can restore no other backup/)
+    expect(error.exit).toBe('wrongKey')
+  })
 
   it('do not hide an older good backup, however long their chain is', async () => {
     const store = createMemoryStore()

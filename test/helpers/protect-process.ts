@@ -92,7 +92,11 @@ export class ProtectProcess {
       ports: { backup, kafka, schemas: async () => null, store, clock },
       schedule: completeProtectSchedule({}),
       keyring: keys.keyring,
-      deletions: { policy, listInUse: () => [], journal: async (_what, _objects, remove) => void (await remove()) },
+      deletions: {
+        policy,
+        listInUse: async () => [],
+        journal: async (_what, _objects, remove) => void (await remove()),
+      },
       takeSurvey: () => Promise.reject(new Error('not in this test')),
       resumeCommand: 'kdr backup create',
     }

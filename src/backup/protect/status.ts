@@ -2,6 +2,7 @@
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import type { SavedSurvey } from '../../model/saved-survey.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { days, formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import type { CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../create/options.ts'
@@ -36,7 +37,7 @@ export const hasElapsed = (clock: Pick<Clock, 'now'>, since: Instant, interval: 
 export interface ProtectDeletions {
   /** null: no retention rule, so every chain stays. */
   readonly policy: PrunePolicy | null
-  listInUse(): readonly BackupInUse[]
+  listInUse(): Promise<readonly BackupInUse[]>
   /** Runs `remove` once its intent is durable, then records what it returns: the objects that had to stay. */
   journal(what: string, objects: readonly string[], remove: () => Promise<readonly string[]>): Promise<void>
 }
@@ -55,6 +56,11 @@ export interface ProtectSetup {
   /** null: kdr has no grant, and deletes nothing. */
   readonly deletions: ProtectDeletions | null
   takeSurvey(signal: AbortSignal): Promise<SavedSurvey>
+  /**
+   * Opens a folder in the store as a store of its own, creates it if need be, and closes it after `use`. Omitted: a
+   * paused kdr protect makes no backup at all, as in a drill.
+   */
+  readonly withFolder?: <T>(name: string, use: (store: BackupStore) => Promise<T>) => Promise<T>
   /** The command after which a paused kdr protect goes on. */
   readonly resumeCommand: string
 }
@@ -66,7 +72,7 @@ export interface RestorableMoment {
 }
 
 export const PROTECT_TASKS = ['store', 'backup', 'survey', 'verify', 'renew', 'merge', 'delete'] as const
-export type ProtectTask = (typeof PROTECT_TASKS)[number] | `bookmarks of ${string}`
+export type ProtectTask = (typeof PROTECT_TASKS)[number] | 'backup of the opened topics' | `bookmarks of ${string}`
 
 export interface PairProtection {
   readonly settings: PairSettings

@@ -114,9 +114,9 @@ export class StoreUpkeep {
     }
   }
 
-  #listReplaced({ listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
+  async #listReplaced({ listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
     const { store, clock } = this.#setup.ports
-    return listReplacedArchives(store, { now: clock.now(), inUse: listInUse(), cache: this.#view.cache }, signal)
+    return listReplacedArchives(store, { now: clock.now(), inUse: await listInUse(), cache: this.#view.cache }, signal)
   }
 
   /** Deletes what kdr backup prune would, and names what stays beyond the rule. */
@@ -127,7 +127,7 @@ export class StoreUpkeep {
     const chains = summarizeChainAges(view.listing.backups, policy.keepDays)
     if (chains === this.#pruned.chains && !hasElapsed(clock, this.#pruned.at, PRUNE_INTERVAL_MS)) return
     const listExpired = async (): Promise<readonly BackupRemoval[]> => {
-      const rules = { ...policy, forgetsAhead: true, inUse: listInUse() } as const
+      const rules = { ...policy, forgetsAhead: true, inUse: await listInUse() } as const
       const plan = await planStorePrune(store, rules, { now: clock.now(), cache: view.cache }, signal)
       for (const chain of plan.overdue.filter(({ name }) => !this.#overdue.includes(name)))
         this.#status.log('warning', describeOverdueChain(chain, store.location, policy))

@@ -21,7 +21,7 @@ const LEASE_FOLDER = 'reading/'
 const LEASE_MS = days(1)
 const RENEW_AFTER_MS = hours(1)
 
-const leaseSchema = v.object({ archives: v.array(v.string()) })
+const leaseSchema = v.object({ archives: v.array(v.string()), owner: v.optional(v.nullable(v.string())) })
 
 /** NaN for a file that is no lease. */
 const parseLeaseEnd = (file: string): Instant => Number(/^reading\/until-(\d+)-[0-9a-f]+\.json$/.exec(file)?.[1])
@@ -36,14 +36,21 @@ export interface ReadLease {
   release(signal: AbortSignal): Promise<void>
 }
 
-export const createReadLease = (store: BackupStore, clock: Pick<Clock, 'now' | 'randomHex'>): ReadLease => {
+/** Gives the name by which `releaseLeasesOf` finds a lease, such as the id of its run; null: it has none yet. */
+export type ReadLeaseOwner = () => string | null
+
+export const createReadLease = (
+  store: BackupStore,
+  clock: Pick<Clock, 'now' | 'randomHex'>,
+  getOwner: ReadLeaseOwner = () => null,
+): ReadLease => {
   const held = new Set<string>()
   let own: string | null = null
   let renewAt = Number.POSITIVE_INFINITY
   const write = async (signal: AbortSignal): Promise<void> => {
     const [now, before] = [clock.now(), own]
     const file = `${LEASE_FOLDER}until-${Math.floor(now + LEASE_MS)}-${clock.randomHex(4)}.json`
-    await putIfAbsent(store, file, `${JSON.stringify({ archives: [...held] })}\n`, signal)
+    await putIfAbsent(store, file, `${JSON.stringify({ archives: [...held], owner: getOwner() })}\n`, signal)
     own = file
     const files = await listStoredNames(store, LEASE_FOLDER, signal)
     await removeIfPermitted(
@@ -78,9 +85,32 @@ export const createReadLease = (store: BackupStore, clock: Pick<Clock, 'now' | '
 }
 
 /** A store that kdr also writes to, and whose reads renew a new lease. */
-export const leaseStore = (store: BackupStore, clock: Pick<Clock, 'now' | 'randomHex'>) => {
-  const { store: leased, hold } = createReadLease(store, clock)
+export const leaseStore = (store: BackupStore, clock: Pick<Clock, 'now' | 'randomHex'>, getOwner?: ReadLeaseOwner) => {
+  const { store: leased, hold } = createReadLease(store, clock, getOwner)
   return { store: { ...store, read: leased.read }, hold }
+}
+
+type StoredLease = v.InferOutput<typeof leaseSchema> & { readonly file: string }
+
+/** The leases that have not ended. Throws the store's errors, and exit 21 for a damaged lease. */
+const listLeases = async (
+  store: BackupStoreReader,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<readonly StoredLease[]> => {
+  const leases: StoredLease[] = []
+  for (const object of await listStoredObjects(store, LEASE_FOLDER, signal)) {
+    if (!(parseLeaseEnd(object.name) >= now)) continue
+    const text = await readWholeObject(store, object, signal).catch(onCode(null, 'no-such-object'))
+    // Its reader has renewed or released it meanwhile.
+    if (text === null) return listLeases(store, now, signal)
+    const toError = (why: string) => unreadableShardFileError(store, object.name, why)
+    leases.push({
+      ...validateStoredJson(leaseSchema, parseJsonOrThrow(String(text), toError), toError),
+      file: object.name,
+    })
+  }
+  return leases
 }
 
 /** The archives of all leases that have not ended. Throws the store's errors, and exit 21 for a damaged lease. */
@@ -88,15 +118,15 @@ export const listLeasedArchives = async (
   store: BackupStoreReader,
   now: Instant,
   signal: AbortSignal,
-): Promise<readonly string[]> => {
-  const archives: string[] = []
-  for (const object of await listStoredObjects(store, LEASE_FOLDER, signal)) {
-    if (!(parseLeaseEnd(object.name) >= now)) continue
-    const text = await readWholeObject(store, object, signal).catch(onCode(null, 'no-such-object'))
-    // Its reader has renewed or released it meanwhile.
-    if (text === null) return listLeasedArchives(store, now, signal)
-    const toError = (why: string) => unreadableShardFileError(store, object.name, why)
-    archives.push(...validateStoredJson(leaseSchema, parseJsonOrThrow(String(text), toError), toError).archives)
-  }
-  return archives
+): Promise<readonly string[]> => (await listLeases(store, now, signal)).flatMap(({ archives }) => archives)
+
+/** Ends every lease of this owner, also those of its killed processes and of its pods. Throws like `listLeases`. */
+export const releaseLeasesOf = async (
+  store: BackupStore,
+  owner: string,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<void> => {
+  const files = (await listLeases(store, now, signal)).flatMap((lease) => (lease.owner === owner ? [lease.file] : []))
+  if (files.length > 0) await removeIfPermitted(store, files, signal)
 }

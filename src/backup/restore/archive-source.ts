@@ -7,7 +7,7 @@ import type { ArchiveKeyring } from '../format/encryption.ts'
 import { openIfLegacyArchive } from '../legacy/loose-archives.ts'
 import { type ArchiveExcerpt, findChainRoute, openBackupChain, verifyChainBytes } from '../read/chain.ts'
 import type { IndexedArchive } from '../read/read-archive.ts'
-import { createReadLease, type ReadLease } from '../read/read-leases.ts'
+import { createReadLease, type ReadLease, type ReadLeaseOwner } from '../read/read-leases.ts'
 import { findVerifiedArchives } from '../verify/verified-archives.ts'
 import type { ArchiveSource, ChainPrecheck, PrecheckRequest, RestoreArchive } from './options.ts'
 
@@ -56,14 +56,19 @@ const createPrecheck = (
   }
 }
 
+export interface ArchiveSourceOptions {
+  readonly dryRun?: boolean
+  readonly getOwner?: ReadLeaseOwner | undefined
+}
+
 /** Also opens archives of the old script. A lease keeps the archives in the store after a merge; a dry run takes none. */
 export const openArchiveSource = (
   store: BackupStore,
   keyring: ArchiveKeyring | null,
   clock: Pick<Clock, 'now' | 'randomHex'>,
-  { dryRun = false } = {},
+  { dryRun = false, getOwner }: ArchiveSourceOptions = {},
 ): ArchiveSource & Pick<ReadLease, 'release'> => {
-  const lease = createReadLease(store, clock)
+  const lease = createReadLease(store, clock, getOwner)
   const opened = new Map<string, IndexedArchive>()
   const precheck = createPrecheck(lease.store, clock, opened)
   return {

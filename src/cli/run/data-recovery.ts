@@ -1,7 +1,7 @@
 // What kdr recover topic and kdr recover offsets add to a run: their options, their store, and their report.
 // Also the report of kdr recover complete-loss.
 
-import { leaseStore } from '../../backup/read/read-leases.ts'
+import { type ReadLeaseOwner, leaseStore } from '../../backup/read/read-leases.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -37,10 +37,10 @@ import {
 import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
 
 /** Opens a store that exists. `hold` keeps archives in it after a merge; a dry run takes no lease. */
-const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore) => {
+const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore, getOwner?: ReadLeaseOwner) => {
   const store = await openBackupStore(chosen, { create: false })
   if (isDryRun(invocation)) return { store }
-  return leaseStore(store, (await openLocalState(invocation.env)).clock)
+  return leaseStore(store, (await openLocalState(invocation.env)).clock, getOwner)
 }
 
 interface DataRecoveryFlags extends CommonOptions {
@@ -84,7 +84,7 @@ export const buildDataOptions = (
 export const createLazyRecoveryStore = (
   invocation: Invocation,
   where: string,
-  { create = false, waits = true } = {},
+  { create = false, waits = true, getOwner }: { create?: boolean; waits?: boolean; getOwner?: ReadLeaseOwner } = {},
 ) => {
   let opening: Promise<RecoveryStore> | null = null
   const open = async (): Promise<RecoveryStore> => {
@@ -92,7 +92,9 @@ export const createLazyRecoveryStore = (
     const chosen = waits ? named : withoutOutageWait(named)
     return {
       keyring: await loadDecryptionKeys(chosen),
-      ...(create ? { store: await openBackupStore(chosen, { create }) } : await openLeasedStore(invocation, chosen)),
+      ...(create
+        ? { store: await openBackupStore(chosen, { create }) }
+        : await openLeasedStore(invocation, chosen, getOwner)),
       saveOptions: async () => ({
         encryption: await loadEncryptionKeys(chosen),
         kdrVersion: VERSION,

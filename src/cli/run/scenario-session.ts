@@ -25,6 +25,7 @@ import {
 import type { World } from '../wiring/world-type.ts'
 import type { SessionInvocation } from './approval.ts'
 import { openLoadSharing } from './load-sharing.ts'
+import { releaseLeasesOfEndedRun } from './release-leases.ts'
 import { createForecastWatch, shareRestoreRecord } from './restore-records.ts'
 import { withClusterTitle } from './scenario.ts'
 import { openRunSession, type RunSession } from './session.ts'
@@ -89,9 +90,12 @@ const openRebuildSharing = async ({ invocation, world, session }: ScenarioRun, o
 
 const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: RunbookRunner): Promise<RunResult> => {
   const { invocation, world, entry } = run
+  const getOwner = run.session.getRun
   const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
-  const archives = createLazyArchiveSource(invocation, backup.store)
-  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store)
+  const archives = createLazyArchiveSource(invocation, backup.store, getOwner)
+  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store, {
+    getOwner,
+  })
   const shared = await openRebuildSharing(run, backup)
   try {
     const sources = {
@@ -102,6 +106,7 @@ const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: Runbook
     }
     const result = await use(await loadRunbook(entry, sources), { ...world, lock: shared?.lock ?? world.lock })
     await shareRestoreRecord(invocation, backup.store, result.run)
+    await releaseLeasesOfEndedRun(invocation, backup.store, result.run)
     return result
   } finally {
     await Promise.all([shared?.close(), archives.close(), close()])
@@ -113,8 +118,12 @@ const runScenario = async (run: ScenarioRun, { data, rebuild }: RecoveryOptions,
   if (rebuild?.backup) return runRebuild(run, rebuild.backup, use)
   if (data === undefined)
     return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(run)), world)
-  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, data.store)
-  return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore }), world).finally(close)
+
+  const { createLazyRecoveryStore } = await import('./data-recovery.ts')
+  const { openStore, close } = createLazyRecoveryStore(invocation, data.store, { getOwner: run.session.getRun })
+  const result = await use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore }), world).finally(close)
+  await releaseLeasesOfEndedRun(invocation, data.store, result.run)
+  return result
 }
 
 export const openScenarioSession = async (

@@ -62,6 +62,8 @@ export interface RunSession {
   readonly observe: World['observe']
   /** The team's own steps for a runbook. */
   readonly ownSteps: (runbook: string) => readonly OwnStep[]
+  /** The id of the run; null: it has not begun. */
+  readonly getRun: () => string | null
   /** Writes the JUnit file, prints the result, returns the exit. */
   finish(result: RunResult): ExitName
   /** Takes the clock, the target, the name and the report so far from the journal of a resumed run. */
@@ -189,7 +191,8 @@ export const openRunSession = async (
   const recall: RunSession['recall'] = (lines) => {
     for (const line of lines) (line.type === 'run.started' ? combineSinks(...sinks) : report.sink)(line)
   }
-  return { localState, style, events, observe, ownSteps, finish, recall, close: () => renderer.close() }
+  const getRun = () => started?.run ?? null
+  return { localState, style, events, observe, ownSteps, getRun, finish, recall, close: () => renderer.close() }
 }
 
 /** The read-only dependencies of a run. A dry run gets nothing else. */

@@ -9,7 +9,8 @@ import type { OutageOptions } from '../../adapters/stores/bucket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
-import type { ReadLease } from '../../backup/read/read-leases.ts'
+import type { ReadLease, ReadLeaseOwner } from '../../backup/read/read-leases.ts'
+import type { ArchiveSourceOptions } from '../../backup/restore/archive-source.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import {
@@ -272,10 +273,10 @@ export const loadDecryptionKeys = async ({ secrets }: ChosenStore): Promise<Arch
 export const createArchiveSource = async (
   chosen: ChosenStore,
   store: BackupStore,
-  { dryRun = false } = {},
+  options: ArchiveSourceOptions = {},
 ): Promise<ArchiveSource & Pick<ReadLease, 'release'>> => {
   const { openArchiveSource } = await import('../../backup/restore/archive-source.ts')
-  return openArchiveSource(store, await loadDecryptionKeys(chosen), systemClock, { dryRun })
+  return openArchiveSource(store, await loadDecryptionKeys(chosen), systemClock, options)
 }
 
 /**
@@ -285,6 +286,7 @@ export const createArchiveSource = async (
 export const createLazyArchiveSource = (
   invocation: Invocation,
   where: string,
+  getOwner?: ReadLeaseOwner,
 ): ArchiveSource & { close(): Promise<void> } => {
   let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
   preloadAdapter(where)
@@ -293,7 +295,7 @@ export const createLazyArchiveSource = (
     const store = await openBackupStore(chosen, { create: false })
     return {
       store,
-      source: await createArchiveSource(chosen, store, { dryRun: isDryRun(invocation) }),
+      source: await createArchiveSource(chosen, store, { dryRun: isDryRun(invocation), getOwner }),
     }
   }
   return {

@@ -13,7 +13,7 @@ import { days, plural } from '../../../units.ts'
 import { type ApprovalInvocation, parseGrants } from '../../run/approval.ts'
 import { createCommandRunId, type JournalledDeletion, openCommandJournal } from '../../run/command-journal.ts'
 import type { LocalState } from '../../wiring/world.ts'
-import { listBackupsInUse } from '../backup/prune/journal.ts'
+import { createInUseLister } from '../backup/prune/in-use.ts'
 
 export const listDeleteGrantFlags = (where: string): readonly string[] => [
   '--allow delete',
@@ -72,10 +72,11 @@ export const openProtectDeletions = async (
         why,
       )
   }
+  const listInUse = createInUseLister(invocation, localState, where)
   return {
     policy,
     close,
-    listInUse: () => listBackupsInUse(localState.store, where, clock.now()),
+    listInUse: () => listInUse(clock.now()),
     journal: async (what, objects, remove) => {
       if (run !== null && clock.now() - run.since > RUN_LENGTH_MS) close()
       run ??= openRun()

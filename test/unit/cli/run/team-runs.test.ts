@@ -4,6 +4,7 @@ import { chmodSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, wri
 import { join } from 'node:path'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it, vi } from 'vitest'
+import { hasEndedElsewhere } from '../../../../src/cli/commands/backup/prune/in-use.ts'
 import type { Gate } from '../../../../src/engine/events.ts'
 import { decide, inspect } from '../../../../src/engine/step.ts'
 import { toEvidence } from '../../../../src/model/evidence.ts'
@@ -87,6 +88,18 @@ describe('the id of a cluster', () => {
 })
 
 describe('a colleague', () => {
+  it('ends a run for the prune of the machine that began it', async () => {
+    const { ana, bob, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana)
+    first.reply(false)
+    await first.result
+    expect(hasEndedElsewhere(await ana.readHistory(), first.id)).toBe(false)
+
+    expect(await finish(bob, { resume: first.id })).toMatchObject({ outcome: 'recovered' })
+    expect(readRunSummary(ana.runs, first.id).finished?.outcome).not.toBe('recovered')
+    expect(hasEndedElsewhere(await ana.readHistory(), first.id)).toBe(true)
+  })
+
   it('sees a run live, is refused a run of their own, and sees the end', async () => {
     const { ana, bob, room, see, startWaiting, finish, listObjects } = setUp()
     const first = await startWaiting(ana)

@@ -25,7 +25,8 @@ import { canAskOperator, createPrompter, describeIgnoredGrants, parseGrants } fr
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
 import { formatStoreLockHolder, type LocalState, openLocalState } from '../../../wiring/world.ts'
 import { KEEP_FLAGS } from '../flags.ts'
-import { computePruneDigest, listBackupsInUse, openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
+import { createInUseLister } from './in-use.ts'
+import { computePruneDigest, openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -205,17 +206,13 @@ interface PruneTask {
   readonly now: Instant
   /** So that kdr reads a merged archive once, and not under the lock. */
   readonly cache: CatalogCache
+  readonly listInUse: ReturnType<typeof createInUseLister>
   readonly signal: AbortSignal
 }
 
 /** Makes a plan from the current files of the store. */
-const makePrunePlan = ({ localState, store, policy, now, cache, signal }: PruneTask): Promise<PrunePlan> =>
-  planStorePrune(
-    store,
-    { ...policy, inUse: listBackupsInUse(localState.store, store.location, now) },
-    { now, cache },
-    signal,
-  )
+const makePrunePlan = async ({ store, policy, now, cache, listInUse, signal }: PruneTask): Promise<PrunePlan> =>
+  planStorePrune(store, { ...policy, inUse: await listInUse(now) }, { now, cache }, signal)
 
 const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation
@@ -286,8 +283,10 @@ export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
   const chosen = chooseBackupStore(invocation)
   const policy = parsePrunePolicy(invocation, chosen)
   return withStore(chosen, async (store) => {
+    const localState = await openLocalState(env)
     const task = {
-      localState: await openLocalState(env),
+      localState,
+      listInUse: createInUseLister(invocation, localState, store.location),
       store,
       policy,
       now: Date.now(),

@@ -37,8 +37,15 @@ import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { openLoadSharing } from '../../../run/load-sharing.ts'
+import { releaseLeasesOfEndedRun } from '../../../run/release-leases.ts'
 import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
-import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
+import {
+  buildRehearsalDeps,
+  buildRunDeps,
+  openRunSession,
+  type RunResultReport,
+  type RunSession,
+} from '../../../run/session.ts'
 import type { ResumedRun } from '../../../run/team-deps.ts'
 import {
   type ChosenStore,
@@ -228,9 +235,9 @@ const openRestoreSession = async (
 ) => {
   const store = await openBackupStore(chosen, { create: false })
   try {
-    const source = await createArchiveSource(chosen, store, { dryRun })
+    const source = await createArchiveSource(chosen, store, { dryRun, getOwner: () => session.getRun() })
     const baseWorld = await openWorld(invocation, dryRun ? 'read' : 'write')
-    const session = await openRunSession(invocation, baseWorld, dryRun, report)
+    const session: RunSession = await openRunSession(invocation, baseWorld, dryRun, report)
     const shared = await openLoadSharing(invocation, baseWorld, { session, chosen, store, options })
     const { lock, loaders, sharing, close: settlePods } = shared
     const world = { ...baseWorld, lock }
@@ -281,6 +288,7 @@ const coordinateRestore = async (
     const result = await work({ ...opened, scenario: forecast.watch(opened.scenario) })
     await opened.settlePods()
     await shareRestoreRecord(invocation, options.store, result.run)
+    await releaseLeasesOfEndedRun(invocation, options.store, result.run)
     return opened.session.finish(result)
   } finally {
     await opened.close()

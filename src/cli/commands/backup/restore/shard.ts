@@ -1,5 +1,6 @@
 // kdr backup restore --shard 2/4: loads one shard of a restore that another kdr coordinates. It asks nothing and takes
 // no lock: the coordinator has done both.
+
 import { isDeepStrictEqual } from 'node:util'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../../backup/restore/options.ts'
 import type { ShardedLoadPlan } from '../../../../backup/restore/shard-markers.ts'
@@ -138,7 +139,7 @@ export const runRestoreShard = async (
     ),
   )
   try {
-    const source = await createArchiveSource(chosen, store)
+    const source = await createArchiveSource(chosen, store, { getOwner: () => run })
     await preloadAllModules()
     const began = clock.monotonic()
     const processes = await loadLocalProcesses()
@@ -167,6 +168,7 @@ export const runRestoreShard = async (
       interruption.signal,
     )
     line.close()
+    await source.release(interruption.signal)
     const took = clock.monotonic() - began
     if (terminal.format === 'text')
       for (const text of formatLoadedShard(loaded, shard, took)) printWrapped(terminal, text, 'out')

@@ -1,0 +1,32 @@
+// The backups that a deletion must spare because a restore of this machine has not ended. A colleague may have ended
+// such a run on another machine, and then only the shared copy of its journal shows that.
+import type { BackupInUse } from '../../../../backup/prune/retention-rules.ts'
+import { isResumable, readRunSummary } from '../../../../report/history.ts'
+import type { Instant } from '../../../../units.ts'
+import type { Invocation } from '../../../invocation.ts'
+import { isContinuedElsewhere, openRunHistory, type RunHistory } from '../../../run/team-history.ts'
+import type { LocalState } from '../../../wiring/world.ts'
+import { listBackupsInUse } from './journal.ts'
+
+/** False also if kdr cannot read the shared journal. */
+export const hasEndedElsewhere = (history: RunHistory, run: string): boolean => {
+  if (history.encrypted.includes(run) || !isContinuedElsewhere(history, run)) return false
+
+  const summary = readRunSummary(history.store, run)
+  return summary.finished !== null && summary.shared?.copy?.diverged === false && !isResumable(summary)
+}
+
+/** Returns the function that lists those backups. It reads the shared runs only if this machine has an open restore. */
+export const createInUseLister = (invocation: Invocation, { store }: Pick<LocalState, 'store'>, where: string) => {
+  const ended = new Set<string>()
+  const listOpen = (now: Instant) => listBackupsInUse(store, where, now).filter(({ run }) => !ended.has(run))
+
+  return async (now: Instant): Promise<readonly BackupInUse[]> => {
+    const open = listOpen(now)
+    if (open.length === 0) return open
+
+    const history = await openRunHistory(invocation)
+    for (const { run } of open) if (hasEndedElsewhere(history, run)) ended.add(run)
+    return listOpen(now)
+  }
+}

@@ -1,0 +1,22 @@
+// Gives back the read leases of a run that has ended. Otherwise a prune would keep its backups for another day.
+import { releaseLeasesOf } from '../../backup/read/read-leases.ts'
+import { isResumable, readRunSummary } from '../../report/history.ts'
+import { seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { chooseStoreByLocation, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
+import { openLocalState } from '../wiring/world.ts'
+
+const STORE_TIMEOUT_MS = seconds(15)
+
+/**
+ * `where`: the store as the options of the run name it. A run that can be resumed keeps its leases. An error of the
+ * store is ignored, because a lease that stays ends by itself.
+ */
+export const releaseLeasesOfEndedRun = async (invocation: Invocation, where: string, run: string): Promise<void> => {
+  const { store: runs, clock } = await openLocalState(invocation.env)
+  if (!runs.list().includes(run) || isResumable(readRunSummary(runs, run))) return
+
+  await withStore(withoutOutageWait(chooseStoreByLocation(invocation, where)), (store) =>
+    releaseLeasesOf(store, run, clock.now(), clock.deadline(STORE_TIMEOUT_MS)),
+  ).catch(() => {})
+}

@@ -1,0 +1,18 @@
+// The leases with which restores keep their archives in a store.
+import { expect, it } from 'vitest'
+import { systemClock } from '../../../../src/adapters/system/clock.ts'
+import { createReadLease, listLeasedArchives, releaseLeasesOf } from '../../../../src/backup/read/read-leases.ts'
+import { buildProtectBackupName } from '../../../../src/backup/write/store-lock.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { NO_ABORT, writeSampleArchive } from '../../../helpers/sample-archive.ts'
+
+it('releases the leases of every process of a run, and no others', async () => {
+  const store = createMemoryStore()
+  await writeSampleArchive({ store, name: buildProtectBackupName('full', systemClock.now()) })
+  const owners = { killed: 'run-1', resumed: 'run-1', other: 'run-2', unnamed: null }
+  for (const [archive, owner] of Object.entries(owners))
+    await createReadLease(store, systemClock, () => owner).hold([archive], NO_ABORT)
+
+  await releaseLeasesOf(store, 'run-1', systemClock.now(), NO_ABORT)
+  expect((await listLeasedArchives(store, systemClock.now(), NO_ABORT)).toSorted()).toEqual(['other', 'unnamed'])
+})

@@ -45,7 +45,7 @@ const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<
     resumeCommand: 'kdr backup create',
     ...more,
   }
-  const { status, rounds, upkeep, verifier } = createProtectTasks(setup, new ProtectStatus(clock, () => {}))
+  const { status, rounds, opened, upkeep, verifier } = createProtectTasks(setup, new ProtectStatus(clock, () => {}))
   return {
     status,
     health: () => judgeProtection(status, clock.now(), setup.schedule.maxAge).status,
@@ -55,6 +55,7 @@ const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<
       await rounds.observeStore(signal)
       return rounds.backUp(signal).then(() => null, errorMessage)
     },
+    backUpOpened: () => opened.backUp(rounds.openedTopics, signal),
     verify: () => verifier.verify(rounds.clusterId, signal),
     tidy: () => upkeep.merge(rounds.clusterId, signal).then(() => upkeep.remove(signal)),
   }
@@ -117,6 +118,28 @@ it('pauses while the cluster is empty or half restored, also after a restart, an
   await restarted.round()
   expect(await restarted.round(minutes(11))).toBeNull()
   expect(restarted.health()).toBe('healthy')
+})
+
+it('backs up the topics that a restore has opened in a folder of their own, and keeps the latest backup', async () => {
+  const folder = createMemoryStore()
+  const { simulation, protect, write, types } = await open({ withFolder: (_, use) => use(folder) })
+  const countStored = async () => {
+    await protect.round()
+    await protect.backUpOpened()
+    if ((await scanBackupStore(folder, signal)).backups.length === 0) return null
+    const chain = await openBackupChain(folder, (await findBackup(folder, 'latest', signal)).name, null, signal)
+    return ['orders', 'people'].map((topic) => sumBy(listStoredPartitions(chain, [topic]), ({ records }) => records))
+  }
+  await recreateTopics(simulation, { orders: 3, people: 1 })
+  await produceSampleRecords(simulation, 'people', 0, 0, 3, 3)
+  expect(await countStored()).toBeNull()
+
+  for (const partition of [0, 1, 2])
+    await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
+  expect(await countStored()).toEqual([360, 0])
+  await write()
+  expect(await countStored()).toEqual([362, 0])
+  expect([await types(), protect.status.state]).toEqual([['full'], 'paused'])
 })
 
 it('accepts an emptied cluster once the operator has backed it up', async () => {
@@ -202,7 +225,7 @@ it.each([true, false])('merges, and deletes only what the journal has; grant: %s
     await remove()
   }
   const { store, protect, write } = await open({
-    deletions: granted ? { policy: { keepFull: 1 }, listInUse: () => [], journal } : null,
+    deletions: granted ? { policy: { keepFull: 1 }, listInUse: async () => [], journal } : null,
   })
   const seen = new Set<string>()
   const rounds = 36

@@ -9,6 +9,7 @@ import { KdrError, onCode } from '../../errors.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
+import { findLoadingTopics } from '../create/loading-topics.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { decodeIncomplete } from '../format/stored-reasons.ts'
@@ -27,6 +28,7 @@ import {
   listUnrestoredTopics,
   measureCluster,
 } from './lost-cluster.ts'
+import type { OpenedTopics } from './opened-topics.ts'
 import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
@@ -76,6 +78,7 @@ export class BackupRounds {
   #last: LastBackup | null = null
   #reference: { readonly date: string; readonly extent: ClusterExtent } | null = null
   #pause: LossPause | null = null
+  #opened: OpenedTopics | null = null
   /** The last round has seen the cluster with its data. */
   #watched = false
   #incompleteSince: Instant | null = null
@@ -102,6 +105,11 @@ export class BackupRounds {
 
   get formerClusterId(): string | null {
     return this.#formerClusterId
+  }
+
+  /** While kdr is paused, the topics that a restore has brought back; null: there are none. */
+  get openedTopics(): OpenedTopics | null {
+    return this.#opened
   }
 
   /** Ask between two rounds. */
@@ -298,6 +306,7 @@ export class BackupRounds {
     if (last !== null) this.#pause ??= await this.#findLoss(last, now, watched, signal)
     const pause = this.#pause
     const lacking = pause && findUnrestored(pause, plan, now, ports.clock.now())
+    this.#opened = pause === null || lacking === null ? null : findOpenedTopics(pause, plan, now)
     if (pause === null || lacking === null) {
       if (status.state === 'paused')
         status.log('info', 'the cluster has its data again, or a new backup: kdr continues')
@@ -348,4 +357,16 @@ const findUnrestored = (pause: LossPause, plan: BackupPlan, cluster: ClusterExte
   return group === undefined || Math.abs(now - pause.loadedAt) > RESTORED_GROUPS_TIMEOUT_MS
     ? null
     : `group ${group} is missing`
+}
+
+/** The topics that have their records again and are out of load mode; null until one from before the loss is. */
+const findOpenedTopics = (pause: LossPause, plan: BackupPlan, cluster: ClusterExtent): OpenedTopics | null => {
+  const closed = new Set([
+    ...listUnrestoredTopics(pause.restoredEnds, cluster),
+    ...findLoadingTopics(plan.metadata.topics),
+  ])
+  const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !closed.has(topic))
+  return topics.some((topic) => pause.restoredEnds.has(topic))
+    ? { after: getOriginal(pause.backup).name, topics }
+    : null
 }

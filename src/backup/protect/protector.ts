@@ -12,6 +12,7 @@ import { writeSavedSurvey } from '../saved-surveys.ts'
 import { PROTECT_LEASE_KEY } from '../write/store-lock.ts'
 import { BackupRounds } from './backup-rounds.ts'
 import { createCachedStore } from './cached-store.ts'
+import { OpenedTopicsBackup } from './opened-topics.ts'
 import { ChainRenewer } from './renew-chain.ts'
 import type { ProtectSetup, ProtectStatus, ProtectTask } from './status.ts'
 import { ProtectedStoreView } from './store-view.ts'
@@ -34,6 +35,7 @@ export const createProtectTasks = (given: ProtectSetup, status: ProtectStatus) =
     setup,
     status,
     rounds: new BackupRounds(setup, status, view),
+    opened: new OpenedTopicsBackup(setup, status),
     verifier: new ChainVerifier(setup, status, view),
     renewer: new ChainRenewer(setup, status, view),
     upkeep: new StoreUpkeep(setup, status, view),
@@ -129,7 +131,7 @@ const protectUnderLease = async (
   lease: StoreLease,
   stop: AbortController,
 ): Promise<void> => {
-  const { setup, status, rounds, verifier, renewer, upkeep } = context
+  const { setup, status, rounds, opened, verifier, renewer, upkeep } = context
   const { ports, options, schedule } = setup
   const { signal } = stop
   let [isTidy, hasPlanned] = [false, false]
@@ -167,8 +169,11 @@ const protectUnderLease = async (
   const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
   // Each pass of these takes a lock, which costs more requests than the work.
   const batchInterval = Math.min(minutes(5), 30 * schedule.every)
+  const backUpOpened = () =>
+    attemptTask(status, 'backup of the opened topics', (own) => opened.backUp(rounds.openedTopics, own), signal)
   await Promise.allSettled([
     repeatEvery(ports.clock, schedule.every, runRound, signal),
+    repeatEvery(ports.clock, upkeepInterval, backUpOpened, signal),
     lane('survey', schedule.survey, async (own) => writeSavedSurvey(ports.store, await setup.takeSurvey(own), own)),
     lane('verify', upkeepInterval, (own) => verifier.verify(rounds.clusterId, own)),
     lane('renew', upkeepInterval, (own) => renewer.renew(rounds, own)),

@@ -33,6 +33,7 @@ import {
   chooseBackupStore,
   findBackupStore,
   loadDecryptionKeys,
+  openBackupStore,
   withStore,
 } from '../../wiring/backup-store.ts'
 import { parseClusterFlags } from '../../wiring/cluster-names.ts'
@@ -258,6 +259,11 @@ const protectWorld = async (
       keyring,
       deletions,
       takeSurvey: (signal) => captureSavedSurvey(world, signal),
+      withFolder: async (name, use) => {
+        const where = `${chosen.where.replace(/\/+$/, '')}/${name}`
+        const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
+        return use(folder).finally(() => folder.close())
+      },
       resumeCommand: kdr('backup', 'create'),
     }
     logStart(status, setup)

@@ -199,7 +199,10 @@ const resolveCommandConfig = (
 }
 
 /** The section `kafka` as a rebuild uses it. Addresses that `rebuildLogin` lacks, and TLS for its `sasl`, stay as usual. */
-export const mergeRebuildLogin = ({ kafka = {}, rebuildLogin = {} }: ClusterSection): NonNullable<ClusterSection['kafka']> => ({
+export const mergeRebuildLogin = ({
+  kafka = {},
+  rebuildLogin = {},
+}: ClusterSection): NonNullable<ClusterSection['kafka']> => ({
   ...omitUndefined({ bootstrap: kafka.bootstrap, tls: rebuildLogin.sasl && kafka.tls }),
   ...rebuildLogin,
 })

@@ -22,7 +22,10 @@ export const PROJECTED_SOURCE = 'projected'
 
 export const asProjected = <T>(value: T): Known<T> => known(value, PROJECTED_SOURCE)
 
-type SurveyPart = Exclude<keyof Survey, 'takenAt' | 'target' | 'capabilities' | 'declarations' | 'tiered' | 'pair'>
+type SurveyPart = Exclude<
+  keyof Survey,
+  'takenAt' | 'target' | 'capabilities' | 'declarations' | 'tiered' | 'pair' | 'restoreSigns' | 'refusal'
+>
 type PartValue<Part extends SurveyPart> = Extract<Survey[Part], { readonly known: true }>['value']
 
 /** The survey with one part changed. An unknown part stays unknown. */

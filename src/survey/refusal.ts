@@ -10,7 +10,8 @@ export const readRefusal = async (context: SurveyContext): Promise<Pick<Survey, 
   const answer = await readInWave(context, 'first', 'DescribeCluster', (signal) =>
     context.ports.backup.authorizedOperations([], [], signal),
   )
-  if (!answer.known) return { refusal: isUnknownBecause(answer, 'login-refused') ? known(answer.why, answer.by) : answer }
+  if (!answer.known)
+    return { refusal: isUnknownBecause(answer, 'login-refused') ? known(answer.why, answer.by) : answer }
 
   const { principal, cluster } = answer.value
   const denial = `no ACL allows ${principal ?? 'its login'} to describe the cluster`

@@ -18,7 +18,7 @@ import { parseAcl } from './authorizer.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
 import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
 import { runCommand } from './follow-next.ts'
-import { openSimulation } from './harness.ts'
+import { composeRealRun, openSimulation } from './harness.ts'
 import { composeRestore, signal } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -35,7 +35,8 @@ const killInLoad = (simulation: Simulation) => (event: RunEvent) => {
 const killRebuild = async (options: Parameters<typeof openLostCluster>[0] = WITH_ACLS) => {
   const loss = await openLostCluster(options)
   const simulation = loss.simulation.beside()
-  const { deps } = composeRebuild({ ...loss, simulation }, {}, { events: killInLoad(simulation) })
+  const { ports } = composeRealRun(simulation)
+  const { deps } = composeRebuild({ ...loss, simulation }, {}, { ports, events: killInLoad(simulation) })
   await expect(executeRun(deps)).rejects.toThrow()
   return { loss, cluster: loss.simulation, run: loss.simulation.store.list()[0] ?? '' }
 }
@@ -108,7 +109,7 @@ describe('a rebuild that was killed in its load', () => {
     const { cluster, run } = await killRebuild({ ...WITH_ACLS, registries: 1 })
     const survey = await readSurvey(cluster)
     const facts = makeReadyFacts({ survey, diagnosis: diagnoseCluster(survey), openRestore: run })
-    const issues = spellCommands(findReadinessIssues(facts), undefined)
+    const issues = spellCommands(Object.fromEntries(findReadinessIssues(facts)), undefined)
     expect(issues['unfinished-restore']).toMatchObject({ severity: 'critical', commands: [`kdr runs resume ${run}`] })
     expect(JSON.stringify(issues)).not.toContain('cleanup.policy=compact')
   })
@@ -118,8 +119,14 @@ it('advises the resume of a killed restore on a cluster without ACLs, also after
   const { simulation: cluster, store, name } = await openBackedUpCluster({ applications: [] })
   const stop = new AbortController()
   const { deps } = composeRestore(cluster.beside(), store, { name, topicPrefix: 'trial.', groups: false })
+  const { ports } = composeRealRun(cluster)
   const events = ({ type }: RunEvent) => type === 'step.acted' && hasLoadingTopic(cluster) && stop.abort()
-  const { run } = await executeRun({ ...deps, events, interrupt: { signal: stop.signal, cause: () => 'SIGINT' } })
+  const { run } = await executeRun({
+    ...deps,
+    ports,
+    events,
+    interrupt: { signal: stop.signal, cause: () => 'SIGINT' },
+  })
 
   await cluster.beside().faults.inject('kill-broker', { broker: 2 }, signal)
   await cluster.clock.sleep(seconds(30))

@@ -1,7 +1,7 @@
 // What kdr recover topic and kdr recover offsets add to a run: their options, their store, and their report.
 // Also the report of kdr recover complete-loss.
 
-import { type ReadLeaseOwner, leaseStore } from '../../backup/read/read-leases.ts'
+import { leaseStore, type ReadLeaseOwner } from '../../backup/read/read-leases.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'

@@ -20,7 +20,10 @@ const requireOperations = (operations: Known<AclOperations> | undefined): AclOpe
   throw new Error(operations?.why ?? 'the brokers did not report its permissions')
 }
 
-const readLoginFacts = async ({ ports, settings, surveyTimeout }: World, interrupt: AbortSignal): Promise<LoginFacts> => {
+const readLoginFacts = async (
+  { ports, settings, surveyTimeout }: World,
+  interrupt: AbortSignal,
+): Promise<LoginFacts> => {
   const signal = ports.clock.deadline(surveyTimeout, interrupt)
   const [acls, { principal, cluster, topics }] = await Promise.all([
     ports.backup.acls(signal),

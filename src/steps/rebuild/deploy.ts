@@ -156,24 +156,24 @@ export const buildDeployStep = (
   })
 
 const checkQuorumElected = (now: Survey): StepProgress => {
-      const quorum = getQuorumStatus(now)
-      if (!quorum.known) return { state: 'unknown', detail: `the quorum could not be read: ${quorum.why}` }
-      const { held, members, synced } = quorum.value
-      const out = members.filter(({ serves }) => serves !== true).map(({ name }) => name)
-      const measure = { done: members.length - out.length, total: members.length, unit: 'nodes of the quorum' }
-      if (held !== true) return { state: 'under-way', detail: 'no majority has a leader yet', measure }
-      if (out.length > 0 || !synced)
-        return {
-          state: 'under-way',
-          detail: `a leader is elected; ${joinTruncated(out) || 'a follower'} is not in sync yet`,
-          measure,
-        }
-      return {
-        state: 'done',
-        detail: `a leader is elected, and all ${members.length} nodes of the quorum are in sync`,
-        measure,
-      }
+  const quorum = getQuorumStatus(now)
+  if (!quorum.known) return { state: 'unknown', detail: `the quorum could not be read: ${quorum.why}` }
+  const { held, members, synced } = quorum.value
+  const out = members.filter(({ serves }) => serves !== true).map(({ name }) => name)
+  const measure = { done: members.length - out.length, total: members.length, unit: 'nodes of the quorum' }
+  if (held !== true) return { state: 'under-way', detail: 'no majority has a leader yet', measure }
+  if (out.length > 0 || !synced)
+    return {
+      state: 'under-way',
+      detail: `a leader is elected; ${joinTruncated(out) || 'a follower'} is not in sync yet`,
+      measure,
     }
+  return {
+    state: 'done',
+    detail: `a leader is elected, and all ${members.length} nodes of the quorum are in sync`,
+    measure,
+  }
+}
 
 interface NewNodes {
   readonly nodes: number

@@ -24,14 +24,14 @@ export const applyRefusal = (progress: StepProgress, now: Survey, since: Instant
   const why = now.refusal === undefined ? null : valueOr(now.refusal, null)
   if (why === null) return progress
 
-  const refusal = `the brokers refuse kdr: ${why}`
+  const waiting = { ...progress, state: 'under-way' as const }
   const operator = findOperator(now)
   if (operator !== null)
-    return { state: 'under-way', detail: `${refusal}; kdr waits until ${operator.name} has created its login` }
+    return { ...waiting, detail: `the brokers refuse kdr until ${operator.name} has created its login: ${why}` }
 
   const timeout = formatDuration(REFUSAL_TIMEOUT_MS)
   if (since === null || now.takenAt - since < REFUSAL_TIMEOUT_MS)
-    return { state: 'under-way', detail: `${refusal}; kdr gives up if that lasts ${timeout}` }
+    return { ...waiting, detail: `the brokers refuse kdr, and it waits at most ${timeout} for that to change: ${why}` }
   const fatalReason = `the brokers have refused kdr for ${timeout}: ${why}`
-  return { state: 'under-way', detail: refusal, fatalReason, repair: adviseOnRefusal() }
+  return { ...waiting, detail: fatalReason, fatalReason, repair: adviseOnRefusal() }
 }

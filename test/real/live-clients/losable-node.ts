@@ -102,6 +102,8 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     java,
     jvmOptions,
     appAddress,
+    /** The path of kdr's configuration, which is JSON. */
+    config,
     kafka: clients.kafka,
     kdr,
     logIn: (username: string) => {

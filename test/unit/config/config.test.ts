@@ -259,6 +259,7 @@ describe('the example', () => {
     expect(Object.keys(settings.clusters?.['prod'] ?? {})).toEqual([
       'platform',
       'kafka',
+      'rebuildLogin',
       'zookeeper',
       'connect',
       'schemaRegistry',

@@ -99,7 +99,8 @@ export const printDoctorReport = (
     !hasBackup && 'kdr found no recent backup',
     findings.some(({ id, result }) => ['loss-deployment', 'deployment-data'].includes(id) && result !== 'PASS') &&
       'its deployment did not pass the check',
-    findings.some(({ id, result }) => id === 'loss-login' && result === 'FAIL') && "an empty cluster would refuse kdr's login",
+    findings.some(({ id, result }) => id === 'loss-login' && result === 'FAIL') &&
+      "an empty cluster would refuse kdr's login",
   ])
   const usable =
     lacks.length === 0

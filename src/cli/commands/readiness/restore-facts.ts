@@ -13,6 +13,8 @@ import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { KafkaReader } from '../../../ports/kafka.ts'
 import { listMeasuredLoads, type RestoreRecord } from '../../../report/restore-records.ts'
 import type { Invocation } from '../../invocation.ts'
+import { openRunHistory } from '../../run/team-history.ts'
+import { findResumableRestore } from '../diagnose/open-run.ts'
 
 /** Throws the errors of the store and the key. */
 export const readRestoreFacts = async (
@@ -55,10 +57,6 @@ export const findOpenRestore = async (
 ): Promise<Pick<ReadinessFacts, 'openRestore'>> => {
   if (findUnfinishedRestore(survey) === null) return {}
 
-  const [{ openRunHistory }, { findResumableRestore }] = await Promise.all([
-    import('../../run/team-history.ts'),
-    import('../diagnose/open-run.ts'),
-  ])
   const summary = findResumableRestore((await openRunHistory(invocation)).store, survey.target)
   return summary === null ? {} : { openRestore: summary.run }
 }

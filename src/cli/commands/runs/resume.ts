@@ -168,7 +168,10 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   const entry = resolveScenario(id)
   // The store may be all that knows the roles of containers that are gone.
   const worldOptions = { ...(store !== undefined && { store }), ...runInvocation.options }
-  const world = await openWorld({ ...runInvocation, options: worldOptions, usesRebuildLogin: entry.rebuilds === true }, 'write')
+  const world = await openWorld(
+    { ...runInvocation, options: worldOptions, usesRebuildLogin: entry.rebuilds === true },
+    'write',
+  )
   const began = past.started === null ? undefined : parseInstant(past.started.at)
   const session = await openScenarioSession(runInvocation, world, entry, { began, store })
   try {

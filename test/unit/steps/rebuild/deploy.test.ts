@@ -1,10 +1,21 @@
 // Building a cluster again: the platform hears which disks are given up, and when every broker is registered.
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { isWriteStep } from '../../../../src/engine/step.ts'
+import { valueOr } from '../../../../src/model/known.ts'
+import type { NodeOperator } from '../../../../src/model/node.ts'
+import type { Survey } from '../../../../src/model/survey.ts'
 import type { DeployRequest } from '../../../../src/ports/platform.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { applyDeployment } from '../../../../src/steps/rebuild/deploy.ts'
-import { asKnown, makeHealthySurvey, withDeadBroker } from '../../../helpers/survey.ts'
+import { applyDeployment, waitForNewBrokers, waitForNewQuorum } from '../../../../src/steps/rebuild/deploy.ts'
+import { seconds } from '../../../../src/units.ts'
+import {
+  asKnown,
+  changeNode,
+  makeHealthySurvey,
+  SURVEY_TIME,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const plan = { source: 'the start scripts', digest: 'a', changes: [] }
 const step = applyDeployment([], { gone: [], goneNodes: ['/data/kafka1'] })
@@ -35,5 +46,46 @@ it('is not done while the platform has something left to do', () => {
   expect(step.done({ ...makeHealthySurvey(), deployment: asKnown(plan) }, plan)).toMatchObject({ state: 'done' })
   expect(step.done({ ...makeHealthySurvey(), deployment: asKnown({ ...plan, changes: [left] }) }, plan)).toMatchObject({
     state: 'not-started',
+  })
+})
+
+describe('new brokers that refuse kdr', () => {
+  const REFUSED = asKnown('kafka-1:9092 refused the login')
+  const surveyAt = (second: number, refusal: NonNullable<Survey['refusal']> = REFUSED): Survey => ({
+    ...makeHealthySurvey(),
+    takenAt: SURVEY_TIME + seconds(second),
+    refusal,
+  })
+
+  describe.each([waitForNewQuorum(), waitForNewBrokers()])('in the step $id', (wait) => {
+    /** The progress after the last of these surveys. */
+    const follow = (...surveys: readonly Survey[]) => {
+      const target = surveys.reduce<unknown>((before, now) => wait.track?.(now, before), { nodes: 6 })
+      return wait.done(surveys.at(-1) as Survey, target)
+    }
+
+    it('are named at once, and end the wait after two minutes', () => {
+      expect(follow(surveyAt(0))).toMatchObject({ detail: expect.stringContaining('refused the login') })
+      expect(follow(surveyAt(0), surveyAt(119)).fatalReason).toBeUndefined()
+      expect(follow(surveyAt(0), surveyAt(60, UNKNOWN_VALUE), surveyAt(120))).toMatchObject({
+        fatalReason: expect.stringContaining('refused kdr for 2 min'),
+        repair: expect.stringContaining('rebuildLogin'),
+      })
+    })
+
+    it('let the step finish once they accept kdr', () => {
+      expect(follow(surveyAt(0), surveyAt(130, asKnown(null))).state).toBe('done')
+    })
+
+    it('do not end the wait while an operator has yet to create the login', () => {
+      const late = surveyAt(600)
+      const name = valueOr(late.members, []).find(({ roles }) => roles.includes('broker'))?.name ?? ''
+      const operated = changeNode(late, name, { operator: { name: 'Strimzi' } as NodeOperator })
+      expect(follow(surveyAt(0), operated).fatalReason).toBeUndefined()
+      expect(follow(surveyAt(0), operated)).toMatchObject({
+        state: 'under-way',
+        detail: expect.stringContaining('until Strimzi has created its login'),
+      })
+    })
   })
 })

@@ -44,7 +44,9 @@ it.each([
   ['--no-groups', 'run r1 did not begin with --no-groups'],
   ['--planned', 'run r1 did not begin with --planned'],
 ])('refuses %s, and names the difference', (flags, message) => {
-  expect(resume(flags, TYPED)).toThrow(expect.objectContaining({ exit: 'usage', message: expect.stringContaining(message) }))
+  expect(resume(flags, TYPED)).toThrow(
+    expect.objectContaining({ exit: 'usage', message: expect.stringContaining(message) }),
+  )
 })
 
 it('compares with the options of a run whose journal has no command', () => {

@@ -1,0 +1,71 @@
+// Whether kdr's login works on an empty cluster, by what the brokers allow it and by the ACLs.
+import { expect, it } from 'vitest'
+import { checkReadiness, summarizeReadiness } from '../../../src/judgement/readiness/readiness.ts'
+import { judgeRebuildLogin, type LoginFacts } from '../../../src/judgement/rebuild-login.ts'
+import { unknownBecause, valueOr } from '../../../src/model/known.ts'
+import { makeReadyFacts } from '../../helpers/readiness.ts'
+import { asKnown, makeHealthySurvey, UNKNOWN_VALUE } from '../../helpers/survey.ts'
+import { parseAcl } from '../../simulated/authorizer.ts'
+
+const EVERYTHING = new Set(
+  'READ WRITE CREATE DELETE ALTER DESCRIBE ALTER_CONFIGS CLUSTER_ACTION IDEMPOTENT_WRITE'.split(' '),
+)
+
+const toAcls = (...texts: readonly string[]) => asKnown(texts.map(parseAcl))
+const allowAll = (principal: string) => toAcls(`ALLOW ${principal} ALL CLUSTER`, `ALLOW ${principal} ALL TOPIC *`)
+
+const SOME_ACLS = {
+  acls: toAcls('ALLOW User:kdr ALTER CLUSTER', 'ALLOW User:* READ TOPIC *'),
+  onCluster: new Set(['ALTER', 'DESCRIBE']),
+  onTopic: new Set(['READ', 'DESCRIBE']),
+}
+
+/** `settings`: those in the files of the brokers; null: kdr cannot read them. */
+const judge = (facts: Partial<LoginFacts>, settings: Readonly<Record<string, string>> | null = null) => {
+  const survey = makeHealthySurvey()
+  const configured = settings === null ? UNKNOWN_VALUE : asKnown(settings)
+  const members = asKnown(valueOr(survey.members, []).map((node) => ({ ...node, configured })))
+  const usual = {
+    principal: 'User:kdr',
+    mechanism: 'plain',
+    acls: toAcls(),
+    onCluster: EVERYTHING,
+    onTopic: EVERYTHING,
+  }
+  return judgeRebuildLogin({ ...usual, ...facts }, { ...survey, members })
+}
+
+it.each([
+  ['no ACL names it', { acls: allowAll('User:app') }, null],
+  ['it may do more than its ACLs allow', { acls: SOME_ACLS.acls }, null],
+  ['no principal has ACLs for all that its certificate may do', { acls: SOME_ACLS.acls, principal: null }, null],
+  ['super.users names it', { acls: allowAll('User:kdr') }, { 'super.users': 'User:admin; User:kdr' }],
+  ['the brokers allow everyone without ACLs', SOME_ACLS, { 'allow.everyone.if.no.acl.found': 'true' }],
+])('trusts a login if %s', (_, facts, settings) => {
+  expect(judge(facts, settings).state).toBe('survives')
+})
+
+it.each([
+  ['it may do only what its ACLs allow', SOME_ACLS, null, 'its ACLs'],
+  ['its certificate may do only what ACLs allow', { ...SOME_ACLS, principal: null }, null, 'its ACLs'],
+  [
+    'it has every ACL, and is no super user',
+    { acls: allowAll('User:kdr') },
+    { 'super.users': 'User:kdr2' },
+    'its ACLs',
+  ],
+  ['it may not read ACLs', { acls: unknownBecause('refused', 'denied', 'test') }, null, 'its ACLs'],
+  ['it is a super user with a SCRAM password', { mechanism: 'scram-sha-512' }, null, 'its SCRAM password'],
+])('warns of a login if %s', (_, facts, settings, lost) => {
+  expect(judge(facts, settings)).toEqual({ state: 'lost', because: expect.stringContaining(lost) })
+})
+
+it('cannot tell for a login with every ACL if the files of the brokers are unreadable', () => {
+  expect(judge({ acls: allowAll('User:kdr') }).state).toBe('unknown')
+})
+
+it('is a finding of the readiness that does not change its outcome', () => {
+  const results = checkReadiness(makeReadyFacts({ rebuildLogin: judge(SOME_ACLS) }), [])
+  expect(results.find(({ id }) => id === 'rebuild-login')).toMatchObject({ result: 'FAIL' })
+  expect(summarizeReadiness(results)).toBe(summarizeReadiness(checkReadiness(makeReadyFacts(), [])))
+})

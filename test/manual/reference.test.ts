@@ -50,7 +50,11 @@ describe('docs/configuration.md', () => {
   )
 
   it.each(listed)('has %s', (key) => {
-    const inCluster = key.replace(/^clusters\.\*\./, '').replaceAll('.*', '')
+    const inCluster = key
+      .replace(/^clusters\.\*\./, '')
+      .replaceAll('.*', '')
+      // The manual says that it has the keys of kafka.
+      .replace(/^rebuildLogin\./, 'kafka.')
     const ofStep = /\bsteps\.\*\.(?:.*\.)?(\w+)$/.exec(key)?.[1]
     if (ofStep !== undefined) expect(readSection('docs/own-steps.md', 'Keys')).toMatch(new RegExp(`[\`.]${ofStep}\``))
     else if (key.startsWith('backup.')) expect(isIn(SECTIONS.backup, key.slice('backup.'.length))).toBe(true)

@@ -17,7 +17,15 @@ export interface DiskListing {
   readonly replicas: ReadonlyMap<string, ReplicaOnDisk>
   /** Time of the latest record in any partition; null: no record has a time. */
   readonly lastWriteAt: Instant | null
+  /**
+   * A log ends before its own high watermark, so this disk has lost writes. Its other logs may have lost their last
+   * records too, without such a sign: Kafka writes the checkpoint only every 5 s.
+   */
+  readonly hasLostWrites: boolean
 }
+
+const isShortened = ({ missing, highWatermark, end }: ReplicaOnDisk): boolean =>
+  missing !== true && (highWatermark ?? 0) > end
 
 /**
  * When the last record reached the disk. Without the time of the file, that of the record has to do: a producer may
@@ -36,7 +44,7 @@ export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing =
     const at = getAppendTime(replica)
     if (at !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, at)
   }
-  return { replicas, lastWriteAt }
+  return { replicas, lastWriteAt, hasLostWrites: found.some(isShortened) }
 }
 
 /**
@@ -45,7 +53,7 @@ export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing =
 type ReplicaDamage = 'missing' | 'foreign' | 'shortened'
 
 /** The log that a broker has once it is started. That of a `foreign` folder is empty. */
-export interface ReplicaCopy extends ReplicaOnDisk, Pick<DiskListing, 'lastWriteAt'> {
+export interface ReplicaCopy extends ReplicaOnDisk, Omit<DiskListing, 'replicas'> {
   readonly broker: number
   readonly damage: ReplicaDamage | null
   /** Records in a `foreign` folder. */
@@ -69,12 +77,12 @@ const isForeignFolder = ({ topicId, end }: ReplicaOnDisk, expectedId: string | n
 
 export const getReplicaCopy = (
   broker: number,
-  { replicas, lastWriteAt }: DiskListing,
+  { replicas, ...disk }: DiskListing,
   of: PartitionIdentity,
   kraft: boolean,
 ): ReplicaCopy => {
   const found = replicas.get(formatPartition(of)) ?? buildMissingReplica(of.topic, of.partition, null)
-  const about = { broker, lastWriteAt, foreignRecords: 0 }
+  const about = { ...disk, broker, foreignRecords: 0 }
   if (found.missing === true) return { ...found, ...about, damage: 'missing' }
   if (isForeignFolder(found, of.topicId, kraft))
     return {
@@ -83,7 +91,7 @@ export const getReplicaCopy = (
       damage: 'foreign',
       foreignRecords: found.end,
     }
-  return { ...found, ...about, damage: (found.highWatermark ?? 0) > found.end ? 'shortened' : null }
+  return { ...found, ...about, damage: isShortened(found) ? 'shortened' : null }
 }
 
 /** The leader epoch of the last record. If the last segment is empty, the checkpoint of epochs may tell. */
@@ -166,6 +174,15 @@ const wasKilledWithPowerOn = (copy: ReplicaCopy, { machineSince, lastWriteAt }: 
 }
 
 /**
+ * There is a sign that `last` once had the extra records of `copy`: its segment was cut, its disk has lost other writes,
+ * or its machine has started again since.
+ */
+const mayHaveLostRecords = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
+  wasTruncatedExternally(copy, last) ||
+  last.hasLostWrites ||
+  (last.machineSince !== null && last.machineSince > (getAppendTime(copy) ?? Number.POSITIVE_INFINITY))
+
+/**
  * Whether the extra records of `copy` were never acknowledged by all replicas in sync. Valid only if `last` was in
  * sync, and no stale replica can have been elected: with unclean election on, one may have taken over in the same way
  * (PartitionChangeBuilder.electAnyLeader).
@@ -173,15 +190,7 @@ const wasKilledWithPowerOn = (copy: ReplicaCopy, { machineSince, lastWriteAt }: 
 const wasNeverCommitted = (copy: ReplicaCopy, last: ReplicaCopy, kraft: boolean): boolean =>
   last.damage === null &&
   (isDirectSuccessor(copy, last, kraft) ||
-    (wasKilledWithPowerOn(copy, last) && !wasTruncatedExternally(copy, last) && copy.highWatermark !== null))
-
-/**
- * There is a sign that `last` once had the extra records of `copy`: its segment was cut, or its machine has started
- * again since.
- */
-const mayHaveLostRecords = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
-  wasTruncatedExternally(copy, last) ||
-  (last.machineSince !== null && last.machineSince > (getAppendTime(copy) ?? Number.POSITIVE_INFINITY))
+    (wasKilledWithPowerOn(copy, last) && !mayHaveLostRecords(copy, last) && copy.highWatermark !== null))
 
 // Judges a partition that has no running replica in sync, by the disks of all its replicas. Kafka elects by the last
 // known ISR, not by the disk, and the followers then delete what the leader lacks. So kdr finds out first which brokers
@@ -224,7 +233,7 @@ export interface IncompleteReplica {
   readonly lost: boolean
   /** False: the records may have been in transit when the brokers died, and nothing speaks against that. */
   readonly harmful: boolean
-  /** Its segment was cut, or its machine has started again since the records were written. */
+  /** Its segment or another one on its disk was cut, or its machine has started again since the records were written. */
   readonly mayBeCut: boolean
   /** False: it leaves the ELR when it starts. */
   readonly mayLead: boolean

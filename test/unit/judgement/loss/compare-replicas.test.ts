@@ -222,6 +222,19 @@ describe('the last leader of a partition whose replicas all crashed', () => {
       expect(lacks(of({ end: 12, ...other }), of({}), of(last)), why).toBe(true)
   })
 
+  it('may lack acknowledged records if another log on its disk ends before its checkpoint', () => {
+    const at = hours(2)
+    const of = (change: Partial<ReplicaOnDisk>) =>
+      makeReplicaLog(9, { highWatermark: 9, writtenAt: at, modifiedAt: at, machineSince: 0, ...change })
+    const lacksBeside = (other: Partial<ReplicaOnDisk>) =>
+      lacks(of({ end: 12 }), of({}), [...of({}), ...of({ partition: 1, ...other })])
+
+    expect(lacksBeside({ end: 7 })).toBe(true)
+    expect(lacksBeside({ end: 9 })).toBe(false)
+    // The checkpoint may still name a partition that was deleted.
+    expect(lacksBeside({ end: 0, missing: true })).toBe(false)
+  })
+
   it('starts after the broker that has more', () => {
     expect(orderOf(CRASHED, [makeReplicaLog(9), makeReplicaLog(12), makeReplicaLog(10)]).slice(0, 2)).toEqual([2, 3])
   })

@@ -9,6 +9,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { hours, seconds } from '../../src/units.ts'
 import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
+import { getDisasters } from './disasters.ts'
 import { runCommand } from './follow-next.ts'
 import { composeRealRun, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
@@ -118,6 +119,24 @@ it('says why a run has failed, and does not advise the same failure again', asyn
   const view = await readDiagnosisView(simulation)
   expect(view.run).toContain(why)
   expect(await readText(view)).not.toContain('runs resume')
+})
+
+it('resumes a failed recovery once the cluster is healthy, so that its loss is counted', async () => {
+  const simulation = await openBroken()
+  const { state } = simulation
+  state.hooks.exitAfter = () => 100
+  const { run } = await executeRun(composeRealRun(simulation.beside()))
+
+  state.hooks.exitAfter = () => null
+  for (const { name } of state.brokers) getDisasters(simulation).revive(name)
+  await simulation.clock.sleep(seconds(60))
+  expect(await readDiagnosisView(simulation)).toMatchObject({
+    diagnosis: { verdict: 'healthy' },
+    next: ['runs', 'resume', run],
+  })
+
+  expect(await executeRun(composeRealRun(simulation.beside()), run)).toMatchObject({ exit: 'ok', rpoRecords: 0 })
+  expect(await readDiagnosisView(simulation)).toMatchObject({ run: null, next: [] })
 })
 
 it('leaves it to the operator whether a run on another host has ended', async () => {

@@ -133,6 +133,19 @@ const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean =>
   return SCENARIOS.indexOf(advised) >= SCENARIOS.indexOf(scenario)
 }
 
+/**
+ * Whether a recovery has failed after its incident changed the cluster, and before it counted the loss. Once the cluster
+ * is healthy, a resume verifies it and counts. A step that has failed twice is not tried a third time.
+ */
+const awaitsVerification = (summary: RunSummary): boolean => {
+  const { lines, replayed, started } = summary
+  const failures = lines.filter(isLineType('step.failed')).map(({ key }) => key)
+  const hasChanged = replayed?.changed === true || (started?.earlierRuns ?? []).length > 0
+  const isVerified = lines.filter(isLineType('step.settled')).some(({ proves }) => proves === 'recovery')
+  const hasFailedTwice = failures.filter((key) => key === failures.at(-1)).length > 1
+  return !isRestoring(summary) && hasChanged && !isVerified && !hasFailedTwice
+}
+
 /** A diagnosis with the run in it. */
 export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'> {
   readonly run: OpenRun
@@ -173,7 +186,8 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   const open = summary !== null && isStillOpen(summary, now, diagnosis.unfinishedRestore !== undefined) ? summary : null
   const resume = ['runs', 'resume', id]
   const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis)
-  const shouldResume = isOnTrack && canEndDifferently(open)
+  const shouldResume =
+    isOnTrack && (canEndDifferently(open) || (diagnosis.verdict === 'healthy' && awaitsVerification(open)))
   if (state === 'unknown') {
     const command = shouldResume ? resume : next
     const then = command.length === 0 ? '' : `. If it does not: ${formatKdrCommand([...command, ...takeOver])}`

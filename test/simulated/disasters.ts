@@ -89,6 +89,8 @@ export interface Disasters {
   revive(node: string): void
   /** The node runs on, but does not reach the others of its quorum. */
   cutOff(node: string, apart: boolean): void
+  /** A network partition separates this broker from the other brokers. Clients and the quorum still reach it. */
+  isolate(node: string, apart: boolean): void
   /**
    * Breaks the second of two log directories: the broker runs on with the first. After a repair, its next start uses it
    * again.
@@ -169,6 +171,12 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   cutOff: (name, apart) => {
     getSimNode(cluster, name).cutOff = apart
     cluster.ensemble.reconcile()
+  },
+  isolate: (name, apart) => {
+    const { id } = getSimNode(cluster, name)
+    if (apart) cluster.isolated.add(id)
+    else cluster.isolated.delete(id)
+    reconcileCluster(cluster)
   },
   failDirectory: (name, broken) => {
     const { secondLogDir } = getSimNode(cluster, name)

@@ -169,6 +169,10 @@ export class SimCluster {
   readonly leaving = new Set<number>()
   /** Replicas that are catching up, by `broker/topic id/partition`. */
   readonly catchingUp = new Set<string>()
+  /** Brokers that a network partition separates from all other brokers. Clients and the quorum still reach them. */
+  readonly isolated = new Set<number>()
+  /** Replicas in the ISR that cannot fetch what they lack, by `broker/topic id/partition`. */
+  readonly lagging = new Set<string>()
   /** Transactions that no coordinator knows, as after a lost marker (KAFKA-20716). */
   readonly hanging = new Map<SimPartition, ProducerState>()
   /** The mounted disks, by broker. */
@@ -227,6 +231,11 @@ export class SimCluster {
   isUp(id: number): boolean {
     const node = this.broker(id)
     return node !== undefined && isNodeUp(node)
+  }
+
+  /** Whether the network lets one of two brokers fetch from the other. */
+  areConnected(follower: number, leader: number): boolean {
+    return !this.isolated.has(follower) && !this.isolated.has(leader)
   }
 
   /** Whether the controller counts the broker as registered: a broker that died a moment ago still is. */

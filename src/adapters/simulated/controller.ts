@@ -4,7 +4,7 @@ import { KdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { SimCluster } from './cluster.ts'
 import { formatInvalidFetchLog, formatReplicaRemovedLog } from './log-lines.ts'
-import type { SimPartition, SimRecord, SimTopic } from './state.ts'
+import type { SimPartition, SimRecord, SimRecordInput, SimTopic } from './state.ts'
 
 /**
  * Kafka's default for `min.insync.replicas`; with ELR, 4.x uses it as the cluster's default, whatever the broker's file
@@ -60,12 +60,43 @@ const updateElr = (partition: SimPartition, change: LeaderChange): void => {
   partition.elr = before.filter((id) => !change.isr.includes(id))
 }
 
-/** Running followers in the ISR have exactly the leader's records. */
+/** replica.lag.time.max.ms */
+const MAX_REPLICA_LAG_MS = 30_000
+
+const toReplicaKey = ({ topic, index }: SimPartition, id: number): string => `${id}/${topic.id}/${index}`
+
+/**
+ * Removes a follower from the ISR that has been cut off and behind for too long. The follower of an idle partition
+ * stays, although it fetches nothing (Replica.isCaughtUp).
+ */
+const scheduleIsrShrink = (cluster: SimCluster, partition: SimPartition, id: number): void => {
+  const { leader, topic, index } = partition
+  const key = toReplicaKey(partition, id)
+  const isBehind = () => cluster.getLog(id, partition).end !== cluster.getLog(leader, partition).end
+  if (cluster.lagging.has(key) || !isBehind()) return
+
+  cluster.lagging.add(key)
+  cluster.time.after(MAX_REPLICA_LAG_MS, () => {
+    cluster.lagging.delete(key)
+    if (cluster.partition(topic.name, index) !== partition) return
+
+    const canShrink = partition.leader === leader && cluster.isUp(leader) && cluster.hasActiveController
+    if (canShrink && !cluster.areConnected(id, leader) && isBehind())
+      applyLeaderChange(cluster, partition, { leader, isr: excludeIds(partition.isr, [id]) })
+    replicateToIsr(cluster, partition)
+    cluster.notifyWatchers()
+  })
+}
+
+/** Running followers in the ISR have exactly the leader's records, unless the network separates them. */
 export const replicateToIsr = (cluster: SimCluster, partition: SimPartition): void => {
   if (partition.leader < 0 || !cluster.isUp(partition.leader)) return
   const leader = cluster.getLog(partition.leader, partition)
-  for (const id of partition.isr)
-    if (id !== partition.leader && cluster.isUp(id)) cluster.getLog(id, partition).follow(leader, cluster.now)
+  for (const id of partition.isr) {
+    if (id === partition.leader || !cluster.isUp(id)) continue
+    if (cluster.areConnected(id, partition.leader)) cluster.getLog(id, partition).follow(leader, cluster.now)
+    else scheduleIsrShrink(cluster, partition, id)
+  }
 }
 
 /** Updates every partition to the registered brokers, if the cluster has a quorum; then wakes all waiting calls. */
@@ -123,7 +154,7 @@ const chooseFromElr = (cluster: SimCluster, partition: SimPartition): number | u
 const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => {
   if (partition.leader < 0) return
   for (const id of partition.replicas) {
-    const key = `${id}/${partition.topic.id}/${partition.index}`
+    const key = toReplicaKey(partition, id)
     const canFetch = cluster.isUp(id) && cluster.hosts(id, partition) && !cluster.hooks.hasFailedDir(id)
     if (!canFetch || partition.isr.includes(id) || cluster.catchingUp.has(key)) continue
     cluster.catchingUp.add(key)
@@ -145,6 +176,7 @@ const isThrottled = (cluster: SimCluster, { topic, index }: SimPartition, id: nu
 
 /** Whether the follower cannot fetch what it lacks. It logs damage as Kafka does. */
 const isFetchBlocked = (cluster: SimCluster, partition: SimPartition, id: number): boolean => {
+  if (!cluster.areConnected(id, partition.leader)) return true
   const { end, failedIn } = cluster.getLog(id, partition)
   const node = cluster.broker(id)
   if (failedIn?.epoch === partition.epoch && failedIn.boot === node?.boot) return true
@@ -377,17 +409,19 @@ export interface PendingAppend {
 export const appendToLeader = (
   cluster: SimCluster,
   partition: SimPartition,
-  inputs: readonly Pick<SimRecord, 'key' | 'value'>[],
+  inputs: readonly SimRecordInput[],
 ): PendingAppend => {
   if (partition.isr.length < getSimMinIsr(partition))
     throw simKafkaError('NOT_ENOUGH_REPLICAS', `cannot produce to ${partition.topic.name}-${partition.index}`)
   const log = cluster.getLog(partition.leader, partition)
-  const records = inputs.map((input, at) => ({
+  const records = inputs.map(({ key, value, transaction, state }, at) => ({
     offset: log.end + at,
     epoch: partition.epoch,
     timestamp: cluster.now,
-    key: input.key,
-    value: input.value,
+    key,
+    value,
+    ...(transaction && { transaction }),
+    ...(state && { state }),
   }))
   log.records.push(...records)
   replicateToIsr(cluster, partition)

@@ -17,6 +17,7 @@ import { sleepVirtual } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
 import { getAppendStatus, getSimHighWatermark, type PendingAppend, simKafkaError } from './controller.ts'
 import { isNodeUp, type SimNode, type SimPartition, type SimRecord } from './state.ts'
+import { classifyTransactions, listOpenProducers } from './transactions.ts'
 
 /** How long a client waits for a silent broker before it uses the others' answers. */
 export const SIM_CLIENT_TIMEOUT_MS: Millis = 2000
@@ -111,10 +112,11 @@ const readLocalEpoch = async (
 }
 
 /** The last stable offset: before the first record of an open transaction. */
-export const getSimLastStable = (cluster: SimCluster, partition: SimPartition): number => {
-  const open = cluster.hanging.get(partition)?.openSince ?? null
-  return Math.min(getSimHighWatermark(cluster, partition), open === null ? Number.POSITIVE_INFINITY : Number(open))
-}
+export const getSimLastStable = (cluster: SimCluster, partition: SimPartition): number =>
+  Math.min(
+    getSimHighWatermark(cluster, partition),
+    ...listOpenProducers(cluster, partition).flatMap(({ openSince }) => (openSince === null ? [] : Number(openSince))),
+  )
 
 type SimOffsetKind = 'high-watermark' | 'last-stable' | 'log-start'
 
@@ -192,22 +194,23 @@ export const handleOffsetForEpoch = async (
   }
 }
 
-const readCommittedRecords = (
-  cluster: SimCluster,
-  partition: SimPartition,
-  from: number,
-  maxBytes: number,
-): readonly KafkaRecord[] => {
-  const records: KafkaRecord[] = []
-  let bytes = 0
-  for (const record of cluster
+/** The records that a read_committed consumer gets, and the offset of its next fetch. */
+const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from: number, maxBytes: number) => {
+  const replicated = cluster
     .getLog(partition.leader, partition)
-    .records.slice(from, getSimHighWatermark(cluster, partition))) {
+    .records.slice(from, getSimHighWatermark(cluster, partition))
+  const { aborted, open } = classifyTransactions(replicated)
+  const records: KafkaRecord[] = []
+  let [bytes, next] = [0, from]
+  for (const record of replicated) {
     bytes += 70 + (record.key?.length ?? 0) + (record.value?.length ?? 0)
-    if (bytes > maxBytes && records.length > 0) break
+    if (record === open[0] || (bytes > maxBytes && records.length > 0)) break
+
+    next = record.offset + 1
+    if (record.transaction?.marker !== undefined || aborted.has(record)) continue
     records.push({ offset: BigInt(record.offset), timestamp: record.timestamp, key: record.key, value: record.value })
   }
-  return records
+  return { records, next: BigInt(next) }
 }
 
 /** Waits until `ready` is true, which it checks after every change; false after `length`. */
@@ -257,8 +260,7 @@ export const handleFetch = async (
     () => isLeaderGone() || getSimHighWatermark(cluster, partition) > from,
   )
   if (isLeaderGone()) throw simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
-  const records = readCommittedRecords(cluster, partition, from, options.maxBytes)
-  return { records, next: (records.at(-1)?.offset ?? offset - 1n) + 1n }
+  return readCommittedRecords(cluster, partition, from, options.maxBytes)
 }
 
 /** How long a request may wait: for the controller, or until the ISR has the records. */

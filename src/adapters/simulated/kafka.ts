@@ -27,7 +27,6 @@ import type {
   PartialMetadata,
   ProducersResult,
   QuorumState,
-  RecordInput,
   TopicPartition,
 } from '../../ports/kafka.ts'
 import type { SimCluster } from './cluster.ts'
@@ -62,7 +61,15 @@ import { CLEANER_STARTED_LOG, OPEN_FILES_LOG } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { FIRST_FETCH_DELAY_MS } from './quorum.ts'
 import { describeSimGroup } from './registry.ts'
-import { getAdvertisedAddress, isActiveInQuorum, type SimNode, type SimPartition, type SimTopic } from './state.ts'
+import {
+  getAdvertisedAddress,
+  isActiveInQuorum,
+  type SimNode,
+  type SimPartition,
+  type SimRecordInput,
+  type SimTopic,
+} from './state.ts'
+import { listOpenProducers, listSimTransactions } from './transactions.ts'
 
 const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInfo => ({
   name: topic.name,
@@ -273,7 +280,7 @@ const describeProducers = async (
   signal: AbortSignal,
 ): Promise<ProducersResult> => {
   const read = (partition: SimPartition) =>
-    known(compact([cluster.hanging.get(partition)]), `DescribeProducers from broker ${partition.leader}`)
+    known(listOpenProducers(cluster, partition), `DescribeProducers from broker ${partition.leader}`)
   return { topic: at.topic, partition: at.partition, producers: await readFromSimLeader(cluster, at, signal, read) }
 }
 
@@ -339,7 +346,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
         'transactions-incomplete',
         signal,
       )
-      return []
+      return listSimTransactions(cluster)
     }),
   fenceMarkers: (signal) =>
     callBroker('kafka.fenceMarkers', signal, ({ address }) =>
@@ -360,10 +367,11 @@ const assertProbeTopic = (topic: string): void => {
   if (!isProbeTopic(topic)) throw new KdrError(`${topic} is not a topic of kdr`, { code: 'not-a-canary' })
 }
 
-const produce = async (
+/** Appends with acks=all, and returns the base offset. Throws like a producer that does not retry. */
+export const produceSimRecords = async (
   cluster: SimCluster,
   at: TopicPartition,
-  inputs: readonly RecordInput[],
+  inputs: readonly SimRecordInput[],
   signal: AbortSignal,
 ): Promise<bigint> => {
   const what = `cannot produce to ${at.topic}-${at.partition}`
@@ -415,14 +423,14 @@ export const createSimKafkaProbe = ({ cluster, call, callController, record }: S
   },
   produce: async (at, records, signal) => {
     assertProbeTopic(at.topic)
-    return call('probe.produce', signal, () => produce(cluster, at, records, signal))
+    return call('probe.produce', signal, () => produceSimRecords(cluster, at, records, signal))
   },
 })
 
 export const createSimKafkaWriter = ({ cluster, call, callController, record }: SimPortContext): KafkaWriter => ({
   append: (at, records, signal) =>
     call('kafka.append', signal, async () => {
-      const base = await produce(cluster, at, records, signal)
+      const base = await produceSimRecords(cluster, at, records, signal)
       record('append', `${at.topic}-${at.partition}`)
       return base
     }),

@@ -3,6 +3,7 @@
 import { type NodeExitStatus, parsePodOrdinal } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { SchemasTopicState } from '../../model/schemas/records.ts'
+import type { TransactionState } from '../../ports/kafka.ts'
 import type { Instant, Millis } from '../../units.ts'
 
 export interface SimTopicOptions {
@@ -64,7 +65,13 @@ export interface SimRecord {
   readonly value: Buffer | null
   /** Missing for plain records that kdr or a workload appended. */
   readonly batch?: SimBatch
+  /** Set for the records of a transaction, and for the marker that ends it. */
+  readonly transaction?: { readonly producerId: bigint; readonly marker?: 'commit' | 'abort' }
+  /** What a record of the transaction coordinator says. */
+  readonly state?: TransactionState
 }
+
+export type SimRecordInput = Pick<SimRecord, 'key' | 'value' | 'transaction' | 'state'>
 
 export interface SimPartition {
   readonly topic: SimTopic

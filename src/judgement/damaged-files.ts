@@ -101,9 +101,11 @@ export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders
       const names = [...all].filter((name) => !name.includes('/') || !all.has(name.slice(0, name.indexOf('/'))))
       // A broker that lacks a replica must not count as shut down cleanly: Kafka could elect it (KIP-966).
       const losesReplica = own.some((finding) => getDamage(finding).condition === 'other-replica')
+      // Kafka would take the replica that it fetches again for compacted up to the old offset, and revive deleted keys.
+      const outdated = losesReplica ? ['.kafka_cleanshutdown', 'cleaner-offset-checkpoint'] : []
       return {
         dir,
-        names: compact([losesReplica && '.kafka_cleanshutdown', ...names]),
+        names: unique([...outdated, ...names]),
         keptIn: ownFolders ? buildOwnKeptDir(dir) : KEPT_FILES_DIR,
       }
     },

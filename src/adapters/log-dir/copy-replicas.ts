@@ -1,17 +1,27 @@
 // Copies the folders of partitions from one stopped broker to another, by two shells that reach their disks. The bytes
 // pass through kdr, which checks every batch. A folder gets its name only when it is whole, and the old one is kept.
+// `copied-state.ts` says which files are copied, and what else changes in the log directory.
 import { randomUUID } from 'node:crypto'
 import { posix } from 'node:path'
 import { promisify } from 'node:util'
 import { gzip } from 'node:zlib'
 import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { buildOwnKeptDir, KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
+import { buildOwnKeptDir, KEPT_FILES_DIR, type LogDirEntries } from '../../model/damaged-files/formats.ts'
 import { isDiskFull, type ReplicaCopyFailure, type ReplicaFolder } from '../../model/disks.ts'
 import type { ReplicaCopyRequest, ReplicaCopyResult } from '../../ports/platform.ts'
-import { formatBytes, GIB, hours, MIB } from '../../units.ts'
-import { CREATE_KEPT_DIR_SCRIPT } from './data-files.ts'
-import { HIGH_WATERMARK_FILE } from './replicas.ts'
+import { formatBytes, GIB, hours, MIB, seconds } from '../../units.ts'
+import {
+  type Checkpoints,
+  CLEANER_OFFSET_FILE,
+  isCopiedFile,
+  parseFutureFolder,
+  planCheckpoints,
+  SOURCE_CHECKPOINTS,
+  TARGET_CHECKPOINTS,
+} from './copied-state.ts'
+import { CREATE_KEPT_DIR_SCRIPT, moveAsideByShell } from './data-files.ts'
+import { HIGH_WATERMARK_FILE, parseOffsetCheckpoint } from './replicas.ts'
 import { type FileByteRange, readRangeBatch } from './replicas-by-shell.ts'
 import { SEGMENT_FILE_PATTERN, type SegmentBatch, SegmentScanner } from './segments.ts'
 import { type DiskShell, parseDfLine } from './shell.ts'
@@ -37,9 +47,6 @@ export const REPLICA_COPY_LIFETIME_MS = hours(12)
 const EXEC_LIMITS = { bytes: 8 * MIB, files: 100 }
 /** Folders that are swapped together. After a kill, kdr copies only the last group again. */
 const GROUP_LIMITS = { bytes: GIB, folders: 100 }
-const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
-/** Without its indexes Kafka recovers a segment, even after a clean shutdown. Those of an open one have 20 MiB. */
-const SKIPPED_FILE_PATTERN = /\.(?:index|timeindex|deleted)$/
 
 const copyFailedError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
 
@@ -113,7 +120,7 @@ const listFolderFiles = async (run: DiskShell, dir: string, folders: readonly Re
     for (const [folder = '', ...lines] of text.split(/^@/m).map((listing) => listing.split('\n')))
       for (const line of lines) {
         const [, bytes, name] = /^-(?:\S+\s+){4}(\d+)\s+(?:\S+\s+){3}([\w.-]+)$/.exec(line) ?? []
-        if (name !== undefined && !SKIPPED_FILE_PATTERN.test(name)) files.push({ folder, name, bytes: Number(bytes) })
+        if (name !== undefined && isCopiedFile(name)) files.push({ folder, name, bytes: Number(bytes) })
       }
   }
   return groupBy(files, ({ folder }) => folder)
@@ -145,8 +152,21 @@ const createLogCheck = ({ name, end, replaces }: ReplicaFolder, files: readonly 
   return { add: (file: FolderFile, content: Buffer) => scanners.get(file)?.add(content), lastSegment, findFailure }
 }
 
+/** A file that is missing has no offsets. One that cannot be read is an error. */
+const readCheckpoints = async (run: DiskShell, dir: string, files: readonly string[]): Promise<Checkpoints> => {
+  const text = await runIn(
+    run,
+    dir,
+    'for f in "$@"; do printf "\\n/"; [ ! -e "$f" ] || cat "$f" || exit 1; done',
+    files,
+  )
+  const contents = text.split('\n/').slice(1)
+  return new Map(files.map((file, at) => [file, parseOffsetCheckpoint(contents[at] ?? null)]))
+}
+
 interface SourceFolder extends ReplicaFolder {
   readonly dir: string
+  readonly checkpoints: Checkpoints
   readonly files: readonly FolderFile[]
   readonly bytes: number
   readonly check: ReturnType<typeof createLogCheck>
@@ -157,11 +177,13 @@ const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaF
   const found: SourceFolder[] = []
   for (const [dir, own] of groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
     const byFolder = await listFolderFiles(source.run, dir, own)
+    const checkpoints = await readCheckpoints(source.run, dir, SOURCE_CHECKPOINTS)
     for (const folder of own) {
       const files = byFolder.get(folder.name) ?? []
       found.push({
         ...folder,
         dir,
+        checkpoints,
         files,
         bytes: sumBy(files, ({ bytes }) => bytes),
         check: createLogCheck(folder, files),
@@ -175,6 +197,8 @@ const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaF
 interface CopyDestination extends ListedLogDir, TargetDisks {
   readonly staging: string
   readonly kept: string
+  /** All log directories of the broker, with this one. */
+  readonly dirs: readonly ListedLogDir[]
 }
 
 /** The shell of a killed kdr may still swap folders. The rename keeps it from taking one that is half deleted. */
@@ -238,20 +262,70 @@ const stageFolders = async (
     throw copyFailedError(`the copy of ${short.name} in ${to.path} has another size than its source`)
 }
 
-/** Kafka then checks every segment of these partitions (LogLoader.recoverLog). An empty file means that for all. */
-const stageRecoveryPoints = async (to: CopyDestination, names: readonly string[]): Promise<void> => {
-  const old = await runIn(to.run, to.path, '[ ! -f "$1" ] || cat "$1"', [RECOVERY_POINT_FILE])
-  const reset = old.replace(/^(\S+) (\d+) \d+/gm, (line, topic: string, partition: string) =>
-    names.includes(`${topic}-${partition}`) ? `${topic} ${partition} 0` : line,
-  )
-  await appendToStaged(to, [[RECOVERY_POINT_FILE, Buffer.from(reset)]])
+/** Prints the folders whose staged copy has another topic id. */
+const OTHER_TOPICS_SCRIPT = `
+new=$1; shift
+for p in "$@"; do
+  f=$p/partition.metadata
+  [ ! -s "./$f" ] || [ ! -s "$new/$f" ] || [ "$(cat "./$f")" = "$(cat "$new/$f")" ] || echo "$p"
+done
+`
+
+/** Stages the checkpoint files that change. Returns pairs of a staged file and the path that it will get. */
+const stageCheckpoints = async (to: CopyDestination, folders: readonly SourceFolder[]): Promise<readonly string[]> => {
+  const names = folders.map(({ name }) => name)
+  const otherTopics = (await runIn(to.run, to.path, OTHER_TOPICS_SCRIPT, [to.staging, ...names])).split('\n')
+  const copied = folders.map(({ name, end, checkpoints: source }) => ({
+    name,
+    end,
+    source,
+    replacesOtherTopic: otherTopics.includes(name),
+  }))
+
+  const pairs: string[] = []
+  for (const [at, { path }] of to.dirs.entries()) {
+    const before = await readCheckpoints(to.run, path, path === to.path ? TARGET_CHECKPOINTS : [CLEANER_OFFSET_FILE])
+    for (const { file, text } of planCheckpoints(before, copied)) {
+      const staged = path === to.path ? file : `${file}.${at}`
+      await appendToStaged(to, [[staged, Buffer.from(text)]])
+      pairs.push(staged, `${path}/${file}`)
+    }
+  }
+  return pairs
 }
 
-/** Keeps the time of each last segment, by which kdr judges a disk. Small images lack `sync`. */
+/** An image without `stat` prints nothing, and the older segments then keep the time of the copy. */
+const LIST_TIMES_SCRIPT = `stat -Lc '%Y %n' -- "$@" 2> /dev/null || true`
+const TOUCH_SCRIPT = 'while [ "$#" -gt 1 ]; do TZ=UTC0 touch -c -t "$2" "./$1"; shift 2; done'
+
+/** Gives the staged segments the times of their sources. kdr judges a disk by the time of each last segment. */
+const keepSegmentTimes = async (source: DiskShell, to: CopyDestination, folders: readonly SourceFolder[]) => {
+  const times = new Map<string, number>()
+  for (const [dir, own] of groupBy(folders, (folder) => folder.dir)) {
+    const segments = own.flatMap(({ files }) => files).filter(({ name }) => SEGMENT_FILE_PATTERN.test(name))
+    for (const some of inChunks(segments, EXEC_LIMITS.files)) {
+      const text = await runIn(
+        source,
+        dir,
+        LIST_TIMES_SCRIPT,
+        some.map(({ folder, name }) => `${folder}/${name}`),
+      )
+      for (const [, at, path = ''] of text.matchAll(/^(\d+) (\S+)$/gm)) times.set(path, seconds(Number(at)))
+    }
+  }
+  for (const { name, modifiedAt, check } of folders)
+    if (modifiedAt !== null && check.lastSegment !== undefined)
+      times.set(`${name}/${check.lastSegment.name}`, modifiedAt)
+
+  for (const some of inChunks([...times], EXEC_LIMITS.files)) {
+    const args = some.flatMap(([path, at]) => [path, formatTouchTime(at)])
+    await runIn(to.run, `${to.path}/${to.staging}`, TOUCH_SCRIPT, args)
+  }
+}
+
+/** Small images lack `sync`. */
 const FINISH_SCRIPT = `
 chown -R "$1" . || [ "$2" = true ] || [ "$(id -u)" = "\${1%:*}" ] || exit 1
-shift 2
-while [ "$#" -gt 1 ]; do TZ=UTC0 touch -c -t "$2" "./$1"; shift 2; done
 ! command -v sync > /dev/null || sync ./* ./*/* 2> /dev/null || sync
 `
 
@@ -261,12 +335,22 @@ const formatTouchTime = (at: number): string =>
 
 /**
  * POSIX cannot exchange two folders, so this takes two renames, and goes on if kdr is killed. If the machine dies
- * between them, the folder is missing, and the next run copies it again.
+ * between them, the folder is missing, and the next run copies it again. The checkpoints go first, because no later run
+ * would correct them for a folder that is complete. One of them may be on another disk, where only the second `mv` is
+ * atomic.
  */
 const SWAP_SCRIPT = `
 trap '' HUP INT TERM PIPE
 new=$1; kept=$2; shift 2
-mv -f "$new/${RECOVERY_POINT_FILE}" . || exit 1
+while [ "$1" != / ]; do
+  [ ! -f "$2" ] || [ -e "$kept/$1" ] || cat "$2" > "$kept/$1" || exit 1
+  mv -f "$new/$1" "$2.kdr" || exit 1
+  sync "$2.kdr" 2> /dev/null
+  mv -f "$2.kdr" "$2" || exit 1
+  sync "\${2%/*}" 2> /dev/null
+  shift 2
+done
+shift
 for p in "$@"; do
   [ ! -e "./$p" ] || mv "./$p" "$kept/" || exit 1
   mv "$new/$p" . || { mv "$kept/$p" .; exit 1; }
@@ -274,17 +358,26 @@ done
 sync . "$kept" 2> /dev/null || true
 `
 
-const swapFolders = async (to: CopyDestination, folders: readonly SourceFolder[]): Promise<void> => {
+const chooseKeptDir = (dirs: readonly ListedLogDir[], { path }: ListedLogDir): string =>
+  dirs.length > 1 ? buildOwnKeptDir(path) : KEPT_FILES_DIR
+
+const listFutureFolders = ({ dirs }: CopyDestination, partitions: readonly string[]): readonly LogDirEntries[] =>
+  dirs.flatMap((dir) => {
+    const folders = [...dir.lines].flatMap((line) => (line.startsWith('/') ? [line.slice(1)] : []))
+    const names = folders.filter((name) => partitions.includes(parseFutureFolder(name) ?? ''))
+    return names.length === 0 ? [] : [{ dir: dir.path, names, keptIn: chooseKeptDir(dirs, dir) }]
+  })
+
+/** Returns the further folders in which it has kept something. */
+const swapFolders = async (to: CopyDestination, folders: readonly SourceFolder[]): Promise<readonly string[]> => {
   const names = folders.map(({ name }) => name)
-  await stageRecoveryPoints(to, names)
-  const times = folders.flatMap(({ name, modifiedAt, check: { lastSegment } }) =>
-    modifiedAt === null || lastSegment === undefined
-      ? []
-      : [`${name}/${lastSegment.name}`, formatTouchTime(modifiedAt)],
-  )
-  await runIn(to.run, `${to.path}/${to.staging}`, FINISH_SCRIPT, [to.owner, `${to.runsAsBroker === true}`, ...times])
+  const checkpoints = await stageCheckpoints(to, folders)
+  await runIn(to.run, `${to.path}/${to.staging}`, FINISH_SCRIPT, [to.owner, `${to.runsAsBroker === true}`])
+
   await to.requireStopped()
-  await runIn(to.run, to.path, SWAP_SCRIPT, [to.staging, to.kept, ...names])
+  const kept = await moveAsideByShell(to.run, listFutureFolders(to, names))
+  await runIn(to.run, to.path, SWAP_SCRIPT, [to.staging, to.kept, ...checkpoints, '/', ...names])
+  return kept
 }
 
 const openDestination = async (target: TargetDisks, dir: ListedLogDir, keptIn: string, bytes: number) => {
@@ -312,19 +405,15 @@ export const copyReplicasByShell = async (
   }
   const result = { kept: [] as string[], failures: [] as ReplicaCopyFailure[] }
   for (const [dir, own] of groupBy(found, ({ name }) => chooseLogDir(dirs, name))) {
-    const keptIn = dirs.length > 1 ? buildOwnKeptDir(dir.path) : KEPT_FILES_DIR
-    const to = await openDestination(
-      target,
-      dir,
-      keptIn,
-      sumBy(own, ({ bytes }) => bytes),
-    )
+    const [keptIn, size] = [chooseKeptDir(dirs, dir), sumBy(own, ({ bytes }) => bytes)]
+    const to = { ...(await openDestination(target, dir, keptIn, size)), dirs }
     try {
       for (const group of inChunksBySize(own, ({ bytes }) => bytes, GROUP_LIMITS.bytes, GROUP_LIMITS.folders)) {
         await stageFolders(source.run, to, group, onBytes)
         const valid = group.filter(({ check }) => check.findFailure() === null)
         result.failures.push(...group.flatMap(({ check }) => check.findFailure() ?? []))
-        if (valid.length > 0) await swapFolders(to, valid)
+        await keepSegmentTimes(source.run, to, valid)
+        if (valid.length > 0) result.kept.push(...(await swapFolders(to, valid)))
         progress.folders += group.length
       }
     } finally {

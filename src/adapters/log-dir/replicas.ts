@@ -57,7 +57,7 @@ export const findLastIndexedPosition = (index: Buffer, size: number): number => 
 
 export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown'
 export const HIGH_WATERMARK_FILE = 'replication-offset-checkpoint'
-const LOG_START_FILE = 'log-start-offset-checkpoint'
+export const LOG_START_FILE = 'log-start-offset-checkpoint'
 const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
 const PARTITION_METADATA_FILE = 'partition.metadata'
 
@@ -74,10 +74,10 @@ const parseCheckpointLines = (text: string | null, entry: RegExp): readonly stri
     .filter((line) => entry.test(line))
 
 /** Lines of `topic partition offset`, by partition name. */
-const parseOffsetCheckpoint = (text: string | null): ReadonlyMap<string, number> =>
+export const parseOffsetCheckpoint = (text: string | null): ReadonlyMap<string, number> =>
   new Map(
     parseCheckpointLines(text, OFFSET_ENTRY_PATTERN).map((line) => {
-      const [topic, partition, offset] = line.split(' ')
+      const [topic, partition, offset] = line.split(/\s+/)
       return [`${topic}-${partition}`, Number(offset)]
     }),
   )

@@ -8,11 +8,12 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterEach, beforeEach, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { copyReplicasByShell } from '../../../../src/adapters/log-dir/copy-replicas.ts'
 import { openLocalShell } from '../../../../src/adapters/log-dir/data-files.ts'
 import { readLogDirReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
@@ -86,6 +87,78 @@ it('copies a folder with its owner, resets its recovery point, and keeps the old
   const { uid, gid, mode } = statSync(at('to/meta.properties'))
   expect(statSync(at(`to/${last}`))).toMatchObject({ uid, gid, mode, mtimeMs: MODIFIED_AT })
   expect(statSync(at('to/orders-0'))).toMatchObject({ uid, gid })
+})
+
+describe('the checkpoints of a copied partition', () => {
+  const [CLEANER, LOG_START, WATERMARK] = ['cleaner', 'log-start', 'replication'].map(
+    (kind) => `${kind}-offset-checkpoint`,
+  )
+  /** The line of another partition must stay. */
+  const format = (offset: number | null) =>
+    offset === null ? '0\n1\norders 10 7\n' : `0\n2\norders 10 7\norders 0 ${offset}\n`
+  const read = (name: string) => readFileSync(at(name), 'utf8')
+
+  it.each([
+    ['resets the offset up to which the log is compacted', CLEANER, 1, 1, 0],
+    ['keeps records deleted that the source has deleted', LOG_START, 1, null, 1],
+    ['hides no record that the source has', LOG_START, null, 1, null],
+    ['takes a lower log start of the source, as of a tiered log', LOG_START, 0, 5, 0],
+    ['lets consumers read what the source has committed', WATERMARK, 2, 1, 2],
+    ['keeps a high watermark that proves lost records', WATERMARK, 2, 9, 9],
+    ['brings no high watermark beyond the end of the copy', WATERMARK, 9, 1, 2],
+  ])('%s', async (_, file, source, target, expected) => {
+    write(`from/${file}`, format(source))
+    write(`to/${file}`, format(target))
+    await copy()
+    expect([read(`to/${file}`), read(`from/${file}`)]).toEqual([format(expected), format(source)])
+    if (target !== expected) expect(read(`to/${KEPT_FILES_DIR}/kept-1/${file}`)).toBe(format(target))
+  })
+
+  it('creates a file that the target lacks', async () => {
+    write(`from/${LOG_START}`, format(1))
+    await copy()
+    expect(read(`to/${LOG_START}`)).toBe('0\n1\norders 0 1\n')
+  })
+
+  it('drops the high watermark of another topic with the same name', async () => {
+    for (const [dir, offset] of [
+      ['from', 2],
+      ['to', 9],
+    ] as const) {
+      write(`${dir}/orders-0/partition.metadata`, `version: 0\ntopic_id: ${dir}`)
+      write(`${dir}/${WATERMARK}`, format(offset))
+    }
+    await copy()
+    expect(read(`to/${WATERMARK}`)).toBe(format(2))
+  })
+
+  it('resets the offset of the cleaner in every log directory', async () => {
+    write('second/meta.properties')
+    for (const file of [CLEANER, WATERMARK]) write(`second/${file}`, format(1))
+    await copy({ paths: [at('to'), at('second')] })
+    expect([read(`second/${CLEANER}`), read(`second/${WATERMARK}`)]).toEqual([format(0), format(1)])
+  })
+})
+
+it('moves a future folder of the old replica aside, and no other folder', async () => {
+  const [future, ...others] = ['orders-0.5f-future', 'orders-0.6a-stray', 'orders-0.7b-delete', 'orders-10.8c-future']
+  write('second/meta.properties')
+  for (const name of [future, ...others]) write(`second/${name}/00000000000000000000.log`, batch(0))
+  const { kept } = await copy({ paths: [at('to'), at('second')] })
+  expect(readdirSync(at('second')).filter((name) => name.startsWith('orders'))).toEqual(others)
+  expect(kept.flatMap((folder) => readdirSync(folder)).sort()).toEqual(['orders-0', future])
+})
+
+it('copies producer state and an interrupted compaction, and the time of every segment', async () => {
+  const copied = ['snapshot', 'txnindex', 'log.swap', 'index.swap', 'log.cleaned'].map(
+    (end) => `${'0'.repeat(20)}.${end}`,
+  )
+  for (const name of [...copied, '00000000000000000000.log.deleted']) write(`from/orders-0/${name}`, name)
+  write('from/orders-0/00000000000000000002.log', batch(2))
+  utimesSync(at(`from/${FIRST}`), 1_600_000_000, 1_600_000_000)
+  await copy({ end: 3 })
+  expect(readdirSync(at('to/orders-0')).filter((name) => !name.endsWith('.log'))).toEqual(copied.sort())
+  expect(statSync(at(`to/${FIRST}`)).mtimeMs).toBe(1_600_000_000_000)
 })
 
 it('puts a missing folder into the log directory whose checkpoint names it', async () => {

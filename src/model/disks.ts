@@ -50,8 +50,25 @@ export interface NodeFile {
   readonly content: Buffer
 }
 
-/** The controller's log. A disk that is only formatted has an identity but no log yet (KafkaRaftManager). */
+/** The folder of the controller's log. */
 export const METADATA_LOG_DIR = '__cluster_metadata-0'
+
+/** The snapshot at offset 0, with the first voters or the first feature levels. */
+export const BOOTSTRAP_SNAPSHOT = '00000000000000000000-0000000000.checkpoint'
+
+/**
+ * Whether only `kafka-storage format` has written to the folder of the controller's log. It creates that folder for the
+ * first voters of a dynamic quorum since Kafka 3.9 (KIP-853), and for every controller since 4.4 (KIP-1170). A node
+ * adds a segment at its first start. `files`: the names in the folder, or at least two of them.
+ */
+export const isFormattedOnly = (files: readonly string[]): boolean =>
+  files.length > 0 && files.every((name) => name === BOOTSTRAP_SNAPSHOT)
+
+/** The names of a log directory for a `DataDirListing`. `logFiles`: the names in the folder of the controller's log. */
+export const omitFormattedLog = (names: readonly string[], logFiles: readonly string[]): readonly string[] =>
+  names.includes(META_PROPERTIES) && isFormattedOnly(logFiles)
+    ? names.filter((name) => name !== METADATA_LOG_DIR)
+    : names
 
 const META_PROPERTIES = 'meta.properties'
 
@@ -96,7 +113,7 @@ export interface DataDirListing {
   readonly path: string
   /**
    * The relevant names in it: its identity, the controller's log, and any one data file; null: there is no such
-   * directory.
+   * directory. A log that was only formatted is not among them, see `omitFormattedLog`.
    */
   readonly names: readonly string[] | null
   /**

@@ -4,6 +4,7 @@
 import { compact, unique } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import {
+  BOOTSTRAP_SNAPSHOT,
   classifyKafkaDirs,
   classifyUnusedZooKeeperDir,
   classifyZooKeeperFiles,
@@ -11,8 +12,10 @@ import {
   type DataDirListing,
   findLastZxid,
   isDataFileName,
+  isFormattedOnly,
   isOldDiskFolder,
   METADATA_LOG_DIR,
+  omitFormattedLog,
   type ZooKeeperContent,
 } from '../../model/disks.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
@@ -96,12 +99,16 @@ const listKafkaEntries = async (
   meta: string | null,
   isBroker: boolean,
 ): Promise<readonly string[] | null> => {
-  const log = await reader.names(`${path}/${METADATA_LOG_DIR}`, () => true)
+  const log = await reader.names(`${path}/${METADATA_LOG_DIR}`, (name) => name !== BOOTSTRAP_SNAPSHOT)
   // A controller has no partition at which the listing would stop.
-  const names = !isBroker && meta !== null && log !== null ? [] : await listUpToData(reader, path)
+  const names =
+    !isBroker && meta !== null && log !== null && !isFormattedOnly(log) ? [] : await listUpToData(reader, path)
   return names === null
     ? null
-    : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))
+    : omitFormattedLog(
+        unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR])),
+        log ?? [],
+      )
 }
 
 /** `meta`: the text of meta.properties; null: there is no such file. */

@@ -12,7 +12,9 @@ import {
   type DataDirListing,
   type DataDirStatus,
   findLastZxid,
+  METADATA_LOG_DIR,
   mayBeUnmounted,
+  omitFormattedLog,
   type ZooKeeperContent,
 } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -64,7 +66,10 @@ export const isMountRoot = async (path: string): Promise<boolean> => {
 export const readKafkaDir = async (path: string, folders: DiskFolders): Promise<DataDirListing> => {
   const isDisk = typeof folders === 'boolean' ? folders : folders.includes(path)
   try {
-    return { path, names: await readdir(path), own: isDisk || (await isMountRoot(path)) }
+    const names = await readdir(path)
+    // A log that kdr may not list still counts as one.
+    const logFiles = names.includes(METADATA_LOG_DIR) ? await readdir(join(path, METADATA_LOG_DIR)).catch(() => []) : []
+    return { path, names: omitFormattedLog(names, logFiles), own: isDisk || (await isMountRoot(path)) }
   } catch (error) {
     return hasCode(error, 'ENOENT')
       ? { path, names: null, own: isDisk }

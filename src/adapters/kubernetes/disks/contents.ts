@@ -1,7 +1,13 @@
 // Reads what is on a node's disks by shell commands inside a running pod: its id, its free space, its data directories
 // as tar archives, what they hold of each partition, and what fills them.
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
+import {
+  classifyZooKeeperFiles,
+  findLastZxid,
+  isFormattedOnly,
+  METADATA_LOG_DIR,
+  type ReplicaOnDisk,
+} from '../../../model/disks.ts'
 import { parsePropertyLine } from '../../../model/formats/java-properties.ts'
 import type { MetadataLogCopy } from '../../../model/formats/metadata-log.ts'
 import type { ClusterNode } from '../../../model/node.ts'
@@ -21,14 +27,14 @@ import { listDataMounts, type PodDisk } from './volumes.ts'
 
 /**
  * For a plain POSIX shell with df and ls, which every image has. Lines: @path, !unreadable, #df,
- * +property, v and v<file of version-2>, c, m<myid>, -entry. Where a log directory's meta.properties is
- * in the mount itself, a few entries are enough: beside its checkpoint files, they name a partition.
+ * +property, v and v<file of version-2>, c and c<file of the metadata log>, m<myid>, -entry. Where a log directory's
+ * meta.properties is in the mount itself, a few entries are enough: beside its checkpoint files, they name a partition.
  * Folders that a broker has set aside are listed too, about one for each topic.
  */
 const DISK_SCRIPT = `
 identity() {
   [ -d "$1/version-2" ] && { echo v; ls "$1/version-2" | grep -E '^(snapshot|log)[.]' | head -n 2000 | while read -r f; do echo "v$f"; done; }
-  [ -d "$1/${METADATA_LOG_DIR}" ] && echo c
+  [ -d "$1/${METADATA_LOG_DIR}" ] && { echo c; ls -A "$1/${METADATA_LOG_DIR}" | head -n 2 | while read -r f; do echo "c$f"; done; }
   [ -f "$1/myid" ] && { read -r id < "$1/myid"; echo "m$id"; }
   [ -f "$1/meta.properties" ] && while read -r line || [ -n "$line" ]; do echo "+$line"; done < "$1/meta.properties"
 }
@@ -91,7 +97,7 @@ const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
     meta: meta.length === 0 ? null : new Map(meta),
     zooKeeper: lines.includes('v') ? classifyZooKeeperFiles(linesWith('v')) : null,
     zxid: findLastZxid(linesWith('v')),
-    metadataLog: lines.includes('c'),
+    metadataLog: lines.includes('c') && (meta.length === 0 || !isFormattedOnly(linesWith('c').filter(Boolean))),
     myid: myid === undefined ? null : Number(myid),
     entries: linesWith('-'),
   }

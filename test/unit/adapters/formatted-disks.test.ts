@@ -1,0 +1,100 @@
+// A disk that was only formatted is empty, however a platform reads it. The files are those that `kafka-storage format`
+// of Kafka 4.3.1 and 4.4.0 has written.
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { buildDiskCommand, parseDiskScriptOutput } from '../../../src/adapters/kubernetes/disks/contents.ts'
+import { buildPodVolumes } from '../../../src/adapters/kubernetes/disks/volumes.ts'
+import { classifyDataFolders, type DirectoryReader, readDataFolder } from '../../../src/adapters/nodes/data-folders.ts'
+import { parseNodeEnvironment } from '../../../src/adapters/nodes/environment.ts'
+import { readKafkaDir } from '../../../src/adapters/process/volumes.ts'
+import { classifyKafkaDirs, type DataDirStatus } from '../../../src/model/disks.ts'
+import { known, unknown } from '../../../src/model/known.ts'
+import type { NodeRole } from '../../../src/model/node.ts'
+import { makePod, makeSnapshot } from '../../helpers/kubernetes-objects.ts'
+
+const SNAPSHOT = '__cluster_metadata-0/00000000000000000000-0000000000.checkpoint'
+const SEGMENT = '__cluster_metadata-0/00000000000000000000.log'
+
+const writeDisk = (files: readonly string[]): string => {
+  const root = mkdtempSync(join(tmpdir(), 'kdr formatted '))
+  onTestFinished(() => rmSync(root, { recursive: true }))
+  for (const file of ['meta.properties', ...files]) {
+    mkdirSync(dirname(join(root, file)), { recursive: true })
+    writeFileSync(join(root, file), 'version=1\nnode.id=1\ncluster.id=abc\n')
+  }
+  return root
+}
+
+type DiskReader = (
+  path: string,
+  roles: NodeRole[],
+) => Promise<Partial<Pick<DataDirStatus, 'state' | 'metadata'>> | undefined>
+
+/** Stops at the first name that is enough, as the archive of a container does. */
+const earlyStoppingReader: DirectoryReader = {
+  listsAllNames: false,
+  text: async (path) => (existsSync(path) ? readFileSync(path, 'utf8') : null),
+  names: async (path, stopAt) => {
+    const all = existsSync(path) ? readdirSync(path).sort() : null
+    return all?.slice(0, all.findIndex(stopAt) + 1 || all.length) ?? null
+  },
+  space: async () => ({ usable: unknown('not asked', 'test'), total: unknown('not asked', 'test') }),
+}
+
+const READERS: Readonly<Record<string, DiskReader>> = {
+  processes: async (path, roles) =>
+    classifyKafkaDirs({ roles, metadataDir: null }, [await readKafkaDir(path, true)], 'test')[0],
+  'containers and hosts': async (path, roles) => {
+    const node = { name: 'kafka-1', roles, env: parseNodeEnvironment([]) }
+    const signal = new AbortController().signal
+    return classifyDataFolders(node, [
+      await readDataFolder(Promise.resolve(earlyStoppingReader), node, { path, own: true }, signal),
+    ])[0]
+  },
+  pods: async (path, roles) => {
+    const [command = '', ...args] = buildDiskCommand([path])
+    const disks = parseDiskScriptOutput({ stdout: execFileSync(command, args) })
+    const container = { name: 'kafka', volumeMounts: [{ name: 'data', mountPath: path }] }
+    const entry = {
+      name: 'kafka-2',
+      roles,
+      pod: makePod(),
+      container,
+      statefulSet: null,
+      deployment: null,
+      absent: null,
+    }
+    return buildPodVolumes(entry, known(disks, 'disks'), makeSnapshot(), 'kafka')[0]
+  },
+}
+
+describe.each(Object.entries(READERS))('on %s', (_, read) => {
+  describe.each<NodeRole[]>([['controller'], ['broker', 'controller']])('the disk of a %s node', (...roles) => {
+    it.each([
+      ['for a static quorum up to 4.3', ['bootstrap.checkpoint']],
+      ['for the first voters of a dynamic quorum up to 4.3', ['bootstrap.checkpoint', SNAPSHOT]],
+      ['for any quorum since 4.4', [SNAPSHOT]],
+    ])('is empty if it was formatted %s', async (_, files) =>
+      expect(await read(writeDisk(files), roles)).toMatchObject({ state: { value: 'blank' }, metadata: false }),
+    )
+
+    it.each([
+      ['a segment beside the first snapshot', [SNAPSHOT, SEGMENT]],
+      ['only a later snapshot', ['__cluster_metadata-0/00000000000000000042-0000000003.checkpoint']],
+    ])('has data with %s', async (_, files) =>
+      expect(await read(writeDisk(files), roles)).toMatchObject({ state: { value: 'intact' }, metadata: true }),
+    )
+  })
+
+  it('keeps the partitions of a combined node whose metadata log was formatted again', async () =>
+    expect(await read(writeDisk([SNAPSHOT, 'orders-0/0.log']), ['broker', 'controller'])).toMatchObject({
+      state: { value: 'intact' },
+      metadata: false,
+    }))
+
+  it('takes the formatted disk of a broker for empty', async () =>
+    expect(await read(writeDisk([]), ['broker'])).toMatchObject({ state: { value: 'blank' } }))
+})

@@ -125,7 +125,8 @@ const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
   never: 'read its log',
   'all-replicas': 'if other brokers have all its partitions in sync, move all files out of the log directory',
   always: 'move that file or folder out of the log directory',
-  'other-replica': 'if another broker has the partition in sync, move its folder out of the log directory',
+  'other-replica':
+    'if another broker has the partition in sync, move its folder and cleaner-offset-checkpoint out of the log directory',
   'no-election': `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
   quorum: `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
 }

@@ -115,7 +115,7 @@ interface ReplicaCircumstances {
 const explainUnopened = (row: PartitionRow, broker: number, refusal: string, isLogged: boolean): ReplicaStall => {
   const [name, stall] = [formatPartition(row), { row, broker, end: null, isProven: isLogged }]
   const subject = `${name} on broker ${broker} has not begun to follow its leader`
-  const repair = `stop broker ${broker}, move the folder ${name} out of its log directory, then run ${kdr('diagnose')}`
+  const repair = `stop broker ${broker}, move the folder ${name} and cleaner-offset-checkpoint out of its log directory, then run ${kdr('diagnose')}`
   if (isLogged) {
     const because = `${subject}: its partition.metadata has another topic id than the cluster`
     const instead = `if broker ${row.leader} has the cluster's topic id: ${repair}`

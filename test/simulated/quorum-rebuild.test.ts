@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { EMPTY_METADATA_LOG } from '../../src/model/formats/metadata-log.ts'
 import { unknown, valueOr } from '../../src/model/known.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { seconds } from '../../src/units.ts'
@@ -26,6 +27,19 @@ const listTouched = ({ world }: Simulation): readonly string[] =>
   world.effects.flatMap(({ by, what, target }) =>
     by === 'kdr' && ['stop', 'start', 'place'].includes(what) ? [`${what} ${target}`] : [],
   )
+
+it('starts a controller last whose disk looks used, but has no record', async () => {
+  const simulation = await broken('stop-controllers')
+  const { platform } = simulation.ports
+  const metadataLog: typeof platform.metadataLog = async (name, ...rest) => {
+    const copy = await platform.metadataLog(name, ...rest)
+    return name === 'ctl1' ? { ...EMPTY_METADATA_LOG, identity: copy.identity } : copy
+  }
+  const ports = { ...simulation.ports, platform: { ...platform, metadataLog } }
+  const result = await executeRun(composeRun(simulation, { ...GRANTED, ports }).deps)
+  expect(result, result.why).toMatchObject({ exit: 'ok' })
+  expect(listTouched(simulation).at(-1)).toBe('start ctl1')
+})
 
 describe.each(FAULTS)('after %s', (fault) => {
   it('rebuilds the quorum unattended from the copy of a broker, and touches no broker', async () => {

@@ -3,7 +3,13 @@ import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../model/disks.ts'
+import {
+  classifyZooKeeperFiles,
+  findLastZxid,
+  METADATA_LOG_DIR,
+  omitFormattedLog,
+  type ReplicaOnDisk,
+} from '../../model/disks.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { formatInstant, seconds } from '../../units.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas } from '../log-dir/replicas.ts'
@@ -33,13 +39,16 @@ const readFolderData = async (reader: DirectoryReader, folder: string): Promise<
   const readText = async (name: string) => (await reader.text(join('/', folder, name))) ?? ''
   if (['meta.properties', HIGH_WATERMARK_FILE, METADATA_LOG_DIR].some((name) => names.includes(name))) {
     const meta = await readText('meta.properties')
+    const logFiles = names.includes(METADATA_LOG_DIR) ? await listNames(reader, join(folder, METADATA_LOG_DIR)) : []
     return {
       kind: 'kafka',
       folder,
       id: parseId(/^(?:node|broker)\.id=(\d+)\s*$/m.exec(meta)?.[1]),
       clusterId: /^cluster\.id=(\S+)/m.exec(meta)?.[1] ?? null,
       hasOnlyLogs: false,
-      isUsed: names.some((name) => isTopicPartitionFolder(name) || name === METADATA_LOG_DIR),
+      isUsed: omitFormattedLog(names, logFiles).some(
+        (name) => isTopicPartitionFolder(name) || name === METADATA_LOG_DIR,
+      ),
     }
   }
   const files = names.includes('version-2') ? await listNames(reader, join(folder, 'version-2')) : []

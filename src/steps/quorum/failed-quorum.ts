@@ -87,7 +87,13 @@ export const checkControllerLogs = (now: Survey, quorum: FailedQuorum, copies: r
   })
   if (forgetful.length > 0 && (intact.length < majority || hasSecondHistory(now, copies)))
     return toLost(`${joinTruncated(forgetful)} has no metadata of this cluster`)
-  return canOutvoteRebuild(copies, majority) ? toLost('its rebuild was interrupted') : quorum
+  if (canOutvoteRebuild(copies, majority)) return toLost('its rebuild was interrupted')
+
+  // A controller without a log votes for any candidate, so it starts only once a majority with the log runs.
+  const empty = members.filter(({ name, state }) => forgetful.includes(name) && state === 'stopped')
+  const isEmpty = (node: BrokenQuorumNode) => empty.some(({ name }) => name === node.name)
+  const last = quorum.broken.filter(isEmpty).map((node) => ({ ...node, disk: 'blank' as const }))
+  return { ...quorum, broken: [...quorum.broken.filter((node) => !isEmpty(node)), ...last] }
 }
 
 /** The aspects that show the state of the quorum. Brokers without a quorum answer all other requests late. */

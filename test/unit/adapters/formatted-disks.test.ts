@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { findVolumeData } from '../../../src/adapters/docker/volume-contents.ts'
 import { buildDiskCommand, parseDiskScriptOutput } from '../../../src/adapters/kubernetes/disks/contents.ts'
 import { buildPodVolumes } from '../../../src/adapters/kubernetes/disks/volumes.ts'
 import { classifyDataFolders, type DirectoryReader, readDataFolder } from '../../../src/adapters/nodes/data-folders.ts'
@@ -97,4 +98,17 @@ describe.each(Object.entries(READERS))('on %s', (_, read) => {
 
   it('takes the formatted disk of a broker for empty', async () =>
     expect(await read(writeDisk([]), ['broker'])).toMatchObject({ state: { value: 'blank' } }))
+})
+
+it.each([
+  [[SNAPSHOT], false],
+  [[SNAPSHOT, SEGMENT], true],
+])('tells whether a volume that no container mounts was used: %s', async (files, isUsed) => {
+  const root = writeDisk(files)
+  const reader: DirectoryReader = {
+    ...earlyStoppingReader,
+    text: (path) => earlyStoppingReader.text(join(root, path)),
+    names: (path, stopAt) => earlyStoppingReader.names(join(root, path), stopAt),
+  }
+  expect(await findVolumeData(reader)).toMatchObject([{ isUsed }])
 })

@@ -207,6 +207,12 @@ export interface Survey {
   readonly schemas: Known<RegistryProbeResult>
   readonly contents: Known<ClusterContents>
   readonly rights: Known<AccessAndGroups>
+  /** Only in a dry run: the folders that earlier steps would have copied from one broker to another, in that order. */
+  readonly projectedCopies?: readonly {
+    readonly from: number
+    readonly to: number
+    readonly folders: readonly string[]
+  }[]
   /** Producers only of the topics in `contents`. */
   readonly clients: Known<RunningClients>
   /** Programs that use Kafka. */

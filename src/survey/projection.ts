@@ -24,7 +24,15 @@ export const asProjected = <T>(value: T): Known<T> => known(value, PROJECTED_SOU
 
 type SurveyPart = Exclude<
   keyof Survey,
-  'takenAt' | 'target' | 'capabilities' | 'declarations' | 'tiered' | 'pair' | 'restoreSigns' | 'refusal'
+  | 'takenAt'
+  | 'target'
+  | 'capabilities'
+  | 'declarations'
+  | 'tiered'
+  | 'pair'
+  | 'projectedCopies'
+  | 'restoreSigns'
+  | 'refusal'
 >
 type PartValue<Part extends SurveyPart> = Extract<Survey[Part], { readonly known: true }>['value']
 

@@ -1,5 +1,7 @@
 // How the listing of a disk changes by Kafka's log recovery, and by a copy of replicas.
 import type { ReplicaCopyFailure, ReplicaOnDisk } from '../../model/disks.ts'
+import { type Known, known } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { DiskListing } from './compare-replicas.ts'
 
 /**
@@ -25,17 +27,28 @@ export const applyFoundCorruption = (
   return { ...source, replicas: new Map(source.replicas).set(name, applyLogRecovery(found, true)) }
 }
 
-/** The listing of `target` after a copy. Its checkpoint is outside the folders, and stays. */
-export const projectCopiedReplicas = (
-  source: DiskListing,
-  target: DiskListing,
-  folders: readonly { readonly name: string }[],
-): DiskListing => {
-  const replicas = new Map(target.replicas)
-  for (const { name } of folders) {
-    const copied = source.replicas.get(name)
-    if (copied !== undefined)
-      replicas.set(name, { ...copied, highWatermark: replicas.get(name)?.highWatermark ?? null })
-  }
-  return { ...target, replicas }
+/** The target keeps its high watermark if that is higher, and belongs to the same topic. */
+const projectCopiedReplica = (copied: ReplicaOnDisk, replaced: ReplicaOnDisk | undefined): ReplicaOnDisk => {
+  const isOtherTopic = replaced?.topicId != null && copied.topicId !== null && replaced.topicId !== copied.topicId
+  const kept = isOtherTopic ? null : (replaced?.highWatermark ?? null)
+  const highWatermark =
+    copied.highWatermark === null ? kept : Math.max(kept ?? 0, Math.min(copied.highWatermark, copied.end))
+  return { ...copied, highWatermark }
 }
+
+/** The listings of the brokers after these copies. */
+export const projectCopiedReplicas = (
+  disks: ReadonlyMap<number, Known<DiskListing>>,
+  copies: Survey['projectedCopies'] = [],
+): ReadonlyMap<number, Known<DiskListing>> =>
+  copies.reduce((before, { from, to, folders }) => {
+    const [source, target] = [before.get(from), before.get(to)]
+    if (!source?.known || !target?.known) return before
+
+    const replicas = new Map(target.value.replicas)
+    for (const name of folders) {
+      const copied = source.value.replicas.get(name)
+      if (copied !== undefined) replicas.set(name, projectCopiedReplica(copied, replicas.get(name)))
+    }
+    return new Map(before).set(to, known({ ...target.value, replicas }, target.by))
+  }, disks)

@@ -143,10 +143,13 @@ const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean)
       ],
     }),
     act: (world, target, signal) => copyFolders(world, disks, target, signal),
-    // No survey shows the replicas on a disk. A dry run has listings of its own.
     expect: (now, { routes }) => {
-      for (const { from, to, folders } of routes) disks.projectCopy(from.broker, to.broker, folders)
-      return now
+      const copies = routes.map(({ from, to, folders }) => ({
+        from: from.broker,
+        to: to.broker,
+        folders: folders.map(({ name }) => name),
+      }))
+      return { ...now, projectedCopies: [...(now.projectedCopies ?? []), ...copies] }
     },
     summary: (result) => result,
   })

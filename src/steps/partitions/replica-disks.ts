@@ -109,8 +109,6 @@ export interface ReplicaDisks {
   readonly recordCopyFailures: (failures: readonly FailedReplicaCopy[]) => void
   /** Partitions for which a copy has failed in this process. */
   readonly listUncopied: () => readonly string[]
-  /** For a dry run: the listing of `to` gets these folders of `from`. */
-  readonly projectCopy: (from: number, to: number, folders: readonly { readonly name: string }[]) => void
   /** This process does not ask for these losses again. */
   readonly acceptLoss: (missing: readonly RecordsOnNoDisk[]) => void
 }
@@ -289,6 +287,8 @@ export const createReplicaDisks = (
 ): ReplicaDisks => {
   const disks = new Map<number, Known<DiskListing>>()
   const listedAt = new Map<number, string>()
+  /** Those of the survey with which the disks were last listed. */
+  let projectedCopies: Survey['projectedCopies']
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
@@ -297,7 +297,7 @@ export const createReplicaDisks = (
   const later: RecordLossBaseline[] = []
   const recorded = (): readonly RecordedBaseline[] => decisions.flatMap((decision) => decision.valueOrNull() ?? [])
   const facts = (): ReplicaFacts => ({
-    disks,
+    disks: projectCopiedReplicas(disks, projectedCopies),
     leaderEnds,
     gone,
     starting: failed().map(({ broker }) => broker),
@@ -316,6 +316,7 @@ export const createReplicaDisks = (
     brokers: readonly number[],
     retryBrokers: readonly number[],
   ): Promise<number> => {
+    projectedCopies = now.projectedCopies
     const isStale = (broker: number): boolean => {
       const node = findBrokerNode(now, broker)
       if (!disks.has(broker) || (retryBrokers.includes(broker) && disks.get(broker)?.known !== true)) return true
@@ -343,7 +344,7 @@ export const createReplicaDisks = (
   }
 
   const queryLeaders = async (world: ReadWorld, now: Survey, broker: number): Promise<void> => {
-    const listing = disks.get(broker)
+    const listing = facts().disks.get(broker)
     leaderEnds.delete(broker)
     if (listing?.known !== true || !now.partitions.known || isProjected(now)) return
     const table = now.partitions.value
@@ -444,11 +445,6 @@ export const createReplicaDisks = (
       }
     },
     listUncopied: () => [...copyFailures.keys()],
-    projectCopy: (from, to, folders) => {
-      const [source, target] = [disks.get(from), disks.get(to)]
-      if (source?.known && target?.known)
-        disks.set(to, known(projectCopiedReplicas(source.value, target.value, folders), target.by))
-    },
     acceptLoss: (missing) => {
       for (const { name, records } of missing) accepted.set(name, records)
     },

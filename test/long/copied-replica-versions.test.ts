@@ -25,8 +25,6 @@ describe.each(['3.5', '4'])('a copied replica on Kafka %s', (kafka) => {
     const records = keys.map((key) => ({ key: Buffer.from(key), value: value === null ? null : Buffer.from(value) }))
     return lab.clients.kafka.append(at, records, newDeadline())
   }
-  const configureUsers = (changes: Readonly<Record<string, string>>) =>
-    lab.clients.kafka.alterConfigs({ type: 'topic', name: USERS.topic }, changes, newDeadline())
   /** The records of the deleted keys. Each call also closes a segment, so that the cleaner has work. */
   const readDeletedKeys = async () => {
     await append(USERS, ['other'], 'value')
@@ -99,7 +97,9 @@ describe.each(['3.5', '4'])('a copied replica on Kafka %s', (kafka) => {
       cpSync(locate('data'), locate('source'), { recursive: true, filter: (path) => !path.endsWith('index') }),
     )
 
-    await configureUsers({ 'cleanup.policy': 'compact' })
+    // The cleaner fixes the expiry of a tombstone when it first sees it.
+    const compacted = { 'cleanup.policy': 'compact', 'delete.retention.ms': '1' }
+    await client.alterConfigs({ type: 'topic', name: USERS.topic }, compacted, newDeadline())
     const readCleanerOffset = () =>
       Number(/^users 0 (\d+)/m.exec(readFileSync(locate('data/cleaner-offset-checkpoint'), 'utf8'))?.[1])
     await waitUntil('the target is compacted', async () => readCleanerOffset() >= 2 * KEYS.length)
@@ -113,7 +113,6 @@ describe.each(['3.5', '4'])('a copied replica on Kafka %s', (kafka) => {
   })
 
   it('brings no deleted key back when the tombstones expire', async () => {
-    await configureUsers({ 'delete.retention.ms': '1' })
     await waitUntil('the tombstones have expired', async () =>
       (await readDeletedKeys()).every(({ value }) => value !== null),
     )

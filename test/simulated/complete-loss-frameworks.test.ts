@@ -1,4 +1,5 @@
 // What a complete loss does for Kafka Streams and Kafka Connect, and what it tells the owners of all other clients.
+
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
@@ -7,6 +8,7 @@ import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
 import { isFenceMarker } from '../../src/model/fence-acls.ts'
 import { mapKnown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
+import { buildIncidentReport } from '../../src/report/report.ts'
 import { authorizeByAcls, parseAcl } from './authorizer.ts'
 import { onceAt, openLiveLoss } from './live-clients-setup.ts'
 import { backUpSimulation, dumpPartition, openSourceCluster, SOURCE_TOPICS, signal } from './restore-setup.ts'
@@ -268,4 +270,36 @@ describe('the fence', () => {
 it('names the groups that had members at the backup and have none now', async () => {
   const loss = await openLossAfter(({ state }) => Object.assign(state.groups.get('billing') ?? {}, { state: 'Stable' }))
   expect(findNeed(await loss.run(), 'start-consumers')?.groups).toEqual(['billing'])
+})
+
+it('names the services that are still down under To do', async () => {
+  const stoppedServices = { names: ['proxy'], advice: 'start it' }
+  const amend = (now: Survey) => ({
+    ...now,
+    deployment: mapKnown(now.deployment, (plan) => ({ ...plan, stoppedServices })),
+  })
+  const { verdict } = await (await openLiveLoss()).run({ amend })
+  expect(verdict.followUps?.at(-1)?.text).toBe('start the services that are still down: proxy; start it')
+})
+
+it('names every topic in the report, also those for which the screen has no room', async () => {
+  const more = Array.from({ length: 105 }, (_, at) => ({ name: `topic-${at}`, partitions: 1, configs: {} }))
+  const { lines, run, verdict } = await (await openLiveLoss({ ...FENCED, topics: [...SOURCE_TOPICS, ...more] })).run()
+  const finished = lines.findLast((line) => line.type === 'run.finished') ?? null
+  const request = {
+    lines,
+    run,
+    finished,
+    broken: null,
+    torn: false,
+    unreadable: null,
+    detected: null,
+    earlier: null,
+    next: null,
+  }
+
+  const restart = buildIncidentReport(request).actions.immediate.find((text) => text.startsWith('Restart every client'))
+
+  expect(restart?.match(/topic-\d+/g)).toHaveLength(105)
+  expect(verdict.followUps?.find(({ kind }) => kind === 'restart-clients')?.topics).toHaveLength(108)
 })

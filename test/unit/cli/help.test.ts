@@ -1,6 +1,7 @@
 // kdr help: commands, tables and single words.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { loadCommand, loadCommandTree } from '../../../src/cli/command-loader.ts'
+import { toFlagName } from '../../../src/cli/flags.ts'
 import { validateScenarioFlags } from '../../../src/cli/run/scenario.ts'
 import { buildCommandTree } from '../../../src/cli/tree.ts'
 import { ALL_SCENARIOS, SCENARIOS } from '../../../src/scenarios/index.ts'
@@ -46,7 +47,9 @@ it('the help of recover fits 60 lines, and lists each scenario with its own flag
   const { out } = await kdr(['recover', '--help'])
   for (const { id, title } of SCENARIOS) expect(out).toMatch(new RegExp(`^ {2}${id} +${title.slice(0, 30)}`, 'm'))
   expect(out.trimEnd().split('\n').length).toBeLessThanOrEqual(60)
-  expect(out).toMatch(/^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only,\s+--restore-retention$/m)
+  expect(out).toMatch(
+    /^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only,\s+--restore-retention, --no-fence, --connect-stopped$/m,
+  )
 })
 
 it('the help of a scenario has its flags and examples, and none of another', async () => {
@@ -64,9 +67,11 @@ it.each(ALL_SCENARIOS)('the examples of $id show each of its flags, and kdr take
   for (const usage of scenario.usages)
     await buildCommandTree('0', async (_, command) => {
       validateScenarioFlags(scenario, command.opts())
-      for (const name of Object.keys(command.opts())) shown.add(name)
+      for (const [name, value] of Object.entries(command.opts()))
+        shown.add(toFlagName(value === false ? `no-${name}` : name))
     }).parseAsync(['recover', scenario.id, ...usage.split(' ')], { from: 'user' })
-  expect(Object.keys(scenario.flags).filter((flag) => flag !== 'backup' && !shown.has(flag))).toEqual([])
+  const flags = Object.keys(scenario.flags).map(toFlagName)
+  expect(flags.filter((flag) => flag !== '--backup' && !shown.has(flag))).toEqual([])
 })
 
 it('every command that reads a store takes --store', async () => {

@@ -1,6 +1,11 @@
 // A resumed run has the options that it began with, although its journal has no secrets.
 import { expect, it } from 'vitest'
-import { buildResumedOptions, buildScenarioOptions } from '../../../../src/cli/run/scenario.ts'
+import {
+  buildResumedOptions,
+  buildScenarioOptions,
+  resolveScenario,
+  validateScenarioFlags,
+} from '../../../../src/cli/run/scenario.ts'
 import {
   type ClusterSettings,
   DEFAULT_REGISTRY_SETTINGS,
@@ -84,4 +89,11 @@ it('names a URL that is missing in the configuration, and does not use the redac
     code: 'url-lacking',
     message: expect.stringContaining('http://shop/events?token='),
   })
+})
+
+it('rejects --no-fence for another scenario, but not its default', () => {
+  const validate = (fence: boolean) => () =>
+    validateScenarioFlags(resolveScenario('single-broker'), { fence } as object)
+  expect(validate(false)).toThrow('--no-fence applies to complete-loss only')
+  expect(validate(true)).not.toThrow()
 })

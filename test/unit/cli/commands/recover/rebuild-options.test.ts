@@ -46,6 +46,7 @@ const invoked = (options: RecoverInvocation['options']): RecoverInvocation => {
     columns: 80,
     err: (...lines: readonly string[]) => void said.push(...lines),
     learn: () => {},
+    registerSecrets: () => {},
   }
   return {
     args: ['complete-loss'],
@@ -89,6 +90,18 @@ it('names the newest backup exactly, and shows the loss of the others', async ()
     backupOf: expect.any(String),
   })
   expect(said.join('\n')).toMatch(new RegExp(`${NEWER} .*complete, taken\\n${OLDER} .* complete`))
+})
+
+it.each([
+  [{ fence: true }, '', {}],
+  [{ fence: false, connectStopped: true }, '', { fence: false, connectStopped: true }],
+  [{ fence: true }, 'restore: { fence: false }', { fence: false }],
+])('reads the fence and the confirmation for Connect from %o and "%s"', async (flags, yaml, expected) => {
+  writeFileSync(join(folder, 'kdr.yaml'), yaml || 'restore: { first: [orders] }')
+  const invocation = invoked({ backup: join(folder, 'latest'), ...flags })
+  const globals = { ...invocation.globals, config: join(folder, 'kdr.yaml') }
+  const { backup } = await buildRebuildOptions({ ...invocation, globals }, await lostWorld())
+  expect({ fence: backup?.fence, connectStopped: backup?.connectStopped }).toEqual(expected)
 })
 
 it('has no backup without a store', async () => {

@@ -87,6 +87,9 @@ const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<st
     'to-time': data?.toTime ?? restore.toTime,
     'retained-only': data?.retainedOnly ?? restore.retainedOnly,
     'restore-retention': restore.restoreRetention,
+    'no-fence': restore.fence === false,
+    // The resume of a run that has asked for this confirmation gives it anyway.
+    'connect-stopped': rebuild !== undefined,
     topic: restore.topics,
     'topic-prefix': restore.topicPrefix,
     first: restore.first,

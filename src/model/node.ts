@@ -262,6 +262,8 @@ export interface NodeRollout {
   readonly obstacle: { readonly message: string; readonly isInit: boolean } | null
   /** By hand: the rollback of a `new` revision, the deletion of an `old` pod. */
   readonly command: string
+  /** The command that lists the revisions, if `command` needs one in place of the word REVISION. */
+  readonly history?: string
 }
 
 /** Kubernetes replaces no pod that is not ready (kubernetes#67250). A start by kdr does. */

@@ -142,7 +142,9 @@ it('names the rollback of a missing image, and then replaces the pod', async () 
   await upgrade('image=kdr.local/tools:none')
   const { rollout } = await waitForRevision('kafka-1', 'new')
   expect(rollout?.obstacle?.message).toContain('tools:none')
-  await run(rollout?.command ?? 'false')
+  // The history ends with the bad revision, so the good one is in the line before it.
+  const goodRevision = `$(${rollout?.history} | tail -n 2 | head -n 1 | cut -f 1)`
+  await run(rollout?.command.replace('REVISION', goodRevision) ?? 'false')
   await waitForRevision('kafka-1', 'old')
   await platform.inspect?.({ name: 'kafka-1', uid: null }, { replicas: false }, newDeadline(TIMEOUT_MS))
   await platform.start({ name: 'kafka-1', uid: null }, newDeadline(TIMEOUT_MS))

@@ -1,7 +1,7 @@
 // Nodes that exit at every start: their fatal log line, and whether a rollout or a rollback is the cause.
 import { compact } from '../../collections.ts'
 import { valueOr } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown, type NodeRollout } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncatedNames } from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
@@ -31,6 +31,11 @@ const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout
   return findFatalLine(node) ?? null
 }
 
+const describeRollback = (rollout: NodeRollout | undefined): string | undefined =>
+  rollout?.history === undefined
+    ? rollout?.command
+    : `find the last revision that worked: ${rollout.history}; then put its number into: ${rollout.command}`
+
 /** Of the first of these nodes that a rollout has broken; null: it has broken none. */
 export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) => {
   const broken = nodes.filter((node) => findRolloutError(now, node) !== null)
@@ -40,7 +45,7 @@ export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) =>
   return {
     because: `a rollout of StatefulSet ${set} has broken ${joinTruncatedNames(broken)}`,
     line: findRolloutError(now, first) ?? '',
-    instead: `correct that or roll back now, because every new pod fails in the same way: ${first.rollout?.command}`,
+    instead: `correct that or roll back now, because every new pod fails in the same way: ${describeRollback(first.rollout)}`,
   }
 }
 
@@ -49,7 +54,9 @@ export const adviseLateRollback = (now: Survey): string | null => {
   const broken = valueOr(now.members, []).find(
     (node) => node.finishedRollout !== undefined && findRolloutError(now, node, node.finishedRollout) !== null,
   )
-  return broken === undefined ? null : `if this began with the last rollout: ${broken.finishedRollout?.command}`
+  return broken === undefined
+    ? null
+    : `if this began with the last rollout: ${describeRollback(broken.finishedRollout)}`
 }
 
 /** Its container may run at this moment, between two exits. */

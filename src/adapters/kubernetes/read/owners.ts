@@ -110,7 +110,9 @@ const detectArgoCd: ManagerDetector = (chain) => {
     reconciles: 'spec',
     instead: `change it where ${app} is declared, then: argocd app sync ${app}`,
     pause: `argocd app set ${app} --sync-policy none`,
-    pauseNote: `if an ApplicationSet owns ${app}, turn automated sync off in its template`,
+    pauseNote:
+      `if an ApplicationSet owns ${app}, turn automated sync off in its template; ` +
+      `if a parent application with self-heal deploys ${app}, pause that parent first, or it undoes the pause`,
   }
 }
 

@@ -72,14 +72,23 @@ interface RolloutContext {
   readonly now: Instant
 }
 
-const formatRollback = ({ metadata }: V1StatefulSet, { client, kubectl }: RolloutContext): string => {
+const formatRollback = (
+  { metadata }: V1StatefulSet,
+  { client, kubectl }: RolloutContext,
+): Pick<NodeRollout, 'command' | 'history'> => {
   const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], client.namespace)
-  if (tool?.reconciles === 'restart') return `undo the last change to the resource of ${tool.name}`
-  if (tool !== null && !tool.isPassive) return tool.instead
+  if (tool?.reconciles === 'restart') return { command: `undo the last change to the resource of ${tool.name}` }
+  if (tool !== null && !tool.isPassive) return { command: tool.instead }
+
   const release = metadata?.annotations?.[HELM_RELEASE_ANNOTATION]
-  if (release === undefined) return kubectl(`rollout undo statefulset/${metadata?.name}`)
-  const namespace = metadata?.annotations?.['meta.helm.sh/release-namespace'] ?? client.namespace
-  return formatHelm({ ...client, namespace }, `rollback ${shellQuote(release)}`)
+  if (release === undefined) return { command: kubectl(`rollout undo statefulset/${metadata?.name}`) }
+
+  // Without a revision, Helm goes back exactly one, even if that one has failed too.
+  const target = { ...client, namespace: metadata?.annotations?.['meta.helm.sh/release-namespace'] ?? client.namespace }
+  return {
+    history: formatHelm(target, `history ${shellQuote(release)}`),
+    command: formatHelm(target, `rollback ${shellQuote(release)} REVISION`),
+  }
 }
 
 export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): NodeRollout | null => {
@@ -88,7 +97,7 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   if (pod === null || statefulSet === null || revision === null) return null
   const found = { revision, obstacle: findStartObstacle(pod) }
   if (revision === 'old') return { ...found, command: context.kubectl(`delete pod ${getPodName(pod)}`) }
-  return isRollingOut(statefulSet, context.pods) ? { ...found, command: formatRollback(statefulSet, context) } : null
+  return isRollingOut(statefulSet, context.pods) ? { ...found, ...formatRollback(statefulSet, context) } : null
 }
 
 /**
@@ -99,5 +108,5 @@ export const findFinishedRollout = (entry: StatefulSetPod, context: RolloutConte
   const { pod, statefulSet } = entry
   if (pod === null || statefulSet === null || findFailingRevision(entry, context.now) !== 'new') return null
   if (isRollingOut(statefulSet, context.pods) || statefulSet.metadata?.generation === 1) return null
-  return { revision: 'new', obstacle: findStartObstacle(pod), command: formatRollback(statefulSet, context) }
+  return { revision: 'new', obstacle: findStartObstacle(pod), ...formatRollback(statefulSet, context) }
 }

@@ -134,12 +134,16 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
   )
 }
 
-/** A command at the end of the advice stays whole, so that it can be copied. */
-const fitAdvice = (advice: string, rows: number, width: number, { busy }: TextStyle): readonly string[] => {
+/** A command at the end of the advice stays whole, so that it can be copied. So does one before `; then …:`. */
+const fitAdvice = (advice: string, rows: number, width: number, style: TextStyle): readonly string[] => {
   const [, text, command] = /^(.*:) ((?:kdr|kubectl|helm|argocd|flux|kafka-\S+) .*)$/.exec(advice) ?? []
-  return text === undefined || command === undefined || command.includes('. ') || measureColumns(advice) <= width
-    ? fitTexts([advice], rows, width, busy).flat()
-    : [...fitTexts([text], rows - 2, width, busy).flat(), command]
+  if (text === undefined || command === undefined || command.includes('. ') || measureColumns(advice) <= width)
+    return fitTexts([advice], rows, width, style.busy).flat()
+
+  const [, earlier, then] = /^(.*: helm [^;]*); (then [^;]*:)$/.exec(text) ?? []
+  return earlier === undefined || then === undefined
+    ? [...fitTexts([text], rows - 2, width, style.busy).flat(), command]
+    : [...fitAdvice(earlier, rows - 2, width, style), then, command]
 }
 
 /** The recoveries and the failover, with time and loss. `Next:` stays a recovery: kdr never advises a loss. */

@@ -112,9 +112,20 @@ it.each([{ generation: 1 }, { line: 'java.io.IOException: No space left on devic
   },
 )
 
-it("keeps Helm's rollback on one line of the screen", async () => {
-  const command = 'helm -n kafka --kube-context arn:aws:eks:eu-west-1:123456789012:cluster/prod rollback orders'
-  const survey = crash([3], { revision: 'new', obstacle: null, command })
+it("prints Helm's history and a rollback to a chosen revision, each on one line of the screen", async () => {
+  const context = 'arn:aws:eks:eu-west-1:123456789012:cluster/prod'
+  const pod = makePod({ labels: { 'controller-revision-hash': 'bad' }, ready: false, status: CRASHING })
+  const statefulSet = {
+    ...makeStatefulSet(),
+    metadata: { name: 'kafka', generation: 2, annotations: { 'meta.helm.sh/release-name': 'orders' } },
+    status: { replicas: 3, observedGeneration: 2, currentRevision: 'good', updateRevision: 'bad' },
+  }
+  const client = { ...CONTEXT.client, context }
+  const survey = crash([3], findPodRollout({ pod, statefulSet }, { ...CONTEXT, client, pods: [pod] }))
+
   const view = buildDiagnosisView({ cluster: 'prod', hasPlatform: true }, survey, diagnoseCluster(survey), null)
-  expect((await formatScreen(view)).map((line) => line.trim())).toContain(command)
+  const lines = (await formatScreen(view)).map((line) => line.trim())
+
+  expect(lines).toContain(`helm -n kafka --kube-context ${context} history orders`)
+  expect(lines).toContain(`helm -n kafka --kube-context ${context} rollback orders REVISION`)
 })

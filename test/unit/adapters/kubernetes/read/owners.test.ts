@@ -151,7 +151,7 @@ describe('the owner of a node', () => {
     const labels = { 'platform.confluent.io/type': 'kafka', 'argocd.argoproj.io/instance': 'streaming' }
     expect(detectManagingTool([owned({}), set({ labels })], 'kafka')).toMatchObject({
       pause: expect.stringMatching(/^argocd app set streaming .* && kubectl .*block-reconcile=true$/),
-      pauseNote: expect.stringContaining('ApplicationSet'),
+      pauseNote: expect.stringMatching(/ApplicationSet.*parent application with self-heal.*pause that parent first/),
     })
   })
 })

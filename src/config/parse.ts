@@ -3,9 +3,10 @@
 
 import { createRequire } from 'node:module'
 import * as v from 'valibot'
-import type { Document, LineCounter, Node } from 'yaml'
+import type { Alias, Document, LineCounter, Node } from 'yaml'
 import { compact, isPlainObject } from '../collections.ts'
 import { KdrError } from '../errors.ts'
+import { findExceededYamlLimit } from '../model/formats/yaml-limits.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
 import { formatDidYouMean } from './suggest.ts'
@@ -50,34 +51,42 @@ const findKeyLine = (document: Document, counter: LineCounter, path: readonly un
   return null
 }
 
-/** The parser compares every alias with all others: more would take minutes. */
-const MAX_ALIASES = 10_000
-
 /**
- * Finds aliases without an anchor, where the parser would throw, and aliases inside their own anchor, where it would
- * loop forever.
+ * Links every alias to the node that it names, because the parser would search the whole file at each use. Returns the
+ * aliases without an anchor, where the parser would throw, and those inside their own anchor, where it would loop forever.
  */
-const findBadAliases = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
+const linkAliases = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
   const found: ConfigProblem[] = []
-  let count = 0
   // An alias refers to the last earlier node with its name.
-  const anchors = new Map<string, Node>()
+  const anchors = new Map<string, Exclude<Node, Alias>>()
   loadYaml().visit(document, {
     Value: (_, node) => {
       if (node.anchor !== undefined) anchors.set(node.anchor, node)
     },
     Alias: (_, alias, ancestors) => {
-      count += 1
       const target = anchors.get(alias.source)
-      if (target !== undefined && !ancestors.includes(target)) return
+      if (target !== undefined && !ancestors.includes(target)) {
+        Object.assign(alias, { resolve: () => target, toJSON: target.toJSON.bind(target) })
+        return
+      }
       const message =
         'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
       found.push(toYamlProblem(counter, alias.range?.[0] ?? 0, message))
     },
   })
-  return count > MAX_ALIASES
-    ? [toYamlProblem(counter, null, `has more than ${MAX_ALIASES} aliases: write some of them out`)]
-    : found
+  return found
+}
+
+/** Names the limit that the document exceeds once its aliases are written out; null if it exceeds none. */
+const findExceededLimit = (document: Document, text: string): string | null => {
+  const { isAlias, isCollection, isPair, isScalar } = loadYaml()
+  const follow = (node: unknown): unknown => (isAlias(node) ? node.resolve(document) : node)
+
+  return findExceededYamlLimit(document.contents, text, (node) => {
+    if (isCollection(node))
+      return node.items.flatMap((item) => (isPair(item) ? [item.key, item.value] : [item])).map(follow)
+    return isScalar(node) ? (node.source ?? '') : ''
+  })
 }
 
 /**
@@ -109,9 +118,9 @@ const isVerbatim = (path: readonly string[], key: string): boolean =>
  * Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates,
  * except as names of clusters.
  */
-const normalizeObject = (value: object, path: readonly string[], cache: Map<object, unknown>): unknown => {
+const normalizeObject = (value: object, path: readonly string[]): unknown => {
   if (Array.isArray(value))
-    return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, ''], cache))
+    return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, '']))
   const keysAreClusterNames = path.length === 1 && path[0] === 'clusters'
   const entries = Object.entries(value).map(([key, item]): [string, unknown] => [
     key,
@@ -121,20 +130,12 @@ const normalizeObject = (value: object, path: readonly string[], cache: Map<obje
     ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)),
   )
   return Object.fromEntries(
-    kept.map(([key, item]) => [key, isVerbatim(path, key) ? item : normalizeValue(item, [...path, key], cache)]),
+    kept.map(([key, item]) => [key, isVerbatim(path, key) ? item : normalizeValue(item, [...path, key])]),
   )
 }
 
-/**
- * Keeps aliased values as one shared object: a few lines of nested aliases could fill all memory if they were copied.
- */
-const normalizeValue = (value: unknown, path: readonly string[] = [], cache = new Map<object, unknown>()): unknown => {
-  if (typeof value !== 'object' || value === null) return value
-  if (path.length < 2) return normalizeObject(value, path, cache)
-  const found = cache.get(value) ?? normalizeObject(value, path, cache)
-  cache.set(value, found)
-  return found
-}
+const normalizeValue = (value: unknown, path: readonly string[] = []): unknown =>
+  typeof value === 'object' && value !== null ? normalizeObject(value, path) : value
 
 /** Names a common mistake that the parser's error code does not show. */
 const explainSyntaxError = (text: string, line: number): string | null =>
@@ -184,15 +185,24 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
         'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:',
       ),
     ]
-  const problems = [...findDuplicateKeys(document, counter), ...findBadAliases(document, counter)]
+  const problems = [...findDuplicateKeys(document, counter), ...linkAliases(document, counter)]
   if (problems.length > 0) return problems
+
+  const limit = findExceededLimit(document, text)
+  if (limit !== null)
+    return [
+      toYamlProblem(counter, null, `expands to ${limit}: use fewer aliases (*) and merge keys (<<) inside templates`),
+    ]
+
   try {
     return {
-      value: normalizeValue(document.toJS({ maxAliasCount: -1 })),
+      value: normalizeValue(document.toJS()),
       lineOf: (path) => findKeyLine(document, counter, path),
     }
   } catch {
-    return [toYamlProblem(counter, null, 'has aliases that expand to too much data: write the values out')]
+    return [
+      toYamlProblem(counter, null, 'has a merge key (<<) whose value is neither a mapping nor a list of mappings'),
+    ]
   }
 }
 
@@ -230,19 +240,16 @@ const withoutOwnNames = (key: string, section: unknown): unknown =>
     : section
 
 /** Finds every value whose key looks secret, so that kdr can hide it in messages. References are not secrets. */
-const findLiteralSecrets = (value: unknown, secret = false, seen = new Map<object, boolean>()): readonly string[] => {
+const findLiteralSecrets = (value: unknown, secret = false): readonly string[] => {
   if (typeof value === 'string') return secret ? [value] : []
   if (typeof value === 'number' || typeof value === 'bigint') return secret ? [String(value)] : []
   if (value === null || typeof value !== 'object') return []
-  // Searches an aliased value once, and once more if it also appears under a secret key.
-  if (seen.get(value) === true || seen.get(value) === secret) return []
-  seen.set(value, secret)
-  if (Array.isArray(value)) return value.flatMap((item) => findLiteralSecrets(item, secret, seen))
+  if (Array.isArray(value)) return value.flatMap((item) => findLiteralSecrets(item, secret))
   const entries = Object.entries(value)
   return entries.flatMap(([key, item]) =>
     secret && entries.length === 1 && (key === 'env' || key === 'file')
       ? []
-      : findLiteralSecrets(withoutOwnNames(key, item), secret || SECRET_KEY_PATTERN.test(key), seen),
+      : findLiteralSecrets(withoutOwnNames(key, item), secret || SECRET_KEY_PATTERN.test(key)),
   )
 }
 

@@ -2,12 +2,13 @@
 // client library costs a second, which is wasted if the API server is dead.
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
-import { parse } from 'yaml'
+import { load, YAMLException } from 'js-yaml'
 import { KdrError } from '../../errors.ts'
+import { findExceededYamlLimit } from '../../model/formats/yaml-limits.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
 import { type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
 
-export interface RawKubeconfig {
+interface RawKubeconfig {
   readonly 'current-context'?: string
   readonly contexts?:
     | readonly { readonly name: string; readonly context: { readonly cluster: string; readonly user?: string } }[]
@@ -23,6 +24,23 @@ export interface RawKubeconfig {
     | null
 }
 
+/**
+ * Reads a kubeconfig with the parser of the client library. Throws an Error that names the line but does not quote it,
+ * as the parser would: the line may have a token.
+ */
+export const readRawKubeconfig = (file: string): RawKubeconfig => {
+  const text = readFileSync(file, 'utf8')
+  try {
+    const config = load(text) ?? {}
+    const limit = findExceededYamlLimit(config, text)
+    if (limit !== null) throw new Error(`its aliases expand to ${limit}`)
+    return config
+  } catch (error) {
+    if (!(error instanceof YAMLException)) throw error
+    throw new Error(`line ${(error.mark?.line ?? 0) + 1}: ${error.reason}`)
+  }
+}
+
 export interface KubeApiServer {
   readonly context: string
   readonly url: string
@@ -36,7 +54,7 @@ export interface KubeApiServer {
  */
 export const findApiServer = (choice: KubeconfigChoice): KubeApiServer | null => {
   try {
-    const files = listKubeconfigFiles(choice).map((file) => (parse(readFileSync(file, 'utf8')) ?? {}) as RawKubeconfig)
+    const files = listKubeconfigFiles(choice).map(readRawKubeconfig)
     const context = choice.context ?? files.map((file) => file['current-context']).find((name) => name)
     const named = files.flatMap(({ contexts }) => contexts ?? []).find(({ name }) => name === context)?.context
     const cluster = files.flatMap(({ clusters }) => clusters ?? []).find(({ name }) => name === named?.cluster)?.cluster

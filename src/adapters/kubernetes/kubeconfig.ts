@@ -3,13 +3,12 @@ import { readFileSync } from 'node:fs'
 import type { RequestOptions } from 'node:https'
 import path from 'node:path'
 import { ApiException, KubeConfig, type User } from '@kubernetes/client-node'
-import { parse } from 'yaml'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { Millis } from '../../units.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
 import { runProgram } from '../system/programs.ts'
-import type { RawKubeconfig } from './api-server.ts'
+import { readRawKubeconfig } from './api-server.ts'
 import { isRunningInPod, type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
 
 /** The `exec` entry of a kubeconfig. */
@@ -111,7 +110,7 @@ interface KubeLogin {
  * Absolute paths of `tokenFile`, by user. The library reads only `token-file`, a spelling that kubeconfigs do not use.
  */
 const listTokenFiles = (file: string): ReadonlyMap<string, string> => {
-  const { users } = (parse(readFileSync(file, 'utf8')) ?? {}) as RawKubeconfig
+  const { users } = readRawKubeconfig(file)
   return new Map(
     (users ?? []).flatMap(({ name, user }) =>
       !user?.tokenFile ? [] : [[name, path.resolve(path.dirname(file), user.tokenFile)] as const],
@@ -265,8 +264,10 @@ const kubeconfigError = (message: string, code: ErrorCode, hint: string, cause?:
 const readKubeconfigFile = (file: string): KubeconfigFile => {
   const config = new KubeConfig()
   try {
+    // kdr reads the file first, because the library neither limits aliases nor keeps tokens out of its errors.
+    const tokenFiles = listTokenFiles(file)
     config.loadFromFile(file)
-    return { config, file, tokenFiles: listTokenFiles(file) }
+    return { config, file, tokenFiles }
   } catch (cause) {
     throw kubeconfigError(
       `cannot read the kubeconfig ${file}: ${errorMessage(cause)}`,

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { FAILSAFE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { findExceededYamlLimit } from '../../../model/formats/yaml-limits.ts'
 import { formatBytes, MIB } from '../../../units.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest } from '../objects.ts'
 
@@ -73,31 +74,24 @@ const KUBECTL_YAML_SCHEMA = FAILSAFE_SCHEMA.extend({
   ],
 })
 
-/** Far more values than the API server takes in one object. Aliases can expand to billions, or contain themselves. */
-const MAX_VALUES = 5_000_000
-const MAX_DEPTH = 500
-
 /**
  * Copies aliases and resolves merge keys. As in kubectl, `<<` overwrites the keys above it, and the first mapping of
  * its list wins.
  */
 const expandAliases = (document: unknown): unknown => {
-  let values = 0
   const mergedEntries = (sources: unknown): (readonly [string, unknown])[] => {
     const mappings = [sources].flat()
     if (!mappings.every(isKubeJsonObject)) throw new Error('<< needs a mapping or a list of mappings')
     return mappings.reverse().flatMap((each) => Object.entries(each))
   }
-  const copy = (value: unknown, depth: number): unknown => {
-    values += 1
-    if (values > MAX_VALUES || depth > MAX_DEPTH) throw new Error('its aliases expand to too much data')
+  const copy = (value: unknown): unknown => {
     if (Number.isNaN(value)) throw new Error('.inf and .nan are not allowed: put them in quotes')
     if (typeof value === 'string') return value.startsWith(MERGE_KEY_MARKER) ? '<<' : value
-    if (Array.isArray(value)) return value.map((each) => copy(each, depth + 1))
+    if (Array.isArray(value)) return value.map(copy)
     if (!isKubeJsonObject(value)) return value
     if (Object.hasOwn(value, String({})))
       throw new Error('a key is itself a mapping, as in a template with {{ }} that was not rendered')
-    const own = Object.entries(value).map(([key, each]) => [key, copy(each, depth + 1)] as const)
+    const own = Object.entries(value).map(([key, each]) => [key, copy(each)] as const)
     // JavaScript moves keys that are numbers to the front. They count as written below `<<`, where people write them.
     const numbered = own.filter(([key]) => /^\d+$/.test(key))
     return Object.fromEntries([
@@ -107,7 +101,7 @@ const expandAliases = (document: unknown): unknown => {
       ...numbered,
     ])
   }
-  return copy(document, 0)
+  return copy(document)
 }
 
 /** UTF-8, or UTF-16 with a byte order mark, which `>` writes in Windows PowerShell. */
@@ -152,6 +146,9 @@ export const parseKubectlYaml = (bytes: Buffer): readonly unknown[] => {
     }
     line += part.split('\n').length - 1
   }
+
+  const limit = findExceededYamlLimit(documents, text)
+  if (limit !== null) throw new Error(`its aliases expand to ${limit}`)
   return documents.filter((document) => document !== null && document !== undefined).map(expandAliases)
 }
 

@@ -61,7 +61,7 @@ it.each([
     'a key is itself a mapping, as in a template with {{ }} that was not rendered',
   ],
   ['---\napiVersion: v1\nkind: List\nitems: [{ kind: Secret }]\n', 'item 1 of document 2 lacks its apiVersion or kind'],
-  ['spec: &itself [*itself]\n', 'its aliases expand to too much data'],
+  ['spec: &itself [*itself]\n', 'its aliases expand to more than 250 levels'],
   ['spec: { limit: .inf }\n', '.inf and .nan are not allowed: put them in quotes'],
   ['spec: { <<: text }\n', '<< needs a mapping or a list of mappings'],
 ])('%j is refused, and the error quotes nothing of the file', (text, why) => {

@@ -40,7 +40,8 @@ const SCHEME_HINTS: readonly (readonly [RegExp, string])[] = [
 const DEFAULT_STORE_HINT = 'use s3://bucket/prefix or a folder; write ./ before a folder that has a colon in its name'
 
 /** A URL may have a password or a signed query. */
-const redactLocation = (location: string): string => location.replace(/\/\/[^/@:]*:.*@/, '//…@').replace(/\?.*/, '?…')
+export const redactLocation = (location: string): string =>
+  location.replace(/\/\/[^/@:]*:.*@/, '//…@').replace(/\?(?!as-of=[\w:.+-]*$).*/, '?…')
 
 const badStoreError = (message: string, hint: string): KdrError => usageError(message, hint, 'bad-store')
 
@@ -189,7 +190,5 @@ export const readBackupSecrets = (
     request,
   )(`${isOwn ? `clusters.${cluster}.` : ''}backup.encryption`)
   const keys = identity === undefined ? null : secret('identity', identity)
-  // An identity file may have several lines; each is a secret of its own.
-  if (keys !== null) request.registerSecrets(keys.split(/\r?\n/).filter((line) => line.startsWith('AGE-SECRET-KEY-')))
   return { identity: keys, passphrase: passphrase === undefined ? null : secret('passphrase', passphrase) }
 }

@@ -83,7 +83,9 @@ const requestSchema = v.pipe(
     const [plain] = Object.entries(headers).filter(
       ([name, value]) => typeof value === 'string' && SECRET_HEADER_PATTERN.test(name),
     )
-    return plain === undefined ? null : `has a secret in the header ${plain[0]}: write { env: NAME } or { file: PATH }`
+    return plain === undefined
+      ? null
+      : `has a secret in the header ${plain[0]}, which must be a reference: write { env: NAME } or { file: PATH }`
   }),
 )
 

@@ -6,6 +6,7 @@ import { usageError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { toCanonicalJson } from '../model/formats/checksum.ts'
 import { type OwnCall, type OwnRequest, type OwnStep, RUN_ANCHOR } from '../model/own-steps.ts'
+import { encodeBasicLogin } from '../model/secret-forms.ts'
 import { minutes } from '../units.ts'
 import { type ConfigRequest, getConfigBaseDir, type LoadedConfig } from './load.ts'
 import { getOwnStepId, type OwnStepSection } from './own-step-schema.ts'
@@ -46,29 +47,16 @@ const readBodySecrets = (value: unknown, references: StepReferences): unknown =>
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, readBodySecrets(item, references)]))
 }
 
-/** Parts of a URL that look like the key of a webhook. A server may repeat them in its answer. */
-const findUrlTokens = (url: string): readonly string[] =>
-  (url.replace(/^\w+:\/\/[^/?]*/, '').match(/[\w~%-]{20,}/g) ?? []).filter((part) => /\d|[A-Z]/.test(part))
-
 const prepareRequest = (
   { url, method = 'POST', headers = {}, token, auth, body, ...trust }: RequestSection,
   references: (key?: string) => StepReferences,
-  { registerSecrets }: ConfigRequest,
 ): OwnRequest => {
-  const read = (key: string, reference: SecretReference): string => {
-    const secret = references().secret(key, reference).trim()
-    // `Bearer abc`: the answer may have the token alone.
-    registerSecrets(secret.split(' ').slice(-1))
-    return secret
-  }
+  const read = (key: string, reference: SecretReference): string => references().secret(key, reference).trim()
   const address = typeof url === 'string' ? url : read('url', url)
   if (!/^https?:\/\//i.test(address) || !URL.canParse(address))
     throw usageError('its url refers to a value that is no URL', 'set it to https://host/path', 'bad-reference')
-  const { pathname, search } = new URL(address)
-  const rest = `${pathname}${search}`
-  if (typeof url !== 'string' && rest.length > 8) registerSecrets([rest, ...findUrlTokens(address)])
   const user = auth && references('.auth').user(auth)
-  const basic = user && `Basic ${Buffer.from(`${user.username}:${user.password}`).toString('base64')}`
+  const basic = user && `Basic ${encodeBasicLogin(user.username, user.password)}`
   return {
     method,
     url: address,
@@ -95,11 +83,10 @@ const resolveCall = (
   const cwd = getConfigBaseDir(config, request.cwd)
   const resolver = createReferenceResolver(cwd, request)
   if (http !== undefined) {
-    if (typeof http.url === 'string') request.registerSecrets(findUrlTokens(http.url))
     return {
       sentence: `send ${http.method ?? 'POST'} to ${describeUrl(http.url)}`,
       commands: [],
-      prepare: () => prepareRequest(http, (key = '') => resolver(`${path}.http${key}`), request),
+      prepare: () => prepareRequest(http, (key = '') => resolver(`${path}.http${key}`)),
     }
   }
   const [program = '', ...args] = command

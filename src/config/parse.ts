@@ -8,6 +8,7 @@ import { compact, isPlainObject } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { findExceededYamlLimit } from '../model/formats/yaml-limits.ts'
 import { kdr } from '../model/kdr-command.ts'
+import { findUrlKeys } from '../model/secret-forms.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
 import { formatDidYouMean } from './suggest.ts'
 
@@ -253,6 +254,13 @@ const findLiteralSecrets = (value: unknown, secret = false): readonly string[] =
   )
 }
 
+/** Finds the keys in the URLs of webhooks and of own steps that the file has as plain text. */
+const findWebhookKeys = (value: unknown, path = ''): readonly string[] => {
+  if (typeof value === 'string') return /\.(?:webhook|http\.url)$/.test(path) ? findUrlKeys(value) : []
+  if (value === null || typeof value !== 'object') return []
+  return Object.entries(value).flatMap(([key, item]) => findWebhookKeys(item, `${path}.${key}`))
+}
+
 const listKnownKeys = (path: readonly string[]): readonly string[] =>
   KNOWN_CONFIG_KEYS[
     path
@@ -291,7 +299,7 @@ export const parseConfig = (
 ): ConfigFileContent => {
   const read = parseYamlDocument(text)
   if (!('value' in read)) throw new ConfigError(origin, read)
-  registerSecrets(findLiteralSecrets(read.value))
+  registerSecrets([...findLiteralSecrets(read.value), ...findWebhookKeys(read.value)])
   const result = v.safeParse(configFileSchema, read.value)
   if (!result.success) {
     const issues = result.issues.slice(0, MAX_PROBLEMS).map((issue) => toProblem(issue, read))

@@ -4,6 +4,7 @@ import { compact } from '../collections.ts'
 import { hasCode, KdrError } from '../errors.ts'
 import { isKeytab } from '../model/connection.ts'
 import { kdr } from '../model/kdr-command.ts'
+import { encodeBasicLogin } from '../model/secret-forms.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
 import { readConfigFile } from './read-file.ts'
 import type { SecretReference, TlsSection } from './schema.ts'
@@ -141,10 +142,12 @@ export const createReferenceResolver = (base: string, request: SecretSource) => 
   }: {
     readonly username: string
     readonly password: SecretReference
-  }): UserCredentials => ({
-    username,
-    password: resolveSecret(`${path}.password`, password, base, request),
-  }),
+  }): UserCredentials => {
+    const resolved = resolveSecret(`${path}.password`, password, base, request)
+    // Only here are both parts of a basic login known.
+    request.registerSecrets([encodeBasicLogin(username, resolved)])
+    return { username, password: resolved }
+  },
   /** The absolute path of a file that a library opens later. It must be readable now. */
   file: (key: string, file: string): string => {
     const bytes = readReferencedFile(`${path}.${key}`, file, base, request)

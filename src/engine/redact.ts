@@ -2,6 +2,13 @@
 // they are secret. Pure. This is the last protection, never the only one.
 // It must not change a name or an advised command, so a guess from the environment counts less than a known secret.
 import { unique } from '../collections.ts'
+import {
+  consistsOfWords,
+  findSecretRanges,
+  listPossibleSecretParts,
+  listSecretEncodings,
+  listSecretParts,
+} from '../model/secret-forms.ts'
 
 export const REDACTED = '‹redacted›'
 
@@ -25,11 +32,9 @@ const SECRET_POINTER_PATTERN = /_(FILE|PATH|DIR|DIRECTORY|NAME|NAMESPACE)$|^AZUR
 
 /** A secret of this length is not part of a name by accident. */
 export const UNAMBIGUOUS_SECRET_CHARS = 16
-const NAME_PART_PATTERN = /^(?:[a-z]*\d{0,2}|\d{1,5}|[A-Z][a-z]*|[A-Z]+)$/
 
 /** `prod`, `kafka-0`, `secret`: the same text may be a topic, a node or a word of a command. */
-const isNameLike = (value: string): boolean =>
-  value.length < UNAMBIGUOUS_SECRET_CHARS && value.split(/[-_./: ]/).every((part) => NAME_PART_PATTERN.test(part))
+const isNameLike = (value: string): boolean => value.length < UNAMBIGUOUS_SECRET_CHARS && consistsOfWords(value)
 
 /** Values of environment variables whose names look like secrets. */
 export const findEnvSecrets = (environment: Readonly<Record<string, string | undefined>>): readonly string[] =>
@@ -43,49 +48,12 @@ export const findEnvSecrets = (environment: Readonly<Record<string, string | und
       : [],
   )
 
-const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
-
-const listUrlEncodings = (secret: string): readonly string[] => {
-  try {
-    const encoded = encodeURIComponent(secret)
-    return [
-      encoded,
-      encoded.replaceAll('%20', '+'),
-      encoded.replace(/%[0-9A-F]{2}/g, (code) => code.toLowerCase()),
-      encodeURI(secret),
-    ]
-  } catch {
-    return [] // a lone surrogate has no URL form
-  }
-}
-
-/**
- * The part of its base64 form that does not depend on the text before and after it, for each of the three alignments.
- */
-const listBase64Encodings = (secret: string): readonly string[] =>
-  [0, 1, 2].flatMap((offset) => {
-    const bytes = Buffer.concat([Buffer.alloc(offset), Buffer.from(secret)])
-    const fixed = bytes.toString('base64').slice(Math.ceil((offset * 8) / 6), Math.floor((bytes.length * 8) / 6))
-    return fixed.length < 5 ? [] : [fixed, fixed.replaceAll('+', '-').replaceAll('/', '_')]
-  })
-
-const listEncodings = (secret: string): readonly string[] => [
-  secret,
-  escapeJson(secret),
-  escapeJson(escapeJson(secret)),
-  ...listUrlEncodings(secret),
-  ...listBase64Encodings(secret),
-]
-
 /**
  * Replaces every part of the text that known values cover. Overlapping parts are joined, so that no recognisable rest
  * of a value stays.
  */
 const redactKnownValues = (text: string, encodings: readonly string[]): string => {
-  const ranges: [number, number][] = []
-  for (const form of encodings) {
-    for (let at = text.indexOf(form); at >= 0; at = text.indexOf(form, at + 1)) ranges.push([at, at + form.length])
-  }
+  const ranges = findSecretRanges(text, encodings)
   if (ranges.length === 0) return text
   ranges.sort((a, b) => a[0] - b[0])
   let result = ''
@@ -109,7 +77,7 @@ const VALUE_SOURCE = [
 ].join('|')
 /** Words in a name that mark its value as secret. */
 const SECRET_WORD_PATTERN =
-  /passw(?:or)?d|passphrase|secret|token|api[-_]?key|private[-_]?key|access[-_]?key|credentials?/gi
+  /passw(?:or)?d|passphrase|secret|token|api[-_]?key|private[-_]?key|access[-_]?key|account[-_]?key|credentials?|auth[._]user[._]info|super[._]?digest/gi
 const NAME_CHAR_PATTERN = /[\w.-]/
 const ASSIGNMENT_PATTERN = new RegExp(String.raw`(\\?["']?\s*[=:]\s*)(${VALUE_SOURCE})`, 'iy')
 /** "invalid credentials: the server said": here a sentence follows, not a value. */
@@ -200,11 +168,20 @@ const redactPrivateKeys = (text: string): string => {
 
 type RedactionRule = readonly [pattern: RegExp, replace: (...parts: string[]) => string]
 
+const replaceKeyedValue: RedactionRule[1] = (_, key = '', value = '') => replaceValue(key, value)
+
+/** Flags whose next argument is a secret. After a plain `--secret` comes a name, and `--no-ask-password` takes nothing. */
+const SECRET_FLAG_SOURCE =
+  String.raw`(?<![\w-])(?:--(?!no-)[a-z.-]{0,40}(?:passw(?:or)?d|passphrase|token|client[.-]secret|(?:api|secret|access)-?key)` +
+  '|-(?:password|(?:src|dest)?(?:store|key)pass))'
+/** Between two arguments: blanks, or the comma of a JSON list. */
+const ARGUMENT_GAP_SOURCE = String.raw`(?: +|\\?", ?(?=\\?"[^-]))`
+
 /** Each pattern begins with something rare, so that the time grows only with the length of the text. */
 const REDACTION_RULES: readonly RedactionRule[] = [
   [
     /(sasl\.jaas\.config\\?"?\s*[=:]\s*)("(?:[^"\\]|\\.)*"|\\"(?:[^"\\]|\\\\.)*\\"|(?:\\"(?:[^"\\]|\\\\.)*\\"|"[^"\n]*"|[^;"\n])*;?)/gi,
-    (_, key = '', value = '') => replaceValue(key, value),
+    replaceKeyedValue,
   ],
   [
     /(authorization\\?"?\s*[=:]\s*\\?["']?)((?:[A-Za-z][\w-]*\s+)?)([^\s"'\\,]+)/gi,
@@ -212,6 +189,15 @@ const REDACTION_RULES: readonly RedactionRule[] = [
   ],
   [/\b((?:Bearer|Basic)\s+)[A-Za-z0-9._~+/-]{8,}=*/g, (_, scheme = '') => `${scheme}${REDACTED}`],
   [/((?<=[a-z0-9+.-]):\/\/[^\s/:@"']*:)[^\s/@"']+@/gi, (_, before = '') => `${before}${REDACTED}@`],
+  // The key in the address of a bucket may have a slash.
+  [/\b((?:s3[an]?|gs|az):\/\/[^\s/:@"']*:)[^\s@"']{1,200}@/gi, (_, before = '') => `${before}${REDACTED}@`],
+  // The users of a server's JAAS file: user_admin="secret".
+  [new RegExp(String.raw`\b(user_[\w.@-]{1,100} ?= ?)(?=\\?["'])(${VALUE_SOURCE})`, 'g'), replaceKeyedValue],
+  [
+    new RegExp(`(${SECRET_FLAG_SOURCE}${ARGUMENT_GAP_SOURCE})(?![-<$])(${VALUE_SOURCE})`, 'gi'),
+    replaceKeyedValue,
+  ],
+  [/(\bcurl\b[^\n]{0,300}? (?:-u|--user) +\\?["']?[^\s:"']*:)[^\s"'\\]+/g, (_, before = '') => `${before}${REDACTED}`],
   [/\b(?:AKIA|ASIA)[0-9A-Z]{16}\b/g, () => REDACTED],
 ]
 
@@ -221,9 +207,10 @@ const REDACTION_RULES: readonly RedactionRule[] = [
  */
 const listHiddenForms = (secrets: readonly string[], isPublic: (value: string) => boolean): readonly string[] =>
   secrets
-    .flatMap((secret) => [secret, secret.trim()])
+    .flatMap((secret) => [secret, secret.trim(), ...listSecretParts(secret.trim())])
     .filter((secret) => secret.length >= MIN_SECRET_CHARS)
-    .flatMap((secret) => listEncodings(secret).filter((form) => form !== secret || !isPublic(secret)))
+    .flatMap((secret) => listSecretEncodings(secret).filter((form) => form !== secret || !isPublic(secret)))
+    .filter((form) => form.length >= MIN_SECRET_CHARS)
 
 interface RedactionHints {
   /** From `findEnvSecrets`. */
@@ -237,8 +224,10 @@ export type Redactor = (text: string, kind?: { readonly isLog: boolean }) => str
 
 export const createRedactor = (
   secrets: readonly string[],
-  { guesses = [], names = [] }: RedactionHints = {},
+  { guesses: fromEnvironment = [], names = [] }: RedactionHints = {},
 ): Redactor => {
+  const possibleParts = [...secrets, ...fromEnvironment].flatMap((secret) => listPossibleSecretParts(secret.trim()))
+  const guesses = [...fromEnvironment, ...possibleParts]
   const isInName = (value: string) => names.some((name) => name.includes(value))
   const inLogs = unique(listHiddenForms([...secrets, ...guesses], () => false))
   const elsewhere = unique([

@@ -4,6 +4,7 @@ import { request as httpRequest, type IncomingMessage, type RequestOptions } fro
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { errorCode, errorMessage, KdrError } from '../../errors.ts'
+import { encodeBasicLogin } from '../../model/secret-forms.ts'
 import type { ServiceProbe } from '../../ports/services.ts'
 import { formatDuration, MIB, type Millis } from '../../units.ts'
 import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames } from '../system/tls.ts'
@@ -61,9 +62,7 @@ const buildHeaders = (
   accept,
   connection: 'close',
   ...(payload === null || body === undefined ? {} : { 'content-type': body.type, 'content-length': payload.length }),
-  ...(auth === null
-    ? {}
-    : { authorization: `Basic ${Buffer.from(`${auth.username}:${auth.password}`).toString('base64')}` }),
+  ...(auth === null ? {} : { authorization: `Basic ${encodeBasicLogin(auth.username, auth.password)}` }),
 })
 
 const readResponse = (

@@ -14,6 +14,7 @@ import { TLSSocket } from 'node:tls'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, KdrError, TransientError } from '../../errors.ts'
 import { formatHostPort } from '../../model/connection.ts'
+import { toAnswerExcerpt } from '../../model/secret-forms.ts'
 import type { Millis } from '../../units.ts'
 import type { ProgramEnv } from '../system/programs.ts'
 import { getSecureContext, type TlsSettings } from '../system/tls.ts'
@@ -214,7 +215,7 @@ export const requestViaProxy = async (
 export const postViaProxy = async (request: HttpPostRequest, options: HttpPostOptions): Promise<string> => {
   const { status, headers, text } = await requestViaProxy({ ...request, method: 'POST' }, options)
   if (status >= 200 && status < 300) return text
-  const excerpt = text.trim().slice(0, 300)
+  const excerpt = toAnswerExcerpt(text)
   const message = `${new URL(request.url).host} answered ${status}${excerpt === '' ? '' : `: ${excerpt}`}`
   const { code } = options
   if (!isTransientStatus(status)) throw Object.assign(new KdrError(message, { code }), { status })

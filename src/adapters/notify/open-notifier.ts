@@ -3,6 +3,7 @@ import { compact } from '../../collections.ts'
 import { errorCode, errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
 import { type CommandSelection, kdr, spellCommands } from '../../model/kdr-command.ts'
+import { toAnswerExcerpt } from '../../model/secret-forms.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { postViaProxy } from '../http/proxy.ts'
@@ -132,7 +133,7 @@ const pipeToProgram = async (
   const { code, error, stderr } = await runProgram(file, args, { input, env, signal, forceKillAfter: seconds(1) })
   if (code === 0 && !signal.aborted) return
   signal.throwIfAborted()
-  const output = stderr.trim() === '' ? '' : `: ${stderr.trim().slice(0, 300)}`
+  const output = stderr.trim() === '' ? '' : `: ${toAnswerExcerpt(stderr)}`
   const why = hasCode(error, 'ENOENT')
     ? 'there is no such program'
     : `it ended with ${code ?? errorCode(error)}${output}`

@@ -61,6 +61,42 @@ describe('known values', () => {
   })
 })
 
+describe('the forms in which a server repeats a secret', () => {
+  const password = 'p@ss "w"/ö&<it\'s>!'
+  const url = 'https://kdr:pw%2Fof-hook@hooks.example/services/T024BE7LD/Xq7tR2mPz9Lk4Vb8?sig=c2ln%2BbmF0dXJl&v=1'
+
+  it.each([
+    ['HTML with named entities', password, 'p@ss &quot;w&quot;/ö&amp;&lt;it&apos;s&gt;!'],
+    ['HTML with numbers', password, 'p&#64;ss &#34;w&#34;&#x2F;&#246;&amp;&lt;it&#x27;s&gt;!'],
+    ["PHP's JSON", password, String.raw`p@ss \"w\"\/\u00f6&<it's>!`],
+    ["Go's JSON", password, String.raw`p@ss \"w\"/ö\u0026\u003cit's\u003e!`],
+    ["Python's percent-encoding", password, 'p%40ss%20%22w%22/%C3%B6%26%3Cit%27s%3E%21'],
+    ['a form', password, new URLSearchParams({ p: password }).toString().slice(2)],
+    ['percent-encoding twice', password, encodeURIComponent(encodeURIComponent(password))],
+    ['JSON inside HTML', password, String.raw`p@ss \&quot;w\&quot;\/ö&amp;&lt;it&#39;s&gt;!`],
+    ['the path of a URL', url, '/services/T024BE7LD/Xq7tR2mPz9Lk4Vb8'],
+    ['an escaped path', url, '&#x2F;services&#x2F;T024BE7LD&#x2F;Xq7tR2mPz9Lk4Vb8'],
+    ['a query in HTML', url, 'sig=c2ln%2BbmF0dXJl&amp;v=1'],
+    ['one segment of a path', url, 'Xq7tR2mPz9Lk4Vb8'],
+    ['a decoded parameter', url, 'c2ln+bmF0dXJl'],
+    ['the password of a URL', url, 'pw/of-hook'],
+    ['the basic login of a URL', url, Buffer.from('kdr:pw/of-hook').toString('base64')],
+    ['a short path', 'https://hooks.example/x7Qp2', '/x7Qp2'],
+    ['a token without its scheme', 'GenieKey 4f9c-77ab-x1', '4f9c-77ab-x1'],
+    ['the password of a basic login', `Basic ${Buffer.from('kdr:hun7er!').toString('base64')}`, 'hun7er!'],
+    ['the key of a connection string', 'AccountName=acme;AccountKey=Zm9v+YmFy==;Suffix=net', 'Zm9v+YmFy=='],
+    ['one key of a file', '# two keys\nAGE-SECRET-KEY-1AAAA\nAGE-SECRET-KEY-1BBBB', 'AGE-SECRET-KEY-1BBBB'],
+  ])('hides %s', (_, secret, repeated) => {
+    expect(createRedactor([secret])(`a&amp;b ${repeated} c%20d`)).toBe(`a&amp;b ${REDACTED} c%20d`)
+  })
+
+  it('keeps the host and the plain words of a secret URL, and the words of a passphrase', () => {
+    const text = 'hooks.example has no services for the topic orders'
+
+    expect(createRedactor([url, 'standing orders'])(text)).toBe(text)
+  })
+})
+
 describe('patterns', () => {
   const cases: readonly [name: string, text: string, hidden: string, kept: string][] = [
     ['a property', 'ssl.keystore.password=hunter22 next', 'hunter22', 'ssl.keystore.password='],
@@ -82,6 +118,16 @@ describe('patterns', () => {
     ['a header', 'Authorization: Basic a2RyOmh1bnRlcjIy', 'a2RyOmh1bnRlcjIy', 'Authorization: Basic'],
     ['a bearer token', 'curl -H "Bearer abcdef0123456789"', 'abcdef0123456789', 'Bearer'],
     ['a URL', 'https://kdr:hunter22@registry:8081/subjects', 'hunter22', '@registry:8081'],
+    ['the address of a bucket', 's3://KEY:wJal/rXUt@backups/prod', 'rXUt', '@backups/prod'],
+    ["a registry's login", 'basic.auth.user.info=kdr:hunter22 next', 'hunter22', ' next'],
+    ["a registry's login in a variable", 'SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO: kdr:hunter22', 'hunter22', 'USER_INFO'],
+    ['a user of a JAAS file', 'required user_admin="hunter22" user_kdr="hunter22";', 'hunter22', 'user_kdr='],
+    ['a JAAS user within JSON', JSON.stringify({ line: 'user_admin="hunter22";' }), 'hunter22', 'user_admin='],
+    ['a flag', 'tool --password hunter22 --verbose', 'hunter22', '--verbose'],
+    ['a flag with quotes', "tool --ssl-key-password 'my hunter22' next", 'hunter22', ' next'],
+    ['a flag in a list', '["tool","--password","hunter22","next"]', 'hunter22', '"next"'],
+    ['a flag of keytool', 'keytool -storepass hunter22 -alias kdr', 'hunter22', '-alias kdr'],
+    ['the login of curl', 'curl -s -u kdr:hunter22 http://registry', 'hunter22', 'http://registry'],
     ['an AWS key id', 'key AKIAIOSFODNN7EXAMPLE used', 'AKIAIOSFODNN7EXAMPLE', 'used'],
     ['an AWS secret', 'aws_secret_access_key = wJalrXUtnFEMIK7MDENG', 'wJalrXUtnFEMIK7MDENG', 'aws_secret_access_key'],
     ['a private key', '-----BEGIN PRIVATE KEY-----\nMIIEvQ\nabc\n-----END PRIVATE KEY-----\nafter', 'MIIEvQ', 'after'],
@@ -112,6 +158,13 @@ describe('patterns', () => {
     },
   )
 
+  it.each(['--secret kdr-backup', '--no-ask-password start kafka', '--password-file /etc/pw', '--password --verbose'])(
+    'leaves a flag alone that is followed by no secret: %s',
+    (text) => {
+      expect(none(text)).toBe(text)
+    },
+  )
+
   it('keeps the advice for a password that Kafka does not reveal', () => {
     const advice = 'Kafka does not reveal passwords: set the password again'
     expect(none(advice)).toBe(advice)
@@ -135,6 +188,10 @@ describe('patterns', () => {
     'sasl.jaas.config=\\"',
     'authorization ',
     'Basic  ',
+    '--a',
+    'curl ',
+    'user_',
+    's3://a:',
     'password            ',
   ])('takes a long text of %s in time', (word) => {
     const readCpuTime = startCpuStopwatch()

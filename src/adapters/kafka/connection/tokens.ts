@@ -10,6 +10,7 @@ import {
   type OAuthServer,
   type TokenSource,
 } from '../../../model/connection.ts'
+import { encodeBasicLogin } from '../../../model/secret-forms.ts'
 import { retry } from '../../../ports/retry.ts'
 import { type Millis, minutes, seconds } from '../../../units.ts'
 import { postViaProxy } from '../../http/proxy.ts'
@@ -145,17 +146,19 @@ const findFaultySetting = (error: unknown): LoginSetting => {
 export const fetchOAuthToken = async (
   { url, clientId, clientSecret, urlencode, parameters, ...tls }: OAuthServer,
   spelling: LoginSpelling | undefined,
-  { env, signal }: SaslEnvironment,
+  { env, signal, onSecrets }: SaslEnvironment,
 ): Promise<ExpiringToken> => {
   const { host } = new URL(url)
   const describe = (setting: LoginSetting) => ({
     code: 'no-token' as const,
     hint: `Check ${nameLoginSetting(setting, spelling)}.`,
   })
-  const client = [clientId, clientSecret].map((part) => (urlencode ? encodeURIComponent(part) : part))
+  const encode = (part: string): string => (urlencode ? encodeURIComponent(part) : part)
+  const login = encodeBasicLogin(encode(clientId), encode(clientSecret))
+  onSecrets([login])
   const headers = {
     accept: 'application/json',
-    authorization: `Basic ${Buffer.from(client.join(':')).toString('base64')}`,
+    authorization: `Basic ${login}`,
     'content-type': 'application/x-www-form-urlencoded',
   }
   const body = new URLSearchParams({ grant_type: 'client_credentials', ...parameters }).toString()

@@ -1,4 +1,5 @@
 // kdr config show: prints the settings in effect and the source of each. Shows a secret only as its reference.
+import { redactLocation } from '../../../config/backup.ts'
 import { DEFAULT_STABILITY_WAIT_MS, resolveStateDir } from '../../../config/load.ts'
 import type { ExitName } from '../../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../../judgement/findings.ts'
@@ -17,6 +18,9 @@ interface EffectiveSetting {
 }
 
 const flattenSettings = (value: unknown, path: string, origin: string): readonly EffectiveSetting[] => {
+  if (typeof value === 'string' && /(?:^|\.)backup\.store$/.test(path))
+    return [{ path, value: redactLocation(value), origin }]
+
   const isPlainList = Array.isArray(value) && !/(?:^|\.)steps$/.test(path)
   if (value === null || typeof value !== 'object' || isPlainList || Object.keys(value).length === 0)
     return [{ path, value, origin }]

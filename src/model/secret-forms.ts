@@ -1,0 +1,178 @@
+// The forms in which a server may repeat a secret: a part of it, or an encoding. Code that resolves a secret registers
+// only its value, and the redactor derives all forms here.
+import { compact, unique } from '../collections.ts'
+
+const NAME_PART_PATTERN = /^(?:[a-z]*\d{0,2}|\d{1,5}|[A-Z][a-z]*|[A-Z]+)$/
+
+/** Whether the text consists of words and small numbers, as `kafka-0` does. */
+export const consistsOfWords = (text: string): boolean =>
+  text.split(/[-_./: ]/).every((part) => NAME_PART_PATTERN.test(part))
+
+/** Whether the text has a run of letters and digits that a person would not choose as a name. */
+const looksRandom = (text: string): boolean =>
+  text.split(/[^A-Za-z0-9]/).some((run) => run.length >= 20 || (run.length >= 12 && !NAME_PART_PATTERN.test(run)))
+
+/** The value of an Authorization header after `Basic`. */
+export const encodeBasicLogin = (username: string, password: string): string =>
+  Buffer.from(`${username}:${password}`).toString('base64')
+
+// Parts of a secret.
+
+/** The password may have a slash, as an AWS key has, so it ends only at the last @ before the query. */
+const URL_PATTERN = /^[a-z][a-z0-9+.-]*:\/\/(?:([^/:@]*):([^?]*)@)?[^/?]*([^?#]*)(\?[^#]*)?/i
+
+const splitUrl = (text: string) => {
+  const [url, username = '', password = '', path = '', query = ''] = URL_PATTERN.exec(text) ?? []
+  const pieces = [...path.split('/'), ...query.split(/[?&]/).map((parameter) => parameter.replace(/^[^=]*=/, ''))]
+  return url === undefined ? null : { username, password, path, query, pieces }
+}
+
+/** The password and the keys in a URL that is otherwise public. Empty for a text that is no URL. */
+export const findUrlKeys = (text: string): readonly string[] => {
+  const url = splitUrl(text)
+  return url === null ? [] : compact([url.password !== '' && url.password, ...url.pieces.filter(looksRandom)])
+}
+
+/** A shorter text that consists of words, such as `/hooks`, is too common to hide. */
+const MIN_URL_PART_CHARS = 9
+
+const listUrlParts = (secret: string): readonly string[] => {
+  const url = splitUrl(secret)
+  if (url === null) return []
+
+  const { username, password, path, query, pieces } = url
+  const targets = [`${path}${query}`, path, query.slice(1)]
+  return [
+    ...findUrlKeys(secret),
+    ...(password === '' ? [] : [encodeBasicLogin(unescapeOnce(username), unescapeOnce(password))]),
+    ...targets.filter((target) => target.length >= MIN_URL_PART_CHARS || !consistsOfWords(target)),
+    ...pieces.filter((piece) => piece.length >= MIN_URL_PART_CHARS && !consistsOfWords(piece)),
+  ]
+}
+
+/** The parts that are as secret as the whole: the path, query and keys of a URL, and the key of a connection string. */
+export const listSecretParts = (secret: string): readonly string[] => [
+  ...listUrlParts(secret),
+  ...Array.from(secret.matchAll(/(?:^|[?&;=])(?:AccountKey|sig)=([^&;]+)/g), ([, key = '']) => key),
+]
+
+/**
+ * The parts that may also be plain words of a passphrase: a token without its scheme, the password of a basic login,
+ * and each line of a file with several keys.
+ */
+export const listPossibleSecretParts = (secret: string): readonly string[] => {
+  const [, scheme, token] = /^([A-Za-z][\w-]*) +(\S+)$/.exec(secret) ?? []
+  if (token !== undefined) {
+    const login = scheme?.toLowerCase() === 'basic' ? Buffer.from(token, 'base64').toString() : ''
+    return [token, login.slice(login.indexOf(':') + 1)]
+  }
+
+  // The redactor recognises a private key by its first line.
+  const hasSeveralKeys = secret.includes('\n') && !secret.includes('-----BEGIN ')
+  return hasSeveralKeys ? secret.split(/\r?\n/).filter((line) => /^[^#\s]\S{15,}$/.test(line)) : []
+}
+
+// Encodings of a secret.
+
+const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
+
+const listUrlEncodings = (secret: string): readonly string[] => {
+  try {
+    // A form has a plus sign for each blank.
+    return [encodeURIComponent(secret), secret.replaceAll(' ', '+')]
+  } catch {
+    return [] // a lone surrogate has no URL form
+  }
+}
+
+/**
+ * The part of its base64 form that does not depend on the text before and after it, for each of the three alignments.
+ */
+const listBase64Encodings = (secret: string): readonly string[] =>
+  [0, 1, 2].flatMap((offset) => {
+    const bytes = Buffer.concat([Buffer.alloc(offset), Buffer.from(secret)])
+    const fixed = bytes.toString('base64').slice(Math.ceil((offset * 8) / 6), Math.floor((bytes.length * 8) / 6))
+    return fixed.length < 5 ? [] : [fixed, fixed.replaceAll('+', '-').replaceAll('/', '_')]
+  })
+
+const HTML_ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
+const JSON_ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t' }
+const ESCAPE_PATTERN =
+  /(?:%[\dA-Fa-f]{2})+|&(?:amp|lt|gt|quot|apos|#\d{1,6}|#[xX][\dA-Fa-f]{1,5});|\\(?:u[\dA-Fa-f]{4}|["'\\/nrt])/g
+
+const decodeEscape = (sequence: string): string => {
+  if (sequence.startsWith('%')) return Buffer.from(sequence.replaceAll('%', ''), 'hex').toString()
+  if (sequence.startsWith('\\u')) return String.fromCharCode(Number.parseInt(sequence.slice(2), 16))
+  if (sequence.startsWith('\\')) return JSON_ESCAPES[sequence.slice(1)] ?? sequence.slice(1)
+
+  const entity = sequence.slice(1, -1)
+  return HTML_ENTITIES[entity] ?? String.fromCodePoint(Number(entity.replace('#', '0')))
+}
+
+/** Takes away one layer of the escapes of URLs, HTML and JSON. */
+const unescapeOnce = (text: string): string => text.replace(ESCAPE_PATTERN, decodeEscape)
+
+/** The secret itself and its encodings. A secret that has escapes of its own also counts without them. */
+export const listSecretEncodings = (secret: string): readonly string[] =>
+  unique([
+    secret,
+    unescapeOnce(secret),
+    escapeJson(secret),
+    ...listUrlEncodings(secret),
+    ...listBase64Encodings(secret),
+  ])
+
+// Finding a secret under escapes. Every server escapes another set of characters, so kdr cannot list the results.
+// Instead, it takes the escapes out of the text, searches there, and maps what it finds back to the text.
+
+export type TextRange = readonly [from: number, to: number]
+
+/** A URL in a JSON answer that an HTML page quotes has three. */
+const MAX_ESCAPE_LAYERS = 3
+
+/** For each character of `unescapeOnce(text)`, the range of `text` that it comes from. */
+const mapUnescapedChars = (text: string): { readonly starts: readonly number[]; readonly ends: readonly number[] } => {
+  const starts: number[] = []
+  const ends: number[] = []
+  let next = 0
+  const add = (chars: number, end: number): void => {
+    for (let count = 0; count < chars; count += 1) {
+      starts.push(next)
+      ends.push(end)
+    }
+    next = end
+  }
+
+  for (const { 0: sequence, index } of text.matchAll(ESCAPE_PATTERN)) {
+    while (next < index) add(1, next + 1)
+    add(decodeEscape(sequence).length, index + sequence.length)
+  }
+  while (next < text.length) add(1, next + 1)
+  return { starts, ends }
+}
+
+/** Every range of the text that is one of `forms`, as it stands or under escapes. The ranges may overlap. */
+export const findSecretRanges = (text: string, forms: readonly string[], layers = MAX_ESCAPE_LAYERS): TextRange[] => {
+  const ranges: TextRange[] = []
+  for (const form of forms)
+    for (let at = text.indexOf(form); at >= 0; at = text.indexOf(form, at + 1)) ranges.push([at, at + form.length])
+
+  const unescaped = layers === 0 || forms.length === 0 ? text : unescapeOnce(text)
+  const hidden = unescaped === text ? [] : findSecretRanges(unescaped, forms, layers - 1)
+  if (hidden.length === 0) return ranges
+
+  const { starts, ends } = mapUnescapedChars(text)
+  return ranges.concat(hidden.map(([from, to]) => [starts[from] ?? 0, ends[to - 1] ?? text.length]))
+}
+
+/** Enough to see what a server or program objects to. */
+const MAX_EXCERPT_CHARS = 300
+
+/**
+ * The beginning of an answer, for an error message. It ends before a blank, a quote or a tag, because the redactor would
+ * not recognise half a secret.
+ */
+export const toAnswerExcerpt = (answer: string): string => {
+  const text = answer.trim().slice(0, MAX_EXCERPT_CHARS + 1)
+  return text.length <= MAX_EXCERPT_CHARS ? text : `${text.replace(/[^\s"<]*$/, '').slice(0, -1)}…`
+}

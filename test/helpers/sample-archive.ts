@@ -102,6 +102,7 @@ export interface SampleArchiveOptions {
   readonly chain?: BackupChainLink
   readonly start?: bigint
   readonly date?: string
+  readonly metadata?: BackupMetadata
   /** The size of each segment. */
   readonly payload?: number
   /** Adds one entry after the other, so that the size limit of the files is exact. */
@@ -128,6 +129,7 @@ export const writeSampleArchive = async (
     name = 'full_backup_20261123_031500',
     topic = 'orders',
     sealer = null,
+    metadata = SAMPLE_METADATA,
     start = 0n,
     payload = 900,
     inTurn = false,
@@ -141,9 +143,7 @@ export const writeSampleArchive = async (
     encryption: sealer && { scheme: 'age' as const, recipients: sealer.recipients },
   }
   const writer = openArchiveWriter({ store, name, provisional, encryption: sealer }, NO_ABORT)
-  const added = mapAsync(buildMetadataEntries(SAMPLE_METADATA), inTurn, ({ path, content }) =>
-    writer.add(path, content),
-  )
+  const added = mapAsync(buildMetadataEntries(metadata), inTurn, ({ path, content }) => writer.add(path, content))
   added.catch(() => {})
   const partitions = await mapAsync([0, 1], inTurn, async (partition): Promise<PartitionBackup> => {
     const segments = await mapAsync([0, 1], inTurn, async (index): Promise<ArchiveSegment> => {

@@ -18,22 +18,45 @@ import {
   submitVerifyFindings,
 } from '../../../../src/backup/verify/worker-results.ts'
 import { VerifyWorkersProgress } from '../../../../src/cli/commands/backup/verify/in-cluster.ts'
+import { encodeBatches } from '../../../../src/model/batches/records.ts'
 import type { PlainWord } from '../../../../src/model/evidence.ts'
+import { makeStoredRecord, toStoredBatch } from '../../../helpers/batches.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
-import { writeSampleArchive } from '../../../helpers/sample-archive.ts'
+import { makeNoise, makeRawBatch, SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 import { backUpSimulation, openSourceCluster, produceSampleRecords } from '../../../simulated/restore-setup.ts'
 
 const FULL = 'full_backup_20261123_031500'
 const INCREMENTAL = 'incremental_backup_20261124_031500'
 const signal = new AbortController().signal
 
+/** The times that the manifest of a sample archive states. */
+const [FIRST_TIMESTAMP, LAST_TIMESTAMP] = [1_700_000_000_000, 1_700_000_000_500]
+
+/** A batch of real records, so that the undamaged chain is intact at the record level too. */
+const makeValidBatch = (baseOffset: bigint, count: number): Buffer => {
+  const records = Array.from({ length: count }, (_, at) =>
+    makeStoredRecord(BigInt(at), makeNoise(`${baseOffset} ${at}`, 150).toString('base64'), at === 0 ? FIRST_TIMESTAMP : LAST_TIMESTAMP),
+  )
+  const [encoded] = encodeBatches(records, { codec: 0, maxBytes: 1_000_000 })
+  return toStoredBatch(encoded?.batch ?? Buffer.alloc(0), baseOffset)
+}
+
 let store: MemoryStore
-beforeEach(async () => {
+
+const writeChain = async (batch: typeof makeValidBatch): Promise<void> => {
   store = createMemoryStore()
-  const { sidecar } = await writeSampleArchive({ store, name: FULL })
-  const parent = { name: FULL, sha256: sidecar.manifest.sha256 }
-  await writeSampleArchive({ store, name: INCREMENTAL, chain: { id: 'chain', sequence: 1, parent }, start: 20n })
-})
+  const { sidecar } = await writeSampleArchive({ store, name: FULL, batch })
+  const chain = { id: 'chain', sequence: 1, parent: { name: FULL, sha256: sidecar.manifest.sha256 } }
+  // The sample group has read three records of each archive.
+  const groups = SAMPLE_METADATA.groups.map((group) => ({
+    ...group,
+    offsets: group.offsets.map((position) => ({ ...position, offset: '23' })),
+  }))
+  const metadata = { ...SAMPLE_METADATA, groups }
+  await writeSampleArchive({ store, name: INCREMENTAL, chain, start: 20n, batch, metadata })
+}
+
+beforeEach(() => writeChain(makeValidBatch))
 
 const find = async (
   level: BackupVerifyResult['level'],
@@ -64,12 +87,18 @@ describe('have the result of a single kdr', () => {
     what: string,
     level: BackupVerifyResult['level'],
     outcome: PlainWord<BackupVerifyResult['outcome']>,
-    damage: () => void,
+    damage: () => unknown,
   ][] = [
     ['an intact chain', 'file', 'intact', () => {}],
+    ['an intact chain', 'record', 'intact', () => {}],
     ['damage in several places', 'file', 'corrupt', () => flip(FULL, 900, 2500, 5000)],
     ['damage in both archives', 'record', 'corrupt', () => [FULL, INCREMENTAL].map((name) => flip(name, 3000))],
-    ['batches that cannot be decoded', 'record', 'corrupt', () => {}],
+    [
+      'batches that cannot be decoded',
+      'record',
+      'corrupt',
+      () => writeChain((offset, count) => makeRawBatch(offset, count, makeNoise('no records', 900))),
+    ],
     [
       'a manifest that is cut off',
       'file',
@@ -85,9 +114,9 @@ describe('have the result of a single kdr', () => {
     ],
   ]
   it.each(cases)('%s (%s level)', async (_, level, outcome, damage) => {
-    damage()
+    await damage()
     const single = mergeVerifyFindings([await find(level, SINGLE_VERIFY_SHARD)], level)
-    expect(single.outcome).toBe(outcome)
+    expect(single.outcome, JSON.stringify(single.problems)).toBe(outcome)
     for (const of of [2, 3, 40]) expect(mergeVerifyFindings(await sharesOf(level, of), level)).toEqual(single)
   })
 

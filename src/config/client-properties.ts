@@ -20,6 +20,7 @@ import {
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
 import type { ClusterSettings, ConfigRequest, MovedFile } from './load.ts'
 import { readConfigFile } from './read-file.ts'
+import { rereadOnChange, viewLatest } from './renewed-files.ts'
 import { protocolHasSasl, protocolHasTls, requireBootstrap, SECURITY_PROTOCOLS } from './schema.ts'
 
 /**
@@ -162,11 +163,12 @@ const readPropertiesText = (path: string): string => {
   }
 }
 
-/** `file` as the operator typed it. Throws `bad-client-config` (exit 2). */
-export const readClientProperties = (
+type ClientPropertiesRequest = Pick<ConfigRequest, 'cwd' | 'env' | 'registerSecrets'>
+
+const parseClientProperties = (
   file: string,
-  request: Pick<ConfigRequest, 'cwd' | 'env' | 'registerSecrets'>,
-  moved: readonly MovedFile[] = [],
+  request: ClientPropertiesRequest,
+  moved: readonly MovedFile[],
 ): ClientProperties => {
   const { cwd, registerSecrets } = request
   const path = resolve(cwd, file)
@@ -186,6 +188,30 @@ export const readClientProperties = (
   const tls = protocolHasTls(protocol) ? readTlsSettings(properties) : null
   const sasl = protocolHasSasl(protocol) ? readLogin(properties, librdkafka) : null
   return { path, protocol, bootstrap, tls, sasl, clientInputs: { ...sources.listUsed(), librdkafka } }
+}
+
+/**
+ * Reads `file`, as the operator typed it. Its `tls` and `sasl` follow later changes of this file and of the files that it
+ * names, while the protocol and the mechanism stay the same. Throws `bad-client-config` (exit 2).
+ */
+export const readClientProperties = (
+  file: string,
+  request: ClientPropertiesRequest,
+  moved: readonly MovedFile[] = [],
+): ClientProperties => {
+  const readLatest = rereadOnChange(() => parseClientProperties(file, request, moved))
+  const first = readLatest()
+  const { tls, sasl } = first
+  const readLatestLogin = (): KafkaLogin | null => {
+    const latest = readLatest().sasl
+    return latest?.mechanism === sasl?.mechanism ? latest : null
+  }
+
+  return {
+    ...first,
+    tls: tls && viewLatest(() => readLatest().tls ?? tls),
+    sasl: sasl && viewLatest(() => readLatestLogin() ?? sasl),
+  }
 }
 
 /**

@@ -6,8 +6,25 @@ import { formatBytes, MIB } from '../units.ts'
 
 const MAX_CONFIG_FILE_BYTES = 4 * MIB
 
+let onFileRead: ((path: string) => void) | null = null
+
+/** Calls `read`, and tells `onFile` each file that it is about to read with `readConfigFile`. */
+export const recordConfigFiles = <T>(onFile: (path: string) => void, read: () => T): T => {
+  const outer = onFileRead
+  onFileRead = (path) => {
+    outer?.(path)
+    onFile(path)
+  }
+  try {
+    return read()
+  } finally {
+    onFileRead = outer
+  }
+}
+
 /** A pipe or device has no size, so this stops reading at the limit. Throws `file-unreadable`, or the system's error. */
 export const readConfigFile = (path: string): Buffer => {
+  onFileRead?.(path)
   const file = openSync(path, 'r')
   try {
     const buffer = Buffer.allocUnsafe(MAX_CONFIG_FILE_BYTES + 1)

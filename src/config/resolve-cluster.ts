@@ -24,8 +24,20 @@ import {
 } from './load.ts'
 import { resolvePairSettings } from './pairs.ts'
 import { createReferenceResolver, type ReferenceResolver, resolveConfigPath } from './references.ts'
+import { rereadOnChange, viewLatest } from './renewed-files.ts'
 import type { ClusterSection, SaslSection, SecretReference } from './schema.ts'
 import type { ChannelSection } from './section-schemas.ts'
+
+/** Resolves settings now, and again whenever one of their files has changed. */
+type FollowFiles = <T extends object>(resolve: (resolver: ReferenceResolver) => T) => T
+
+const createFileFollower =
+  (base: string, request: ConfigRequest): FollowFiles =>
+  (resolve) => {
+    // Without `warn`, a file that is half written is an error, so it never replaces a good one.
+    const strict = { env: request.env, registerSecrets: request.registerSecrets }
+    return viewLatest(rereadOnChange((isFirst) => resolve(createReferenceResolver(base, isFirst ? request : strict))))
+  }
 
 /** Throws `bad-reference`. */
 const resolveKafkaLogin = (section: SaslSection, path: string, resolver: ReferenceResolver): KafkaLogin => {
@@ -125,21 +137,21 @@ const resolvePrometheus = (
 const resolveZooKeeper = (
   { zookeeper: section }: ClusterSection,
   path: string,
-  resolver: ReferenceResolver,
+  follow: FollowFiles,
 ): Pick<ClusterSettings, 'zookeeper' | 'zookeeperAccess'> => {
   if (section === undefined) return { zookeeper: [] }
   const { servers = [], tls, sasl, digest } = section
   const connect = parseZooKeeperConnect(servers.map((server) => server.replace(/\/.*/, '')).join(','))
   const [chroot] = servers.flatMap((server) => (server.includes('/') ? [parseZooKeeperConnect(server).chroot] : []))
   const login = {
-    sasl: sasl === undefined ? null : resolver(`${path}.sasl`).user(sasl),
-    digest: digest === undefined ? null : resolver(`${path}.digest`).user(digest),
+    sasl: sasl === undefined ? null : follow((resolver) => resolver(`${path}.sasl`).user(sasl)),
+    digest: digest === undefined ? null : follow((resolver) => resolver(`${path}.digest`).user(digest)),
   }
   return {
     zookeeper: connect.servers,
     zookeeperAccess: {
       chroot: chroot ?? null,
-      tls: tls === undefined ? null : resolver(`${path}.tls`).servicePem(tls),
+      tls: tls === undefined ? null : follow((resolver) => resolver(`${path}.tls`).servicePem(tls)),
       login,
     },
   }
@@ -174,12 +186,12 @@ const createScramPasswordLookup =
 const resolveKafkaSection = (
   { bootstrap = [], tls, sasl, user }: NonNullable<ClusterSection['kafka']>,
   path: string,
-  resolver: ReferenceResolver,
+  follow: FollowFiles,
 ): Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'kafkaUser'> => ({
   bootstrap,
   ...omitUndefined({ kafkaUser: user }),
-  tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls),
-  sasl: sasl === undefined ? null : resolveKafkaLogin(sasl, `${path}.sasl`, resolver),
+  tls: tls === undefined ? null : follow((resolver) => resolver(`${path}.tls`).pem(tls)),
+  sasl: sasl === undefined ? null : follow((resolver) => resolveKafkaLogin(sasl, `${path}.sasl`, resolver)),
 })
 
 /** null if the cluster names no client.properties. */
@@ -227,10 +239,12 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
   const base = getConfigBaseDir(config, request.cwd)
   const path = `clusters.${name}`
   const resolver = createReferenceResolver(base, request)
+  const follow = createFileFollower(base, request)
+  const { connect, schemaRegistry } = cluster
   const absolute = (file: string) => resolveConfigPath(file, base, config.home)
   const resolveAccess = (key: 'kafka' | 'rebuildLogin', section: ClusterSection['kafka'] = {}): KafkaAccess =>
     resolveCommandConfig({ ...cluster, kafka: section }, `${path}.${key}`, request, absolute) ??
-    resolveKafkaSection(section, `${path}.${key}`, resolver)
+    resolveKafkaSection(section, `${path}.${key}`, follow)
   const kafka = resolveAccess('kafka', cluster.kafka)
   const mirrors = Object.entries(config.settings.pairs ?? {}).flatMap(([pair, section]) =>
     Object.values(section.clusters).includes(name) ? listMirrorServices(resolvePairSettings(pair, section)) : [],
@@ -239,9 +253,9 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     name,
     platform: resolvePlatform(cluster.platform ?? {}, absolute),
     ...kafka,
-    ...resolveZooKeeper(cluster, `${path}.zookeeper`, resolver),
-    connect: cluster.connect === undefined ? null : resolveRestService(cluster.connect, `${path}.connect`, resolver),
-    schemaRegistry: resolveRegistry(cluster.schemaRegistry, `${path}.schemaRegistry`, resolver),
+    ...resolveZooKeeper(cluster, `${path}.zookeeper`, follow),
+    connect: connect === undefined ? null : follow((latest) => resolveRestService(connect, `${path}.connect`, latest)),
+    schemaRegistry: follow((latest) => resolveRegistry(schemaRegistry, `${path}.schemaRegistry`, latest)),
     thresholds: cluster.thresholds ?? {},
     ...omitUndefined({ readiness: cluster.readiness }),
     ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),

@@ -164,6 +164,8 @@ export interface BearerToken {
 
 export interface ExpiringToken extends BearerToken {
   readonly expiresAt: number
+  /** Whether the credentials that the token was made from have been replaced since. */
+  readonly isOutdated?: () => Promise<boolean>
 }
 
 export interface TokenSource {

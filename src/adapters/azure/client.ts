@@ -133,13 +133,20 @@ export type AzureConnection = ReturnType<typeof connectToAzure>
 /** Throws `bad-store` (exit 2). */
 export const connectToAzure = (options: AzureStoreOptions) => {
   const { where, root } = resolveBucketPrefix('az', options)
-  const { url, credential } = chooseAccount(options, where)
+  const { url, credential: firstCredential } = chooseAccount(options, where)
+  let credential = firstCredential
+  let client: ContainerClient | undefined
+  const forgetLogin = (): void => {
+    credential = chooseAccount(options, where).credential
+    client = undefined
+  }
   const location = { where, server: `Azure Blob Storage at ${toBareUrl(url)}` }
   const sender = createRequestSender<{ readonly date?: Date | undefined }>(location, options, {
     classify: (error, action) => classify(error, action, url),
     getDateHeader: ({ date }) => date?.toUTCString(),
+    // A key and a SAS token come from the environment, which cannot change.
+    ...(firstCredential instanceof DefaultAzureCredential && { forgetLogin }),
   })
-  let client: ContainerClient | undefined
   /** Only for use inside `send`, as is `blob`. */
   const container = (): ContainerClient => {
     const settings = { agent: sender.chooseAgent(new URL(url)), retryOptions: { maxTries: 1 } }

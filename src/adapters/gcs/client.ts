@@ -62,10 +62,14 @@ export const connectToGcs = (options: GcsStoreOptions) => {
   } = createRequestSender<{ readonly headers: object }>(location, options, {
     classify,
     getDateHeader: (answer) => getHeader(answer, 'date'),
+    forgetLogin: () => {
+      credentials = openCredentials()
+    },
   })
   // Objects need no project. Without one, the library would ask gcloud and the metadata server for it.
   const login = { scopes: SCOPE, projectId: 'unused', clientOptions: { transporterOptions: { agent } } }
-  const credentials = endpoint === options.endpoint ? new auth.GoogleAuth(login) : null
+  const openCredentials = () => (endpoint === options.endpoint ? new auth.GoogleAuth(login) : null)
+  let credentials = openCredentials()
   const getLoginHeaders = async () => {
     const client = await credentials?.getClient()
     // The library does not hand its agent on to the token exchange of a federation.

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import type { RequestOptions } from 'node:https'
 import path from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { ApiException, KubeConfig, type User } from '@kubernetes/client-node'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
@@ -189,14 +190,33 @@ const buildClusterInfo = (config: KubeConfig): Readonly<Record<string, unknown>>
 const isUnauthorized = (error: unknown): boolean => error instanceof ApiException && error.code === 401
 
 /**
+ * For a token or certificate that stands in the kubeconfig itself, where login tools replace it. `reloadUser` gives the
+ * user that the files have now, or null.
+ */
+const followKubeconfigUser = (config: KubeConfig, reloadUser: () => User | null): KubeLogin => ({
+  ready: async () => {},
+  withRenewal: async (work) => {
+    const used = config.getCurrentUser()
+    try {
+      return await work()
+    } catch (error) {
+      const latest = isUnauthorized(error) ? reloadUser() : null
+      if (latest === null || latest.name !== used?.name || isDeepStrictEqual(latest, used)) throw error
+      config.users = config.users.map((each) => (each.name === latest.name ? latest : each))
+      return work()
+    }
+  },
+})
+
+/**
  * Takes the current user's login over from the library: its tokenFile, else its exec. It is that of the first file with
- * this user, as in `mergeKubeconfigs`.
+ * this user, as in `mergeKubeconfigs`. Returns null if the user has neither.
  */
 const takeOverLogin = (
   config: KubeConfig,
   files: readonly KubeconfigFile[],
   env: KubeconfigChoice['env'],
-): KubeLogin => {
+): KubeLogin | null => {
   const user = config.getCurrentUser()
   const own = files.find((each) => each.config.getUser(user?.name ?? '') !== null)
   const tokenFile = own?.tokenFiles.get(user?.name ?? '')
@@ -209,7 +229,7 @@ const takeOverLogin = (
   }
   const program = tokenFile === undefined && exec !== undefined ? getExecPlugin(exec, context) : null
   const login = tokenFile === undefined ? program : cacheTokenFile(tokenFile)
-  if (user === null || login === null) return { ready: async () => {}, withRenewal: (work) => work() }
+  if (user === null || login === null) return null
   const { exec: _, authProvider: __, token: ___, ...rest } = user
   config.users = config.users.map((each): User => (each.name === user.name ? rest : each))
   config.addAuthenticator({
@@ -337,12 +357,21 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   const proxyUrl = cluster.proxyUrl ?? resolveProxyUrl(cluster.server, choice.env)
   if (proxyUrl !== null)
     config.clusters = config.clusters.map((each) => (each === cluster ? { ...each, proxyUrl } : each))
+  const reloadUser = (): User | null => {
+    try {
+      const latest = loadKubeconfig({ ...choice, context })
+      // The credentials for another API server must never go to this one.
+      return latest.server === cluster.server ? latest.config.getCurrentUser() : null
+    } catch {
+      return null // a login tool may be rewriting the file
+    }
+  }
   return {
     config,
     context,
     server: cluster.server,
     inCluster: fromFiles === null,
-    logins: takeOverLogin(config, files, choice.env),
+    logins: takeOverLogin(config, files, choice.env) ?? followKubeconfigUser(config, reloadUser),
   }
 }
 

@@ -28,6 +28,7 @@ import {
 import { noSuchObjectError } from '../stores/objects.ts'
 import { SHARED_READ_OPTIONS } from '../stores/receive.ts'
 import { getSecureContext } from '../system/tls.ts'
+import { createUncachedProvider, withRenewedCredentials } from './credentials.ts'
 
 interface S3Location extends BucketLocation {
   readonly bucket: string
@@ -206,6 +207,7 @@ const createClient = async (
   new sdk.S3Client({
     ...omitUndefined({ region, endpoint: options.endpoint }),
     forcePathStyle: options.pathStyle ?? findEndpoint(options) !== undefined,
+    credentialDefaultProvider: createUncachedProvider,
     followRegionRedirects: true,
     maxAttempts: options.attempts ?? DEFAULT_REQUEST_ATTEMPTS,
     retryMode: 'standard',
@@ -329,7 +331,8 @@ export class S3Connection {
     // Many parallel requests use one signal: that is no leak.
     setMaxListeners(0, signal)
     try {
-      return await (await this.#open())[client].send(command, { abortSignal: signal })
+      const sdkClient = (await this.#open())[client]
+      return await withRenewedCredentials(sdkClient, () => sdkClient.send(command, { abortSignal: signal }))
     } catch (error) {
       signal.throwIfAborted()
       throw error

@@ -112,11 +112,41 @@ export const createRequestSender = <Answer>(
   service: {
     readonly classify: (error: unknown, action: string) => RequestFailure
     readonly getDateHeader: (answer: Answer) => string | null | undefined
+    /** Makes the next request read its credentials from their source again. */
+    readonly forgetLogin?: () => void
   },
 ) => {
   const { attempts = DEFAULT_REQUEST_ATTEMPTS } = options
   const { ready, ...agents } = openAgents(options)
   let clockSkew = 0
+  let hasWorked = false
+  let loginCount = 0
+
+  /**
+   * The libraries keep a key and its token, although another program may have renewed them. After a refusal, kdr logs
+   * in again. It repeats the request only if a login has worked before, so that a wrong one fails without delay.
+   */
+  const withRenewedLogin = async <T>(action: string, signal: AbortSignal, request: () => Promise<T>): Promise<T> => {
+    const usedLogin = loginCount
+    try {
+      const answer = await request()
+      hasWorked = true
+      return answer
+    } catch (error) {
+      const { code, status } = service.classify(error, action)
+      hasWorked ||= status === 404
+      if (service.forgetLogin === undefined || code !== 'store-denied') throw error
+
+      // Parallel requests are refused together, and share one new login.
+      if (usedLogin === loginCount) {
+        loginCount += 1
+        service.forgetLogin()
+      }
+      if (!hasWorked || signal.aborted) throw error
+      return request()
+    }
+  }
+
   return {
     ...agents,
     now: () => Date.now() + clockSkew,
@@ -130,7 +160,8 @@ export const createRequestSender = <Answer>(
       const every = (attempt: number): Millis => 100 * 2 ** attempt * (0.5 + Math.random())
       try {
         // A library's own request for a token ignores the signal.
-        const answer = await retry(systemClock, () => raceAbort(request(), signal), { when, every, attempts, signal })
+        const attempt = () => raceAbort(withRenewedLogin(action, signal, request), signal)
+        const answer = await retry(systemClock, attempt, { when, every, attempts, signal })
         const date = Date.parse(service.getDateHeader(answer) ?? '')
         if (!Number.isNaN(date)) clockSkew = date - Date.now()
         return answer

@@ -5,7 +5,7 @@ import { getDefaultRoleAssumer, getDefaultRoleAssumerWithWebIdentity } from '@aw
 import { fromIni } from '@aws-sdk/credential-provider-ini'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
 import { SignatureV4 } from '@smithy/signature-v4'
-import { omitUndefined } from '../../../collections.ts'
+import { compact, omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError, TransientError } from '../../../errors.ts'
 import { type AwsIamLogin, type ExpiringToken, nameLoginSetting } from '../../../model/connection.ts'
 import { openProxyAgents } from '../../http/proxy.ts'
@@ -44,6 +44,17 @@ class SignerSha256 {
 
 type AwsCredentials = Awaited<ReturnType<ReturnType<typeof defaultProvider>>>
 
+/** Credentials without an expiry may still be a session that an agent replaces in the shared credentials file. */
+const mayBeReplaced = (credentials: AwsCredentials): boolean =>
+  credentials.expiration === undefined &&
+  (credentials as { readonly $source?: Record<string, string> }).$source?.['CREDENTIALS_PROFILE'] !== undefined
+
+/** The SDK would keep such credentials for ever. This provider reads their file again at each call. */
+const followSharedFile = (provider: ReturnType<typeof defaultProvider>) => async (): Promise<AwsCredentials> => {
+  const kept = await provider()
+  return mayBeReplaced(kept) ? provider({ forceRefresh: true }).catch(() => kept) : kept
+}
+
 const withFixedSessionName = <Request extends { readonly RoleSessionName: string }>(request: Request): Request => ({
   ...request,
   RoleSessionName: request.RoleSessionName.replace(INVENTED_SESSION_NAME_PATTERN, SESSION_NAME),
@@ -67,10 +78,13 @@ const createCredentialsProvider = async (
   const assumeRole = getDefaultRoleAssumer(sts)
   const assumeWithWebIdentity = getDefaultRoleAssumerWithWebIdentity(sts)
   const options: NonNullable<Parameters<typeof defaultProvider>[0]> = {
+    ignoreCache: true,
     roleAssumer: (source, request) => assumeRole(source, withFixedSessionName(request)),
     roleAssumerWithWebIdentity: (request) => assumeWithWebIdentity(withFixedSessionName(request)),
   }
-  const machine = defaultProvider(profile === null || role?.unlessProfile === true ? options : { ...options, profile })
+  const machine = followSharedFile(
+    defaultProvider(profile === null || role?.unlessProfile === true ? options : { ...options, profile }),
+  )
   if (role === undefined) return machine
   const request = { RoleArn: role.arn, RoleSessionName: role.sessionName ?? SESSION_NAME, ExternalId: role.externalId }
   const assumed = async () => getDefaultRoleAssumer(sts)(role.keys ?? (await machine()), request)
@@ -123,7 +137,7 @@ export const createMskTokenSigner = (
   return async () => {
     const credentials = await provide().catch((cause: unknown) => Promise.reject(toNoTokenError(cause)))
     hasWorked = true
-    onSecrets([credentials.secretAccessKey])
+    onSecrets(compact([credentials.secretAccessKey, credentials.sessionToken]))
     // A signature is worth nothing after its credentials have expired.
     const left = ((credentials.expiration?.getTime() ?? Number.POSITIVE_INFINITY) - Date.now()) / 1000
     const expiresIn = Math.max(1, Math.floor(Math.min(TOKEN_LIFETIME_SECONDS, left)))
@@ -141,6 +155,14 @@ export const createMskTokenSigner = (
       ([key, value]) => `${encodeURIComponent(key)}=${encodeURIComponent(String(value))}`,
     )
     const url = `https://${hostname}/?${[...text, 'User-Agent=kdr'].join('&')}`
-    return { value: Buffer.from(url).toString('base64url'), expiresAt: signingDate.getTime() + expiresIn * 1000 }
+    const isOutdated = async (): Promise<boolean> => {
+      const latest = await provide().catch(() => credentials)
+      return latest.secretAccessKey !== credentials.secretAccessKey || latest.sessionToken !== credentials.sessionToken
+    }
+    return {
+      value: Buffer.from(url).toString('base64url'),
+      expiresAt: signingDate.getTime() + expiresIn * 1000,
+      ...(mayBeReplaced(credentials) && { isOutdated }),
+    }
   }
 }

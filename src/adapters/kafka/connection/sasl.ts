@@ -295,17 +295,18 @@ export const resolveSaslCredentials = (
       return sign()
     })
   }
-  const { token, server, extensions } = login
+  const { server, extensions } = login
   if (server !== undefined) {
     const silence = buildSilence(`the token server ${new URL(server.url).host}`, nameLoginSetting('tokenUrl', spelling))
+    // The login has the latest secret and certificate for each request.
     return cached('client', silence, async () => ({
-      ...(await fetchOAuthToken(server, spelling, environment)),
+      ...(await fetchOAuthToken(login.server ?? server, spelling, environment)),
       extensions,
     }))
   }
   const read = async (): Promise<BearerToken> => {
     try {
-      return { value: token?.() ?? '', extensions }
+      return { value: login.token?.() ?? '', extensions }
     } catch (cause) {
       // Another program may be replacing the file.
       const hint = `Check ${nameLoginSetting('token', spelling)}.`

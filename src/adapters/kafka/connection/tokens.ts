@@ -66,6 +66,10 @@ export class TokenCache implements TokenSource {
   }
 
   readonly token = async (): Promise<ExpiringToken> => {
+    const checked = this.#current
+    if (checked?.isOutdated !== undefined && (await checked.isOutdated()) && checked === this.#current)
+      this.#current = null
+
     if (this.#current !== null && Date.now() < Math.min(this.#renewAt, this.#usableUntil)) return this.#current
     const renewal = this.#renew()
     await isPendingAfter(renewal, RENEWAL_WAIT_MS)

@@ -28,6 +28,28 @@ const withFile = async (accepts: (header: string) => boolean) => {
   return { server, client, close }
 }
 
+describe('a token in the kubeconfig', () => {
+  const listAfterEdit = async (edit: (kubeconfig: string) => string) => {
+    const server = await startFakeApiServer({}, { token: 'old-token' }, (header) => header === 'Bearer new-token')
+    const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    writeFileSync(server.kubeconfig, edit(readFileSync(server.kubeconfig, 'utf8').replace('old-token', 'new-token')))
+    try {
+      return await listSets(client)
+    } finally {
+      client.close()
+      await server.close()
+    }
+  }
+
+  it('is read again if it is no longer accepted', async () => {
+    expect((await listAfterEdit((text) => text)).items).toHaveLength(1)
+  })
+
+  it('is not taken from a kubeconfig that now names another server', async () => {
+    await expect(listAfterEdit((text) => text.replace(/127\.0\.0\.1:\d+/, '127.0.0.1:1'))).rejects.toThrow('(401)')
+  })
+})
+
 describe('tokenFile', () => {
   it('has precedence over token, is relative to the kubeconfig, and its line end is removed', async () => {
     const server = await startFakeApiServer({}, { tokenFile: 'token', token: 'other' })

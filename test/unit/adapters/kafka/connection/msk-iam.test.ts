@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
 import { createMskTokenSigner } from '../../../../../src/adapters/kafka/connection/msk-iam.ts'
+import { TokenCache } from '../../../../../src/adapters/kafka/connection/tokens.ts'
 import type { AwsIamLogin } from '../../../../../src/model/connection.ts'
 import { decodeMskToken, startStsServer } from '../../../../helpers/sts-server.ts'
 
@@ -47,11 +48,40 @@ const open = async (login: Partial<AwsIamLogin>, variables: Readonly<Record<stri
   )
   return {
     sign,
+    writeSession: (name: string) =>
+      writeFileSync(
+        files.AWS_SHARED_CREDENTIALS_FILE,
+        `[default]\naws_access_key_id=${name}\naws_secret_access_key=of-${name}\naws_session_token=token-${name}\n`,
+      ),
     requests: sts.requests,
     stsUrl: sts.env.AWS_ENDPOINT_URL_STS,
     read: async () => decodeMskToken((await sign()).value),
   }
 }
+
+it('logs in with the session that an agent has last written to the shared credentials file', async () => {
+  const { sign, writeSession } = await open({})
+  const closed = new AbortController()
+  onTestFinished(() => closed.abort())
+  const cache = new TokenCache(sign, { env: {}, endpoints: [], onSecrets: () => {}, signal: closed.signal })
+
+  writeSession('first')
+  const first = await cache.token()
+  expect(await cache.token()).toBe(first)
+
+  writeSession('second')
+  expect(decodeMskToken((await cache.token()).value)['X-Amz-Security-Token']).toBe('token-second')
+})
+
+it('assumes a role with the session that an agent has last written', async () => {
+  const { sign, writeSession, requests } = await open({ role: { arn: ROLE } })
+
+  for (const name of ['FIRSTKEY', 'SECONDKEY']) {
+    writeSession(name)
+    await sign()
+    expect(JSON.stringify(requests.at(-1))).toContain(name)
+  }
+})
 
 it('signs a URL in the region of the brokers', async () => {
   const { read } = await open({}, { ...KEYS, AWS_SESSION_TOKEN: 'session' })

@@ -1,0 +1,58 @@
+// Settings that follow their files. Agents such as cert-manager and Vault replace certificates, passwords and tokens on
+// disk while kdr runs, and kdr protect runs for months.
+import { statSync } from 'node:fs'
+import { KdrError } from '../errors.ts'
+import { recordConfigFiles } from './read-file.ts'
+
+/** Changes when the file is rewritten or replaced. A pipe has no version, because it can be read only once. */
+const readFileVersion = (path: string): string | null => {
+  try {
+    const stats = statSync(path)
+    return stats.isFile() ? `${stats.ino} ${stats.size} ${stats.mtimeMs} ${stats.ctimeMs}` : null
+  } catch {
+    return 'missing'
+  }
+}
+
+/**
+ * Calls `read` now, and returns a function that gives its latest result. That function calls `read` again whenever a
+ * file that it has read has changed. If that fails, as between the writes of a certificate and of its key, the last good
+ * result stays in use.
+ */
+export const rereadOnChange = <T>(read: (isFirst: boolean) => T): (() => T) => {
+  const versions = new Map<string, string | null>()
+  const remember = (path: string) => void versions.set(path, readFileVersion(path))
+  let current = recordConfigFiles(remember, () => read(true))
+  if (versions.size === 0 || [...versions.values()].includes(null)) return () => current
+
+  let isChecked = false
+  return () => {
+    // One check serves all code that runs without a pause, so a certificate and its key always belong together.
+    if (isChecked) return current
+    isChecked = true
+    queueMicrotask(() => {
+      isChecked = false
+    })
+
+    if ([...versions].every(([path, version]) => readFileVersion(path) === version)) return current
+    for (const path of versions.keys()) remember(path)
+    try {
+      current = recordConfigFiles(remember, () => read(false))
+    } catch (error) {
+      if (!(error instanceof KdrError)) throw error
+    }
+    return current
+  }
+}
+
+/**
+ * An object whose fields always have the values of `getLatest()`. Code that keeps it must read a field at each use: a
+ * copy, such as a spread, stays as it is.
+ */
+export const viewLatest = <T extends object>(getLatest: () => T): T => {
+  const fields = Object.keys(getLatest()).map((key) => [
+    key,
+    { enumerable: true, get: () => getLatest()[key as keyof T] },
+  ])
+  return Object.defineProperties({}, Object.fromEntries(fields)) as T
+}

@@ -193,10 +193,7 @@ const REDACTION_RULES: readonly RedactionRule[] = [
   [/\b((?:s3[an]?|gs|az):\/\/[^\s/:@"']*:)[^\s@"']{1,200}@/gi, (_, before = '') => `${before}${REDACTED}@`],
   // The users of a server's JAAS file: user_admin="secret".
   [new RegExp(String.raw`\b(user_[\w.@-]{1,100} ?= ?)(?=\\?["'])(${VALUE_SOURCE})`, 'g'), replaceKeyedValue],
-  [
-    new RegExp(`(${SECRET_FLAG_SOURCE}${ARGUMENT_GAP_SOURCE})(?![-<$])(${VALUE_SOURCE})`, 'gi'),
-    replaceKeyedValue,
-  ],
+  [new RegExp(`(${SECRET_FLAG_SOURCE}${ARGUMENT_GAP_SOURCE})(?![-<$])(${VALUE_SOURCE})`, 'gi'), replaceKeyedValue],
   [/(\bcurl\b[^\n]{0,300}? (?:-u|--user) +\\?["']?[^\s:"']*:)[^\s"'\\]+/g, (_, before = '') => `${before}${REDACTED}`],
   [/\b(?:AKIA|ASIA)[0-9A-Z]{16}\b/g, () => REDACTED],
 ]

@@ -226,6 +226,8 @@ export interface Survey {
   readonly canary: Known<CanaryResult>
   /** Read without a platform, and with `contents`. */
   readonly capabilities?: Known<ClusterCapabilities>
+  /** kdr has neither a login nor a client certificate, so the brokers take it for User:ANONYMOUS. */
+  readonly isAnonymous?: true
   /** Only in a run on a pair. The rest of the survey is then of the cluster that the clients move to, the target. */
   readonly pair?: PairView
 }

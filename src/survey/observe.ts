@@ -235,6 +235,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       partitions,
       ...pick(first, ['reassigning', 'groups', 'connect']),
       ...omitUndefined({ capabilities: first.capabilities }),
+      ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,
       ...(await restoreSigns),
       ...(await refusal),

@@ -33,6 +33,7 @@ type SurveyPart = Exclude<
   | 'projectedCopies'
   | 'restoreSigns'
   | 'refusal'
+  | 'isAnonymous'
 >
 type PartValue<Part extends SurveyPart> = Extract<Survey[Part], { readonly known: true }>['value']
 

@@ -97,6 +97,8 @@ export interface SurveySettings {
   readonly fixed?: boolean
   /** kdr knows no platform. The cluster may be a managed service. */
   readonly kafkaOnly?: boolean
+  /** Whether kdr connects to Kafka without a login. A platform may give kdr one at any time. */
+  readonly isAnonymous?: () => boolean
 }
 
 /** Shares of the deadline after which each group of requests must have ended. */

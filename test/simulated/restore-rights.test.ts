@@ -49,7 +49,30 @@ const without =
   (resource, name, operation) =>
     !denied.includes(`${operation} ${resource} ${name}`)
 
+type RestoreDeps = ReturnType<typeof composeRestore>['deps']
+
+/** The simulated brokers take kdr for User:ANONYMOUS. With these dependencies, they take it for another principal. */
+const asPrincipal = (principal: string, deps: RestoreDeps): RestoreDeps => {
+  const { backup } = deps.ports
+  const authorizedOperations: KafkaRestoreReader['authorizedOperations'] = async (...args) => ({
+    ...(await backup.authorizedOperations(...args)),
+    principal,
+  })
+  return { ...deps, ports: { ...deps.ports, backup: { ...backup, authorizedOperations } } }
+}
+
 describe('a restore whose principal lacks a right', () => {
+  it.each(['User:ANONYMOUS', 'User:*'])('asks for a login, and offers no grant to %s', async (principal) => {
+    const { store, name } = await backedUp()
+    const target = openSimulation({ topics: [], rights: { may: without('WRITE TOPIC people') } })
+
+    const { exit, hint } = await executeRun(asPrincipal(principal, composeRestore(target, store, { name }).deps))
+
+    expect(exit).toBe('refused')
+    expect(hint).toMatch(/^give kdr a login: add --command-config.*every client without a login would get them/)
+    expect(hint).not.toContain('--allow-principal')
+  })
+
   it.each([
     [
       'CREATE TOPIC orders',
@@ -71,10 +94,10 @@ describe('a restore whose principal lacks a right', () => {
   ])('%s: is refused before anything is created', async (one, other, words, command) => {
     const { store, name } = await backedUp()
     const second = openSimulation({ topics: [], rights: { may: without(one, other) } })
-    const result = await executeRun(composeRestore(second, store, { name }).deps)
+    const result = await executeRun(asPrincipal('User:kdr', composeRestore(second, store, { name }).deps))
     expect(result.exit).toBe('refused')
-    expect(result.why).toContain(`kdr (User:ANONYMOUS) lacks permissions that this restore needs: ${words}`)
-    expect(result.hint).toContain(`--add --allow-principal User:ANONYMOUS ${command}`)
+    expect(result.why).toContain(`kdr (User:kdr) lacks permissions that this restore needs: ${words}`)
+    expect(result.hint).toContain(`--add --allow-principal User:kdr ${command}`)
     expect(second.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
@@ -91,7 +114,7 @@ describe('a restore whose principal lacks a right', () => {
       topics: [],
       rights: { acls: [], may: without('ALTER CLUSTER kafka-cluster', 'ALTER_CONFIGS CLUSTER kafka-cluster') },
     })
-    const result = await executeRun(composeRestore(second, store, { name }).deps)
+    const result = await executeRun(asPrincipal('User:kdr', composeRestore(second, store, { name }).deps))
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('Alter, AlterConfigs on the cluster'),

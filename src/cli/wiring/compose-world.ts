@@ -8,6 +8,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
 import { openServiceProbe } from '../../adapters/http/client.ts'
+import { inferPrincipal } from '../../adapters/kafka/admin/security.ts'
 import type { LinkSettings } from '../../adapters/kafka/connection/link.ts'
 import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
 import type { KafkaTlsSettings } from '../../adapters/kafka/connection/socket.ts'
@@ -20,8 +21,10 @@ import { createFileLock } from '../../adapters/system/file-lock.ts'
 import { createFileReader } from '../../adapters/system/file-reader.ts'
 import type { TlsSettingNames } from '../../adapters/system/tls.ts'
 import { omitUndefined } from '../../collections.ts'
-import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
+import { type ClusterSettings, type RestServiceSettings, resolveStateDir } from '../../config/load.ts'
+import { viewLatest } from '../../config/renewed-files.ts'
 import type { KdrError } from '../../errors.ts'
+import { isSharedPrincipal } from '../../model/acl-advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
@@ -285,6 +288,8 @@ export const composeWorld = async (
     signal: closed.signal,
   })
   const capabilities = { selfRun: settings.platform.kind !== 'none' }
+  const getTls = () => mergeTls(settings.tls, listener?.current()?.tls ?? null)
+  const getSasl = () => sasl ?? listener?.current()?.sasl ?? null
   const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis, more: Partial<LinkSettings> = {}) =>
     openKafka({
       bootstrap,
@@ -292,11 +297,11 @@ export const composeWorld = async (
       clientId: 'kdr',
       listener,
       get tls() {
-        return mergeTls(settings.tls, listener?.current()?.tls ?? null)
+        return getTls()
       },
       tlsNames: nameKafkaTlsSettings(chosen),
       get sasl() {
-        return sasl ?? listener?.current()?.sasl ?? null
+        return getSasl()
       },
       dial: dialAdvertised,
       ...(settings.bootstrap.length === 0 && { checkClusterId }),
@@ -333,9 +338,10 @@ export const composeWorld = async (
           timeout,
           ...settings.zookeeperAccess,
         })
-  const connect = openConnect({ dial, ca: settings.connect?.ca ?? null, auth: settings.connect?.auth ?? null, timeout })
-  const { ca, auth } = settings.schemaRegistry
-  const registry = openSchemaRegistry({ dial, ca, auth, timeout })
+  const connectToService = (service: RestServiceSettings | null) =>
+    viewLatest(() => ({ dial, ca: service?.ca ?? null, auth: service?.auth ?? null, timeout }))
+  const connect = openConnect(connectToService(settings.connect))
+  const registry = openSchemaRegistry(connectToService(settings.schemaRegistry))
   const ports: ReadPorts = {
     clock,
     platform:
@@ -359,6 +365,7 @@ export const composeWorld = async (
     ...(settings.connect === null ? {} : { connect: settings.connect.urls }),
     registry: settings.schemaRegistry,
     fixed: timeoutFlag !== undefined,
+    isAnonymous: () => isSharedPrincipal(inferPrincipal({ tls: getTls(), sasl: getSasl() })),
     kafkaOnly: settings.platform.kind === 'none',
   }
   // The first survey gets less time: the search for addresses is part of the same wait.

@@ -1,6 +1,8 @@
 // Finds the pair that a command is about, in the configuration or among the labs, and opens both of its clusters.
+
 import { openConnectors } from '../../adapters/connect/connectors.ts'
 import { resolvePairSettings } from '../../config/pairs.ts'
+import { viewLatest } from '../../config/renewed-files.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -91,12 +93,14 @@ export const openPair = async (
   const open = async (member: PairMember) => {
     const world = await openSideWorld(invocation, member, access, labs)
     const { connect, platform } = world.settings
-    const { describe, clusterId, ...connectors } = openConnectors({
-      dial: world.ports.platform.dial,
-      ca: connect?.ca ?? null,
-      auth: connect?.auth ?? null,
-      timeout: computeRequestTimeout(platform.kind, world.timeout),
-    })
+    const { describe, clusterId, ...connectors } = openConnectors(
+      viewLatest(() => ({
+        dial: world.ports.platform.dial,
+        ca: connect?.ca ?? null,
+        auth: connect?.auth ?? null,
+        timeout: computeRequestTimeout(platform.kind, world.timeout),
+      })),
+    )
     const connectUrls = connect?.urls ?? []
     const side: PairSide = { ...member, ports: world.ports, connectors: { describe, clusterId }, connectUrls }
     return { world, side, write: world.write && { ...world.write, connectors } }

@@ -1,6 +1,7 @@
 // The diagnosis `unknown`: why kdr cannot judge a cluster, and how to make the missing information readable.
 
 import { adviseDoctor } from '../../engine/approval.ts'
+import { adviseLogin } from '../../model/acl-advice.ts'
 import { adviseLongerTimeout, kdr } from '../../model/kdr-command.ts'
 import { isUnknownBecause } from '../../model/known.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
@@ -25,7 +26,10 @@ const adviseWithoutNodes = (): string =>
 const DENIED_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
 
 /** Without ACLs, kdr sees too little for any rule. The first undecided rule says nothing about the cause. */
-export const explainDenial = (diagnosis: Diagnosis, { coordination, partitions }: Survey): Diagnosis => {
+export const explainDenial = (
+  diagnosis: Diagnosis,
+  { coordination, partitions, isAnonymous, target }: Survey,
+): Diagnosis => {
   const quorum = coordination.known ? coordination.value.quorum : coordination
   const reasons = [diagnosis.because, ...[quorum, partitions].map((each) => (each.known ? '' : each.why))]
   const [denial] = DENIED_PATTERN.exec(reasons.join(' ')) ?? []
@@ -35,7 +39,9 @@ export const explainDenial = (diagnosis: Diagnosis, { coordination, partitions }
     because: diagnosis.because.includes(denial)
       ? diagnosis.because
       : `kdr lacks the permissions to see this cluster (${denial})`,
-    instead: `ask an administrator for the missing ACLs: ${kdr('doctor')} prints the commands`,
+    instead: isAnonymous
+      ? adviseLogin(target.platform)
+      : `ask an administrator for the missing ACLs: ${kdr('doctor')} prints the commands`,
   }
 }
 

@@ -307,7 +307,7 @@ const resolveSchemaLoss = async (
   if (isEmpty && !valueOr(view.identities, []).some(({ isKarapace }) => isKarapace)) return toLoss('import', lost)
   return {
     blocked: `${lost}. kdr may not write the topic, and only an empty registry of Confluent accepts an import`,
-    hint: `allow kdr to read and write ${view.topic}`,
+    hint: `give kdr a login that may read and write ${view.topic}`,
   }
 }
 

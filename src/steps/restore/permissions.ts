@@ -22,6 +22,7 @@ import {
   type WriteStepSpec,
 } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { adviseLogin, isSharedPrincipal } from '../../model/acl-advice.ts'
 import { findLack } from '../../model/capabilities.ts'
 import {
   type AccessAndGroups,
@@ -353,6 +354,7 @@ const explainMissingPermissions = (
   missing: readonly RequiredPermission[],
   principal: string | null,
   commands: PlatformCommands,
+  { target }: Survey,
 ): StepResolution<never> => {
   const grants = groupIntoAclGrants(missing)
   const grantCommands = grants.map((grant) =>
@@ -361,13 +363,15 @@ const explainMissingPermissions = (
   const subject = principal === null ? 'kdr' : `kdr (${principal})`
   return {
     blocked: `${subject} lacks permissions that this restore needs: ${grants.map(describeAclGrant).join('; ')}`,
-    hint: `an administrator can grant them with: ${grantCommands.join(' && ')}`,
+    hint: isSharedPrincipal(principal)
+      ? adviseLogin(target.platform)
+      : `an administrator can grant them with: ${grantCommands.join(' && ')}`,
   }
 }
 
 const explainHiddenTopic = (topic: string): StepResolution<never> => ({
   blocked: `topic ${topic} exists, but kdr could not see it: kdr may not describe it, or it was created just now`,
-  hint: 'grant kdr DESCRIBE on the topic, then run the same command again',
+  hint: 'give kdr a login that has DESCRIBE on the topic, then run the same command again',
 })
 
 const explainIrreplaceableTopic = (topic: string, why: string): StepResolution<never> => ({
@@ -414,7 +418,7 @@ const resolvePermissions = async (
     ...gaps.missing,
     ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' })),
   ]
-  if (missing.length > 0) return explainMissingPermissions(missing, authorized.principal, world.platform.commands)
+  if (missing.length > 0) return explainMissingPermissions(missing, authorized.principal, world.platform.commands, now)
   const hidden = [...refused].find(([, text]) => TOPIC_EXISTS_PATTERN.test(text))
   if (hidden !== undefined) return explainHiddenTopic(hidden[0])
   const other = [...refused].find(([, text]) => !AUTHORIZATION_FAILED_PATTERN.test(text))

@@ -86,6 +86,22 @@ it('keeps a password while its file is empty or missing', async () => {
   expect(sasl).toMatchObject({ password: 'first-password' })
 })
 
+it('follows the authority and the password of a service', async () => {
+  const service = { urls: ['https://127.0.0.1:1'], ca: 'ca.crt', auth: USER }
+  const { connect, schemaRegistry } = resolveCluster({
+    kafka: { bootstrap: BOOTSTRAP },
+    connect: service,
+    schemaRegistry: service,
+  })
+
+  await renew({ 'ca.crt': keys.read('other.pem'), password: 'second-password' })
+
+  for (const settings of [connect, schemaRegistry]) {
+    expect(new X509Certificate(settings?.ca ?? '').subject).toBe('CN=other')
+    expect(settings?.auth?.password).toBe('second-password')
+  }
+})
+
 it('follows a client.properties and the files that it names', async () => {
   const toProperties = (password: string) =>
     'security.protocol=SASL_SSL\nsasl.mechanisms=PLAIN\nssl.certificate.location=tls.crt\nssl.key.location=tls.key\n' +

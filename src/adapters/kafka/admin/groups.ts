@@ -56,7 +56,7 @@ const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, 
   throwOnKafkaError(`DescribeCluster at ${endpoint}`, error, message)
   throw groupsIncompleteError(
     'some groups may be missing, because this principal may not describe the cluster',
-    'Grant it DESCRIBE on the cluster, or name the groups',
+    'Give kdr a login that has DESCRIBE on the cluster, or name the groups',
   )
 }
 

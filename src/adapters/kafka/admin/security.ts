@@ -1,7 +1,9 @@
 // ACLs, client quotas and SCRAM users, and the permissions of kdr's own principal.
+
 import { randomBytes } from 'node:crypto'
 import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
+import { ANONYMOUS_PRINCIPAL } from '../../../model/acl-advice.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
 import { isFenceMarker } from '../../../model/fence-acls.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
@@ -113,9 +115,9 @@ const readClusterOperations = (
   )
 
 /** The principal's name in brokers that do not map names; null where a certificate, token or ticket has the name. */
-const inferPrincipal = ({ sasl, tls }: Pick<LinkSettings, 'sasl' | 'tls'>): string | null => {
+export const inferPrincipal = ({ sasl, tls }: Pick<LinkSettings, 'sasl' | 'tls'>): string | null => {
   if (sasl !== null) return 'username' in sasl && sasl.delegationToken !== true ? `User:${sasl.username}` : null
-  return tls === null || tls.cert === null ? 'User:ANONYMOUS' : null
+  return tls === null || tls.cert === null ? ANONYMOUS_PRINCIPAL : null
 }
 
 /**

@@ -237,8 +237,7 @@ const resolveListener = async (lookup: StrimziLookup): Promise<KubeListener> => 
     toolLogin: (isOpen ? tls : login !== null) ? { ...(!isOpen && login), tls, ca: trust.location } : null,
     problem: problem ?? (fitting === undefined ? explainNoListener(lookup, listeners) : (trust.problem ?? null)),
     grantAdvice:
-      "add them to spec.authorization.acls of kdr's KafkaUser, or add that user to spec.kafka.authorization.superUsers " +
-      `of Kafka ${kafka.metadata.name}; the User Operator removes ACLs that no KafkaUser has`,
+      "add them to spec.authorization.acls of kdr's KafkaUser; the User Operator removes ACLs that no KafkaUser has",
     ...(isRestricted && {
       note:
         `Kafka ${kafka.metadata.name} has ACLs, and kdr connects to listener ${listener.name} without a login. ` +

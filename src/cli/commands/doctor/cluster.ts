@@ -194,7 +194,7 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
     return check.unknown(
       view.quorum.why,
       view.kind === 'kraft' && isUnknownBecause(view.quorum, 'refused')
-        ? 'grant this login DESCRIBE on the cluster'
+        ? 'give kdr a login that has DESCRIBE on the cluster'
         : fix,
     )
   if (!view.quorum.value) return check.fail('lost its quorum', fix)
@@ -208,7 +208,7 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
 const checkTopicsVisible = ({ partitions }: Survey): DoctorFinding => {
   const check = defineDoctorCheck('permission', 'Permission to see every topic', 'required')
   const fix =
-    'grant DESCRIBE on all topics and on the cluster to the principal: ' +
+    'give kdr a login that has DESCRIBE on all topics and on the cluster: ' +
     'kdr could not protect the last replica of a hidden topic'
   if (!partitions.known) return check.unknown(partitions.why, fix)
   const { topics, size } = partitions.value

@@ -3,6 +3,7 @@
 import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
+import { adviseLogin, isSharedPrincipal } from '../../../model/acl-advice.ts'
 import { isManagedService } from '../../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
@@ -240,6 +241,11 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   const acls = listRequiredAcls(survey, hasRegistry)
   const missing = acls.filter((acl) => hasAcl(authorized, acl, registry) === false)
   const unanswered = acls.filter((acl) => hasAcl(authorized, acl, registry) === null)
+  if (missing.length > 0 && isSharedPrincipal(authorized.principal))
+    return check.fail(
+      `missing for ${authorized.principal}: ${formatAcls(missing, registry)}`,
+      adviseLogin(survey.target.platform),
+    )
   if (missing.length > 0) {
     const { secured, commands } = asAdministrator(world)
     const grants = formatGrantCommands(missing, registry, authorized.principal ?? 'User:<kdr>', commands)
@@ -361,7 +367,7 @@ export const checkBackupAcls = async (
   ])
   const lacking = missing.filter((why) => why !== null)
   const fix =
-    'grant the principal READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, ' +
+    'give kdr a login that has READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, ' +
     'DESCRIBE and DESCRIBE_CONFIGS on the cluster'
   const check = defineDoctorCheck('backup-rights', 'Permissions for a backup', 'optional')
   if (lacking.length > 0) return check.fail(`kdr cannot see ${lacking.join('; ')}`, fix)

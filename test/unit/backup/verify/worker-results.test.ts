@@ -35,7 +35,11 @@ const [FIRST_TIMESTAMP, LAST_TIMESTAMP] = [1_700_000_000_000, 1_700_000_000_500]
 /** A batch of real records, so that the undamaged chain is intact at the record level too. */
 const makeValidBatch = (baseOffset: bigint, count: number): Buffer => {
   const records = Array.from({ length: count }, (_, at) =>
-    makeStoredRecord(BigInt(at), makeNoise(`${baseOffset} ${at}`, 150).toString('base64'), at === 0 ? FIRST_TIMESTAMP : LAST_TIMESTAMP),
+    makeStoredRecord(
+      BigInt(at),
+      makeNoise(`${baseOffset} ${at}`, 150).toString('base64'),
+      at === 0 ? FIRST_TIMESTAMP : LAST_TIMESTAMP,
+    ),
   )
   const [encoded] = encodeBatches(records, { codec: 0, maxBytes: 1_000_000 })
   return toStoredBatch(encoded?.batch ?? Buffer.alloc(0), baseOffset)

@@ -15,6 +15,7 @@ const asked = async (
   {
     mode = 'zookeeper' as 'kraft' | 'zookeeper',
     sasl = null as unknown,
+    principal = 'User:kdr',
     authorizedOperations = undefined as (() => Promise<never>) | undefined,
     urls = [] as readonly string[],
     validateTopics = undefined as
@@ -28,9 +29,13 @@ const asked = async (
     null,
     never,
   )
+  const askAsPrincipal: typeof ports.backup.authorizedOperations = async (...args) => ({
+    ...(await ports.backup.authorizedOperations(...args)),
+    principal,
+  })
   const backup = {
     ...ports.backup,
-    ...(authorizedOperations === undefined ? {} : { authorizedOperations }),
+    authorizedOperations: authorizedOperations ?? askAsPrincipal,
     ...(validateTopics === undefined ? {} : { validateTopics }),
   }
   const world = {
@@ -53,6 +58,14 @@ it('names every missing permission and the command for each resource', async () 
   expect(fix).toContain('--operation AlterConfigs')
   expect(fix).toContain('--resource-pattern-type prefixed')
   expect(fix).not.toContain('--command-config')
+})
+
+it.each(['User:ANONYMOUS', 'User:*'])('asks for a login, and offers no grant to %s', async (principal) => {
+  const { result, fix } = await asked(() => false, { principal })
+
+  expect(result).toBe('FAIL')
+  expect(fix).toMatch(/^give kdr a login: add --command-config.*every client without a login would get them/)
+  expect(fix).not.toContain('--allow-principal')
 })
 
 it('prints commands with a login for a secured cluster', async () => {

@@ -29,6 +29,7 @@ import {
   checkBackupCoverage,
   checkCompleteLoss,
   createPriorRestoreCheck,
+  requireStillLost,
 } from '../../steps/rebuild/complete-loss.ts'
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
@@ -202,13 +203,17 @@ export const buildCompleteLossSteps = ({
         lost.step,
         chosen.step,
         coverage.step,
-        acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime }),
+        requireStillLost(acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime }), lost, declared),
       ),
       phase(
         'infrastructure',
         'Rebuild the cluster',
         applications.step,
-        stopApplications(applications, () => coverage.value().whole),
+        requireStillLost(
+          stopApplications(applications, () => coverage.value().whole),
+          lost,
+          declared,
+        ),
         ...(oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lost.value().how === 'old')]),
         applyDeployment(rebuild?.deployment ?? [], declared),
         waitForNewQuorum(),

@@ -59,21 +59,29 @@ const describeBlockedPod = (
   return `${node.name} (broker ${broker}) waits until ${condition} (podManagementPolicy OrderedReady)${needed}`
 }
 
+/** The pods with lower ordinals that keep this node from getting the new pod that it needs. */
+const listPodsInTheWay = (now: Survey, node: ClusterNode): readonly ClusterNode[] =>
+  hasNoPod(node) || hasOldRevision(node) ? listBlockingPods(node, valueOr(now.members, [])) : []
+
 const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): readonly BlockedStatefulSet[] => {
-  const all = valueOr(now.members, [])
   const sets = new Map<string, BlockedStatefulSet>()
   for (const broker of brokers) {
     const node = findBrokerNode(now, broker)
     const set = getNodeStatefulSet(node)
-    const blockers = node === undefined ? [] : listBlockingPods(node, all)
-    if (node === undefined || set === null || !(hasNoPod(node) || hasOldRevision(node)) || blockers.length === 0)
-      continue
+    const blockers = node === undefined ? [] : listPodsInTheWay(now, node)
+    if (node === undefined || set === null || blockers.length === 0) continue
     const found = sets.get(set.name) ?? { set: set.name, members: [], because: [] }
     const because = [...found.because, describeBlockedPod(now, node, broker, blockers)]
     sets.set(set.name, { ...found, members: [...found.members, { member: node.name, broker }], because })
   }
   return [...sets.values()]
 }
+
+const isStillBlocked = (now: Survey, { members }: BlockedStatefulSet): boolean =>
+  members.some(({ member }) => {
+    const node = findNodeByName(now, member)
+    return node === undefined || listPodsInTheWay(now, node).length > 0
+  })
 
 const listBlockedNodes = (blocked: readonly BlockedStatefulSet[]): readonly string[] =>
   blocked.flatMap(({ members }) => members.map(({ member }) => member))
@@ -171,7 +179,10 @@ const buildPolicyChangeStep = (
       if (order.value().blocked.length === 0) return { nothing: NO_POD_WAITS }
       const now = await world.survey()
       if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
-      const target = buildRecreateTarget(now, order.value(), policy === 'Parallel')
+      // The old policy comes back in any case. The new one is needed only for a set that still blocks a pod.
+      const blocked = order.value().blocked.filter((set) => policy === 'OrderedReady' || isStillBlocked(now, set))
+      if (blocked.length === 0) return { nothing: NO_POD_WAITS }
+      const target = buildRecreateTarget(now, { blocked }, policy === 'Parallel')
       if (target.sets.length === 0) return { nothing }
       await disks.refresh(world, now, listBrokersOnNodes(now, listMissingPods(now, target)))
       return { target }

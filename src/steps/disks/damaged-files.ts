@@ -211,7 +211,14 @@ const listCrashLoopGuards = (): readonly Guard<CrashLoopTarget>[] => {
   ]
 }
 
-const stopCrashLoop = ({ member: getMember }: FileRepairContext): Step =>
+/** Whether the node no longer has the damage that the check found. Files that cannot be read prove no repair. */
+const isRepaired = async (world: ReadWorld, now: Survey, context: FileRepairContext): Promise<boolean> => {
+  if (isServing(now, context.member())) return true
+  const dirs = await readNodeFiles(world, now, context)
+  return dirs.known && dirs.value.length > 0 && findDamagedFiles(now, dirs.value, context.state.signals).length === 0
+}
+
+const stopCrashLoop = (context: FileRepairContext): Step =>
   act<CrashLoopTarget>({
     id: 'stop-crash-loop',
     title: 'Stop the node, so that its platform does not start it again',
@@ -223,13 +230,15 @@ const stopCrashLoop = ({ member: getMember }: FileRepairContext): Step =>
     guards: listCrashLoopGuards(),
     challenge: ({ member }) => member,
     resolve: async (world) => {
-      const member = getMember()
-      const observed = observeNode(await world.survey(['members']), member)
+      const [member, now] = [context.member(), await world.survey(NODE_ASPECTS)]
+      const observed = observeNode(now, member)
       if (observed === null) return unknownNodeState(member)
       if (observed.state === 'stopped') return { nothing: `${member} does not run` }
-      return observed.node.restartPolicy === 'crashes'
-        ? { target: { member } }
-        : { nothing: `${member} cannot be kept stopped: kdr waits for its next exit` }
+      if (observed.node.restartPolicy !== 'crashes')
+        return { nothing: `${member} cannot be kept stopped: kdr waits for its next exit` }
+      return (await isRepaired(world, now, context))
+        ? { nothing: `kdr leaves ${member} running: its files are no longer damaged` }
+        : { target: { member } }
     },
     preview: ({ member }, commands) => ({
       sentence: `stop ${member}, which exits at every start`,

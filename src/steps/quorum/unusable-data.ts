@@ -261,7 +261,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
 // data aside, so that the copy can take its place.
 
 /**
- * CLUSTER: kdr stops only nodes that provably have no data of this cluster. Once the first is stopped, the ensemble no
+ * CLUSTER: kdr stops and empties only nodes that provably have no data of this cluster. Once the first is stopped, the ensemble no
  * longer serves.
  */
 const foreignEnsembleGuard: Guard<NodeTarget> = {
@@ -327,7 +327,7 @@ const moveForeignDataAside = (name: string): Step =>
     effect: 'delete',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(5) },
-    guards: [noToolManagesNodeGuard(), nodeStoppedGuard],
+    guards: [noToolManagesNodeGuard(), foreignEnsembleGuard, nodeStoppedGuard],
     challenge: ({ member }) => member,
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {

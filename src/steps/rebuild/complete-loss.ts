@@ -164,6 +164,28 @@ export const checkCompleteLoss = (
     summary: ({ because }) => because,
   })
 
+/** Once one of these steps is done, the cluster that kdr sees is the new one. */
+const BUILDING_STEPS = ['apply-deployment', 'note-brokers']
+
+/**
+ * The same step, but it refuses if data of the lost cluster has come back since the check of the loss, for example
+ * with its machines. For the steps before the new cluster is built.
+ */
+export const requireStillLost = (step: Step, lost: Decision<CompleteLoss>, declared: DeclaredLosses): Step => ({
+  ...step,
+  resolve: async (world) => {
+    const resolution = await step.resolve(world)
+    const mayBeRebuilt =
+      lost.value().how !== 'lost' || [step.id, ...BUILDING_STEPS].some((id) => world.hasSettled?.(id))
+    if (mayBeRebuilt || !('target' in resolution)) return resolution
+
+    const { state, because } = classifyCompleteLoss(await world.survey(), declared)
+    return state === 'kept'
+      ? { blocked: `not everything is lost any more: ${because}`, hint: kdr('diagnose') }
+      : resolution
+  },
+})
+
 // Whether an earlier run has already restored the backup into this cluster and stopped before its end. Such a cluster
 // has the records of the backup and no others, and it is not the cluster that was backed up.
 

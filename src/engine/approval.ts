@@ -316,23 +316,33 @@ const runGuardsWithRetry = async (
     return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }
   const timeout = step.guardTimeout ?? GUARD_RETRY_TIMEOUT_MS
-  const result = await poll(ports.clock, check, {
-    // A refusal for missing information may disappear with the next survey, and then needs no force.
-    until: ({ identityFailure, refused, forced }) =>
-      identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
-    every: pace.poll,
-    timeout,
-    signal: interrupt.signal,
-    onWait: ({ attempt, identityFailure, refused }) => {
-      const why =
-        identityFailure?.message ?? (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
-      if (attempt === 1) context.journal.note(`${step.title}: ${why}; trying again for up to ${timeout / 1000} s`)
-    },
-  })
+  const pollGuards = () =>
+    poll(ports.clock, check, {
+      // A refusal for missing information may disappear with the next survey, and then needs no force.
+      until: ({ identityFailure, refused, forced }) =>
+        identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
+      every: pace.poll,
+      timeout,
+      signal: interrupt.signal,
+      onWait: ({ attempt, identityFailure, refused }) => {
+        const why =
+          identityFailure?.message ??
+          (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
+        if (attempt === 1) context.journal.note(`${step.title}: ${why}; trying again for up to ${timeout / 1000} s`)
+      },
+    })
+
+  let result = await pollGuards()
+  // The cluster may have healed since the step was resolved. A step that it no longer needs must neither act after a
+  // wait, nor end the run by a refusal.
+  const mayBeOutdated = result.refused === null ? result.attempt > 1 : result.refused.lacksData !== true
+  if (result.identityFailure === null && mayBeOutdated) {
+    if ((await resolveAgain()) === undefined) return undefined
+    // The guards have the last word before an action. A forced guard would only wait for its information again.
+    if (result.refused === null) result = result.forced.length === 0 ? await pollGuards() : await check(result.attempt)
+  }
+
   if (result.identityFailure !== null) throw result.identityFailure
-  // The cluster may have healed during the wait. A guard must not end the run over a step that it no longer needs.
-  const hasChanged = result.attempt > 1 && result.refused !== null && result.refused.lacksData !== true
-  if (hasChanged && (await resolveAgain()) === undefined) return undefined
   return enforceGuards(context, step, key, result)
 }
 

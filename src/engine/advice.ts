@@ -9,6 +9,7 @@ import {
   joinTextParts,
   kdr,
   MACHINE_FLAGS,
+  omitBrokerFlags,
   omitFlags,
   splitAtCommands,
   splitShellWords,
@@ -112,7 +113,7 @@ const isOwnCommand = (
   if (resumed !== null) return ['runs resume', `runs resume ${resumed}`].includes(advised.join(' '))
   const own = omitFlags(typed?.words ?? [], SELECTING_FLAGS).filter((word) => !['--dry-run', '-n', '-v'].includes(word))
   // Another flag, as --gone, makes it another command.
-  const isPlainRecovery = advised[0] === 'recover' && omitFlags(advised, ['--broker']).length === 2
+  const isPlainRecovery = advised[0] === 'recover' && omitBrokerFlags(advised).length === 2
   return advised.join() === own.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
 }
 

@@ -150,6 +150,7 @@ type DurableEntry<Word> =
       readonly target: unknown
       readonly preview: StepPreview
       readonly optional?: true
+      readonly startsNode?: string
     })
   | (StepEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess; readonly receipt?: unknown })
   | (StepEventFields & {
@@ -175,6 +176,7 @@ type DurableEntry<Word> =
       readonly why: string
       readonly hint: string | null
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
+      readonly requiredNode?: string
     })
   | (StepEventFields & { readonly type: 'step.skipped'; readonly reason: string })
   | (StepEventFields & {

@@ -133,6 +133,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         why: failure.message,
         hint: failure.hint,
         kind: failure.kind,
+        ...(isWriteStep(step) && step.requiredNode !== undefined && { requiredNode: step.requiredNode }),
       })
       context.failure = { key, kind: failure.kind, isSecondFailure: failure.isSecondFailure, repair: failure.repair }
       if (!context.open.has(key) || step.effect === 'probe') context.invalidateProofs()
@@ -298,6 +299,7 @@ export const recordIntent = (
     target: encodeJournalValue(target),
     preview,
     ...(optional ? { optional } : {}),
+    ...(step.startsNode && { startsNode: step.startsNode(target) }),
   })
   context.open.set(key, target)
   context.hasActed = true

@@ -229,6 +229,10 @@ export interface WriteStep<T> extends StepDefinition<T> {
   readonly losses?: (target: T) => PossibleLosses | undefined
   /** A step of the team's own. No survey shows whether it ran, so own-steps/runner.ts does it. */
   readonly own?: OwnStep
+  /** The node that the step starts. The intent has its name. */
+  readonly startsNode?: (target: T) => string
+  /** The node of the quorum without which the run starts no broker. A failure of the step has its name. */
+  readonly requiredNode?: string
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
   /** Without a terminal, this flag must grant the step too: no other grant says the same as its challenge. */

@@ -117,6 +117,10 @@ export const MACHINE_FLAGS = [...LOCATING_FLAGS, '--release', '--kafka-user', '-
 export const omitFlags = (words: readonly string[], flags: readonly string[]): readonly string[] =>
   words.filter((word, at) => !flags.includes(word.replace(/=.*/s, '')) && !flags.includes(words[at - 1] ?? ''))
 
+/** The words of `kdr recover` without the flags with which a diagnosis names its broker. */
+export const omitBrokerFlags = (words: readonly string[]): readonly string[] =>
+  omitFlags(words, ['--broker']).filter((word) => word !== '--if-needed')
+
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
   if (selectors.includes('argument') && words[words[0] === 'runs' ? 2 : 1]?.startsWith('-') === false) return []

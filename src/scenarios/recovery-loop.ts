@@ -1,12 +1,12 @@
 // The loop of `kdr recover` without a scenario: diagnose, run the recovery that fits, diagnose again. It changes nothing
 // itself. Each run has its own questions, guards and journal.
 
-import { compact, isPlainObject, sumBy } from '../collections.ts'
+import { compact, sumBy } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
-import { omitFlags } from '../model/kdr-command.ts'
+import { omitBrokerFlags, omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
 import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../model/node.ts'
@@ -24,6 +24,7 @@ export interface DiagnosedState {
   readonly openRun: { readonly id: string; readonly scenario: string | null; readonly mayWork: boolean } | null
 }
 
+/** A new run has the option `ifNeeded`: its failure may end between the diagnosis and the run. */
 export interface RecoveryRequest {
   readonly scenario: string
   readonly broker: number | null
@@ -179,7 +180,7 @@ const isRepetition = ({ scenario, broker, resume }: RecoveryRequest, earlier: Re
 /** A run has read disks that the diagnosis has not. Any further flag, as --gone, is a person's decision. */
 const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequest | null => {
   const words = (attempt && findRunEnd(attempt)?.advice?.command?.words) ?? []
-  const [command, name, ...more] = omitFlags(words, ['--cluster', '--broker'])
+  const [command, name, ...more] = omitBrokerFlags(omitFlags(words, ['--cluster']))
   const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((each) => each === name))
   const broker = words.includes('--broker') ? Number(readFlag(words, '--broker')) : null
   const isPlain = command === 'recover' && more.length === 0 && !Number.isNaN(broker)
@@ -188,13 +189,11 @@ const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequ
     : null
 }
 
-const listStartedNodes = ({ events }: RecoveryAttempt): readonly unknown[] => {
+const listStartedNodes = ({ events }: RecoveryAttempt): readonly string[] => {
   const acted = new Set(events.flatMap((event) => (event.type === 'step.acted' ? [event.key] : [])))
   return events
     .filter((event) => event.type === 'step.intent')
-    .flatMap(({ key, step, target }) =>
-      step.startsWith('start-') && acted.has(key) && isPlainObject(target) ? [target['member']] : [],
-    )
+    .flatMap(({ key, startsNode }) => (startsNode !== undefined && acted.has(key) ? [startsNode] : []))
 }
 
 /** Nodes that were killed or frozen after a run had started them. That is a new failure, but only the first time. */
@@ -211,9 +210,9 @@ const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) 
 const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
   const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
   // A new run would stop at the same node of the quorum, before it comes to any broker.
-  const failed = findFailedStep(attempt)
+  const requiredNode = findFailedStep(attempt)?.requiredNode
   const isBehindStop = ({ name, roles }: ClusterNode) =>
-    failed?.step === 'start-member' && (failed.key.endsWith(`[${name}]`) || roles.join() === 'broker')
+    requiredNode !== undefined && (name === requiredNode || roles.join() === 'broker')
   return valueOr(survey.members, [])
     .filter((node) => !running.includes(node.name) && !isBehindStop(node))
     .some(({ name }) => (attempt.request.resume === null ? attempt.running.includes(name) : !started.includes(name)))

@@ -64,6 +64,11 @@ export interface RebuildOptions {
 export interface RecoveryOptions {
   /** The broker to recover if several are possible; null: the one that is down. */
   readonly broker: number | null
+  /**
+   * The diagnosis has chosen this run, and the failure may have ended since. The run then changes nothing for it, and
+   * only waits and verifies. Otherwise it restarts a healthy `broker`, and refuses if it finds nothing to recover.
+   */
+  readonly ifNeeded?: boolean
   /** Brokers that will not come back: kdr moves their replicas to others. */
   readonly gone: readonly number[]
   /** A manifest from `kdr schemas export`, to restore lost schemas; null: none. */
@@ -102,6 +107,7 @@ interface DrillExpectation {
 /** Flags of `kdr recover` that only some scenarios have, in camel case. */
 export type ScenarioFlag =
   | 'broker'
+  | 'ifNeeded'
   | 'gone'
   | 'schemas'
   | 'snapshot'

@@ -185,6 +185,7 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
     effect: 'restart',
     guards: [strandedClaimsGuard<T>(), ...spec.guards],
     recheckOnResume: true,
+    startsNode: ({ member }) => member,
     losses: ({ missing }) => (missing.length === 0 ? undefined : summarizeMissingRecords(missing)),
     raiseEffect: (target) => {
       if (target.missing.length > 0) return 'lose-data'

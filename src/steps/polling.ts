@@ -35,6 +35,26 @@ export const surveyUntil = async (
   return last.now
 }
 
+/** A node that was frozen or cut off answers at once, but needs some seconds to join the others again. */
+const REJOIN_GRACE_MS = seconds(20)
+
+/**
+ * Returns a function that takes a survey for a step that would stop a node. The first time that the node may be joining
+ * the others again by itself, the function gives it time to do so.
+ */
+export const createRejoinWait = (aspects?: readonly SurveyAspect[]) => {
+  let hasWaited = false
+  return (world: ReadWorld, name: string, mayBeRejoining: (now: Survey) => boolean): Promise<Survey> =>
+    surveyUntil(world, (now) => !mayBeRejoining(now), {
+      ...(aspects && { aspects }),
+      ...(hasWaited ? { attempts: 1 } : { timeout: REJOIN_GRACE_MS }),
+      onWait: () => {
+        hasWaited = true
+        world.reportProgress({ detail: `waiting to see whether ${name} recovers by itself` })
+      },
+    })
+}
+
 type SurveyResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
 
 /** Takes new surveys while the result is `unknown`, by default for 20 s. */

@@ -11,7 +11,7 @@ import { readInWave, type SurveyContext } from './requests.ts'
 
 /** So many absences within the window are flapping, until the broker has stayed for the calm time. */
 const MIN_FLAPS = 3
-const FLAP_WINDOW_MS: Millis = minutes(10)
+export const FLAP_WINDOW_MS: Millis = minutes(10)
 const CALM_MS: Millis = minutes(3)
 const TAIL_LINES = 5000
 

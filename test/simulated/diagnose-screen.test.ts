@@ -222,7 +222,7 @@ describe('one story', () => {
                __consumer_offsets, orders
       Do not:  restart any other broker until this one is repaired
       By hand: renew the certificate of broker 3, then restart with:
-               kdr recover single-broker --broker 3 --cluster simulated
+               kdr recover single-broker --broker 3 --if-needed --cluster simulated
       Next:    do the above, then run kdr diagnose"
     `)
   })

@@ -36,7 +36,7 @@ describe('disk-full', () => {
     const now = await composeRun(await full()).deps.observe(STANDARD_ASPECTS, null, never)
     expect(diagnoseCluster(now)).toMatchObject({
       verdict: 'single-broker',
-      next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
+      next: ['recover', 'disk-full', '--broker', '2', '--if-needed', '--cluster', 'simulated'],
     })
   })
 
@@ -95,7 +95,7 @@ describe('disk-full', () => {
     const { deps } = composeRun(simulation, { scenario })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'at-risk',
-      next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
+      next: ['recover', 'disk-full', '--broker', '2', '--if-needed', '--cluster', 'simulated'],
     })
     const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
@@ -109,7 +109,7 @@ describe('disk-full', () => {
     const { deps } = composeRun(simulation, { scenario })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'at-risk',
-      next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
+      next: ['recover', 'disk-full', '--broker', '2', '--if-needed', '--cluster', 'simulated'],
     })
     const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')

@@ -59,6 +59,7 @@ const runAdvisedCommand = async (
     approver: createGrantApprover(LOSSLESS_GRANTS, 'simulated'),
     pace: SLOW_POLLING,
     gone: parseFlagValues(args, '--gone'),
+    ifNeeded: args.includes('--if-needed'),
   }
   const { deps } = composeRun(simulation, broker === null ? given : { ...given, broker })
   const failed = (error: unknown) => {

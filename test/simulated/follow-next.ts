@@ -54,6 +54,7 @@ export const runCommand = async (
     approver: createGrantApprover(LOSSLESS_GRANTS, 'simulated'),
     pace: SLOW_POLLING,
     gone: readFlag(words, '--gone'),
+    ifNeeded: words.includes('--if-needed'),
     events,
     ...(broker === undefined ? {} : { broker }),
   })
@@ -65,7 +66,7 @@ export const diagnoseNow = async (simulation: Simulation) =>
 
 /** A rebuild needs a backup, and the operator's choice of it. */
 const isCommand = (advice: string): boolean =>
-  /^kdr (?:recover (?!complete-loss)[\w-]+|runs resume \S+)(?: --\S+ \S+)*$/.test(advice)
+  /^kdr (?:recover (?!complete-loss)[\w-]+|runs resume \S+)(?: --if-needed| --\S+ \S+)*$/.test(advice)
 
 /** `meanwhile` gets the events of the first run, and may break more. */
 export const followNext = async (

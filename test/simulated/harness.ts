@@ -25,16 +25,25 @@ export const composeRun = (
   simulation: Simulation,
   given: Partial<RunDeps<RecoveryOptions>> & {
     readonly broker?: number
+    readonly ifNeeded?: boolean
     readonly gone?: readonly number[]
     readonly schemas?: RecoveryOptions['schemas']
     readonly snapshot?: RecoveryOptions['snapshot']
   } = {},
 ): ComposedRun => {
   const events: RunEvent[] = []
-  const { broker = null, gone = [], schemas = null, snapshot = null, ...overrides } = given
+  const { broker = null, ifNeeded = false, gone = [], schemas = null, snapshot = null, ...overrides } = given
   const deps: RunDeps<RecoveryOptions> = {
     scenario: singleBrokerRunbook,
-    options: { broker, gone, schemas, snapshot, thresholds: DEFAULT_HEALTH_THRESHOLDS, stability: seconds(5) },
+    options: {
+      broker,
+      ifNeeded,
+      gone,
+      schemas,
+      snapshot,
+      thresholds: DEFAULT_HEALTH_THRESHOLDS,
+      stability: seconds(5),
+    },
     diagnose: diagnoseCluster,
     ports: simulation.ports,
     write: simulation.write,

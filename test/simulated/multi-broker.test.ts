@@ -290,7 +290,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     expect(await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
       exit: 'refused',
-      hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+      hint: 'kdr recover single-broker --broker 2 --if-needed --cluster simulated',
     })
     await simulation.faults.inject('kill-broker', { broker: 3 }, never)
     expect(await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook, gone: [1] }).deps)).toMatchObject({

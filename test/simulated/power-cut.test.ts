@@ -64,11 +64,11 @@ it('one dead combined node of three is a broker: its quorum is held, and the rec
   const { deps } = composeRun(simulation, { scenario: quorumRunbook })
   expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
     verdict: 'single-broker',
-    next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'simulated'],
+    next: ['recover', 'single-broker', '--broker', '2', '--if-needed', '--cluster', 'simulated'],
   })
   expect(await executeRun(deps)).toMatchObject({
     exit: 'refused',
-    hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+    hint: 'kdr recover single-broker --broker 2 --if-needed --cluster simulated',
   })
 })
 

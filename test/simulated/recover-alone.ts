@@ -12,11 +12,16 @@ import { readDiagnosisView } from './diagnose-screen.ts'
 import { composeRealRun } from './harness.ts'
 import type { Simulation } from './simulation.ts'
 
-/** `given` applies to every run. */
-export const recoverAlone = (simulation: Simulation, given: Partial<RunDeps<RecoveryOptions>> = {}) =>
+/** `given` applies to every run. `beforeRun` happens between a diagnosis and its run. */
+export const recoverAlone = (
+  simulation: Simulation,
+  given: Partial<RunDeps<RecoveryOptions>> = {},
+  beforeRun?: () => Promise<void>,
+) =>
   recoverUntilHealthy({
     diagnose: async () => toDiagnosedState(await readDiagnosisView(simulation)),
     run: async ({ scenario, broker, resume }) => {
+      await beforeRun?.()
       const events: RunEvent[] = []
       const deps = composeRealRun(simulation.beside(), {
         scenario: await loadRunbook(resolveScenario(scenario)),
@@ -24,6 +29,7 @@ export const recoverAlone = (simulation: Simulation, given: Partial<RunDeps<Reco
         mode: 'scripted',
         ...given,
         ...(broker !== null && { broker }),
+        ifNeeded: true,
         events: (event) => {
           events.push(event)
           given.events?.(event)

@@ -150,7 +150,7 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
     expect(await run(simulation, 'recover single-broker --broker 3', kill)).toMatchObject({
       exit: 'stopped',
       why: expect.stringContaining('a second failure: broker 2 (kafka2) is stopped'),
-      hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+      hint: 'kdr recover single-broker --broker 2 --if-needed --cluster simulated',
     })
     expect(simulation.state.time.now()).toBeLessThan(minutes(1))
   })
@@ -181,7 +181,7 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
       expect(await run(simulation, 'recover multi-broker')).toMatchObject({
         outcome: 'refused',
         why: 'only broker 2 is down, and every partition has a leader',
-        hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+        hint: 'kdr recover single-broker --broker 2 --if-needed --cluster simulated',
       })
       await expectRecovery(simulation, 'recover single-broker --broker 2')
     })

@@ -250,7 +250,7 @@ interface SimDamagedFile {
 
 const damagedFiles = new WeakMap<SimNode, readonly SimDamagedFile[]>()
 
-const setDamagedFiles = (node: SimNode, files: readonly SimDamagedFile[]): void => {
+export const setDamagedFiles = (node: SimNode, files: readonly SimDamagedFile[]): void => {
   damagedFiles.set(node, files)
   if (files[0] !== undefined) node.startupFault = { kind: 'damaged-file', lines: files[0].lines }
   else if (node.startupFault?.kind === 'damaged-file') node.startupFault = null

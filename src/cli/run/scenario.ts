@@ -36,6 +36,7 @@ export const resolveScenario = (id: string | undefined, argv?: readonly string[]
 /** The options that every scenario gets from the command line; the others name files, which kdr recover reads. */
 export interface ScenarioFlagValues {
   readonly broker?: number
+  readonly ifNeeded?: boolean
   readonly gone?: readonly (number | string)[]
 }
 
@@ -64,7 +65,7 @@ export const validateScenarioFlags = (scenario: Scenario | null, given: Scenario
 /** `settings` is null without a cluster, as on a printed page. */
 export const buildScenarioOptions = (
   settings: ClusterSettings | null,
-  { broker, gone = [] }: ScenarioFlagValues,
+  { broker, ifNeeded = false, gone = [] }: ScenarioFlagValues,
   {
     schemas = null,
     snapshot = null,
@@ -75,6 +76,7 @@ export const buildScenarioOptions = (
   const configured = Object.entries(settings?.thresholds ?? {}).filter(([, value]) => value !== undefined)
   return {
     broker: broker ?? null,
+    ifNeeded,
     gone: gone.filter((each) => typeof each === 'number'),
     schemas,
     snapshot,
@@ -97,7 +99,8 @@ export const buildResumedOptions = async (
   const { deployment = [], applications = [], event = null } = settings.rebuild ?? {}
   const configured =
     rebuilds === true ? { rebuild: { backup: null, deployment, applications, event, goneNodes: [] } } : {}
-  const today = buildScenarioOptions(settings, {}, configured)
+  // A journal of 0.4.0 or earlier does not say who named its broker, so it is no reason to restart a healthy one.
+  const today = buildScenarioOptions(settings, { ifNeeded: true }, configured)
   const options = restoreRedactedOptions(
     fillMissingOptions(decodeJournalValue(journalled), today),
     today,

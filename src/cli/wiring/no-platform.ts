@@ -110,7 +110,7 @@ export const withKafkaNodeList = (
 /** `next` is a `kdr recover`, which kdr would refuse; `kdr show` takes the same arguments. */
 const toManualAdvice = <T extends DiagnosisAdvice>(advice: T): T => {
   if (advice.next.length === 0) return advice
-  const show = formatKdrCommand(['show', ...advice.next.slice(1)])
+  const show = formatKdrCommand(['show', ...advice.next.slice(1).filter((word) => word !== '--if-needed')])
   return {
     ...advice,
     next: [],

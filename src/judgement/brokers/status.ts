@@ -16,7 +16,7 @@ import {
 } from '../../model/survey.ts'
 import { formatDuration, formatInstant, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
-import { describeLoggedDamage, listNodesWithoutBroker } from '../survey-views.ts'
+import { describeLoggedDamage, isMisadvertised, listNodesWithoutBroker } from '../survey-views.ts'
 
 export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
 
@@ -296,6 +296,12 @@ export const listFailedLogDirs = (now: Survey, id: number): readonly FailedLogDi
 export const formatFailedLogDirs = (now: Survey, id: number): string | null => {
   const failed = listFailedLogDirs(now, id)
   return failed.length === 0 ? null : failed.map(({ path, error }) => `${path} (${error})`).join(', ')
+}
+
+/** Whether a broker that serves has a fault that only a restart repairs: a failed log directory, or a wrong address. */
+export const needsRestartWhileServing = (now: Survey, id: number): boolean => {
+  const broker = findBrokerById(now, id)
+  return broker !== undefined && (isMisadvertised(broker) || listFailedLogDirs(now, id).length > 0)
 }
 
 /** Why waiting for the replicas of these brokers does not help. */

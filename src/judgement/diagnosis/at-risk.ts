@@ -33,6 +33,7 @@ import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.
 import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
 import {
   type DiagnosisTableRule,
+  nameDiagnosedBroker,
   RULE_NOT_APPLICABLE,
   type RuleResult,
   refusesWrites,
@@ -76,7 +77,7 @@ const adviseRestart = (
   }
   return first === null
     ? { scenario: 'single-broker' }
-    : { advice: `${prefix}restart broker ${id}`, command: ['recover', 'single-broker', '--broker', String(id)] }
+    : { advice: `${prefix}restart broker ${id}`, command: ['recover', 'single-broker', ...nameDiagnosedBroker(id)] }
 }
 
 /**

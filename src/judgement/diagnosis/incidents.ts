@@ -13,7 +13,7 @@ import {
 } from '../../model/survey.ts'
 import { sortIds } from '../findings.ts'
 import { adviseOnForeignKraft, adviseRebuildOnNewDisks, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
-import type { DiagnosisFacts, DiagnosisTableRule, RuleResult } from './rules.ts'
+import { type DiagnosisFacts, type DiagnosisTableRule, nameDiagnosedBroker, type RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import { RESTORE_METADATA_FIRST } from './warnings.ts'
 
@@ -41,9 +41,7 @@ const buildAdvice = (
     }
   const scenario = answer.scenario ?? rule.scenario
   if (scenario === null) return { next: [], instead: rule.instead ?? null }
-  const brokers = scenariosWithBrokerFlag.has(scenario)
-    ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)])
-    : []
+  const brokers = scenariosWithBrokerFlag.has(scenario) ? answer.brokers.slice(0, 1).flatMap(nameDiagnosedBroker) : []
   return { next: ['recover', scenario, ...brokers, ...cluster], instead: answer.byHand ?? null }
 }
 

@@ -253,6 +253,9 @@ export const listBrokerEvidence = (
     ]
   })
 
+/** The flags that name a broker in an advised command. The broker may be healthy again when the operator types it. */
+export const nameDiagnosedBroker = (id: number): readonly string[] => ['--broker', `${id}`, '--if-needed']
+
 /** What a person has to do first for brokers that run and accept no connection, and the recovery that follows. */
 export const adviseBeforeRestart = (
   { survey, ids }: DiagnosisFacts,
@@ -281,7 +284,7 @@ export const diagnoseIdlessNode = (facts: DiagnosisFacts): RuleResult | null => 
   return {
     ...ruleMatches('single-broker', because, facts.survey.members.by, down),
     advice: `if ${node.name} ran broker ${broker}`,
-    command: ['recover', 'single-broker', '--broker', `${broker}`],
+    command: ['recover', 'single-broker', ...nameDiagnosedBroker(broker)],
   }
 }
 

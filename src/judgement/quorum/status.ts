@@ -237,7 +237,7 @@ export type QuorumRecoveryCase =
   | 'kraft'
   | 'kraft-lost'
 
-interface QuorumFailure {
+export interface QuorumFailure {
   readonly kind: QuorumStatus['kind']
   readonly case: QuorumRecoveryCase
   readonly because: string

@@ -60,7 +60,10 @@ export const diskFullScenario: Scenario = {
     'It exits at every start',
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
-  flags: { broker: 'the broker whose disk is full, if kdr cannot tell' },
+  flags: {
+    broker: 'the broker whose disk is full, if kdr cannot tell',
+    ifNeeded: 'with --broker: if that broker runs and has room again, verify the cluster instead of refusing',
+  },
   usages: ['--cluster prod --dry-run', '--cluster prod --broker 2'],
   diagnosis: {
     rules: [diskFullRule, diskNearlyFullRule],

@@ -41,15 +41,14 @@ export const buildDiskFullSteps = (options: RecoveryOptions, sources: ScenarioSo
   const { diskUsed } = options.thresholds
   const failed = identifyFailedBroker({
     ...options,
-    leaveHealthy: true,
+    ifNeeded: true,
     serving: (now) => listServingWithFullDisk(now, diskUsed),
   })
   const { from, inspections, verify, watched } = prepareBrokerRecovery(failed, options, sources)
-  const measured = measureBrokerDisk({ ...from, diskUsed })
+  const measured = measureBrokerDisk({ ...from, diskUsed }, options.ifNeeded)
   const full = { ...from, measured, diskUsed }
   const clearing = deleteBrokerLeftovers(from)
   const freeSpace = checkSpaceToStart({ ...full, clearing })
-  const restarted = { ...failed, value: () => ({ ...failed.value(), healthy: freeSpace.needsRestart() }) }
   return [
     buildInspectionPhase(...inspections, measured.step),
     phase(
@@ -65,7 +64,7 @@ export const buildDiskFullSteps = (options: RecoveryOptions, sources: ScenarioSo
         'restore',
         'Bring the broker back',
         ensureOperatorCreatesPods('operator', from.disks),
-        stopFailedBroker({ ...from, from: restarted }),
+        stopFailedBroker({ ...from, isRestartWanted: freeSpace.needsRestart }),
         waitForRegistrationExpiry(from),
         inspectBrokerDisks(from),
         ...compareReplicasAndElect(from),

@@ -81,7 +81,10 @@ export const multiBrokerScenario: Scenario = {
   verdict: 'multi-broker',
   symptoms: ['Multiple Kafka brokers down', 'Cluster becomes unavailable', 'Topics inaccessible'],
   objectives: { rto: minutes(60), rpoRecords: 0 },
-  flags: { gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers' },
+  flags: {
+    gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers',
+    ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
+  },
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --gone 3,4'],
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),

@@ -6,7 +6,7 @@ import { choose, phase, type RunbookPart } from '../../engine/step.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
 import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
-import { identifyOutage } from '../../steps/brokers/outage.ts'
+import { identifyOutage, listRecoveredBrokers } from '../../steps/brokers/outage.ts'
 import { allowParallelPodStart, checkPodOrder, restoreOrderedPodStart } from '../../steps/brokers/pod-order.ts'
 import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
@@ -126,8 +126,8 @@ export const buildMultiBrokerSteps = (options: RecoveryOptions, sources: Scenari
 }
 
 /** What the steps of the list find out, and later ones read. */
-const declareDecisions = ({ thresholds, gone }: RecoveryOptions, sources: ScenarioSources) => {
-  const outage = identifyOutage({ gone })
+const declareDecisions = ({ thresholds, gone, ifNeeded = false }: RecoveryOptions, sources: ScenarioSources) => {
+  const outage = identifyOutage({ gone, ifNeeded })
   const snapshot = takeOutageSnapshot(outage)
   const disks = createReplicaDisks(() => outage.value().dead, gone)
   const replicasBefore = disks.record('record-replicas')
@@ -150,7 +150,7 @@ const declareDecisions = ({ thresholds, gone }: RecoveryOptions, sources: Scenar
     uncleanSeen: listUncleanTopics,
   })
   const proof = {
-    through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
+    through: () => listRecoveredBrokers(outage.value()),
     before: () => outage.before(),
     thresholds,
     extraChecks: checkNoLogTruncated(snapshot, leaderless),

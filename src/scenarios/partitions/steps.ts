@@ -29,13 +29,13 @@ import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 import { describeUnclear, resolveStuckPartitions, type StuckPartitions } from './stuck.ts'
 
-const identifyStuckPartitions = () =>
+const identifyStuckPartitions = (ifNeeded?: boolean) =>
   decideIncident<StuckPartitions>({
     id: 'find-stuck',
     title: 'Find the partitions that are stuck',
     why: 'kdr reads the logs of the brokers, the throttles and the open transactions. Each cause has its own repair.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    judge: resolveStuckPartitions,
+    judge: (now) => resolveStuckPartitions(now, ifNeeded),
     summary: ({ because }) => because,
   })
 
@@ -175,8 +175,8 @@ const requireCleanersWork = (): Step =>
     summary: (text) => text,
   })
 
-export const buildPartitionsSteps = ({ thresholds, stability }: RecoveryOptions): readonly RunbookPart[] => {
-  const stuck = identifyStuckPartitions()
+export const buildPartitionsSteps = ({ thresholds, stability, ifNeeded }: RecoveryOptions): readonly RunbookPart[] => {
+  const stuck = identifyStuckPartitions(ifNeeded)
   const disks = createReplicaDisks(() => [])
   const hanging = findHangingTransactions()
   const doubt = () => {

@@ -30,7 +30,8 @@ export const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction,
   hint: 'with every broker up, run kafka-transactions find-hanging as a user that may describe all transactional ids',
 })
 
-export const resolveStuckPartitions = (now: Survey): StepResolution<StuckPartitions> => {
+/** With `ifNeeded`, a cluster without a stuck partition is not blocked: the run then only verifies. */
+export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResolution<StuckPartitions> => {
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
   for (const part of [now.members, now.brokers, now.partitions, now.lagging])
@@ -46,8 +47,8 @@ export const resolveStuckPartitions = (now: Survey): StepResolution<StuckPartiti
     findings.length > 0 && describeFindings(findings),
     findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,
   ]).join('; ')
-  if (because !== '')
-    return { target: { brokers: listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)), because } }
+  const brokers = listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id))
+  if (because !== '') return { target: { brokers, because } }
   if (!now.transactions.known)
     return {
       unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`,
@@ -55,6 +56,7 @@ export const resolveStuckPartitions = (now: Survey): StepResolution<StuckPartiti
     }
   const [unclear] = listHangingTransactions(now)
   if (unclear !== undefined) return describeUnclear(unclear)
+  if (ifNeeded) return { target: { brokers, because: 'no partition is stuck any more, so kdr only verifies' } }
   return {
     blocked: 'no partition is stuck: there is nothing to recover',
     nothingToRecover: true,

@@ -30,6 +30,7 @@ export const schemaRegistryScenario: Scenario = {
   ],
   objectives: { rto: minutes(20), rpoRecords: 0 },
   flags: {
+    ifNeeded: 'if the registry works again, verify it instead of refusing',
     schemas: 'the file that kdr schemas export wrote',
     backup: 'take the schemas from this backup, or from the latest',
   },

@@ -84,7 +84,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
       probeSchemaRegistry(from.manifest),
       sendCanaryRecords(proof),
       verifyRecovery({ ...proof, priorProblems }),
-      checkStability({ ...proof, priorProblems, interval: stability }),
+      checkStability({ ...proof, priorProblems, interval: stability, roles: ['schema-registry'] }),
     ),
   )
 }

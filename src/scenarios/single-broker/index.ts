@@ -8,6 +8,7 @@ import {
   diagnoseNodelessBrokers,
   groupBrokersNotUp,
   listBrokerEvidence,
+  nameDiagnosedBroker,
   RULE_NOT_APPLICABLE,
   ruleExcluded,
   ruleMatches,
@@ -56,7 +57,7 @@ export const oneBrokerDownRule: DiagnosisRule = {
       because,
       evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more],
       brokers: [broker],
-      ...adviseBeforeRestart(facts, ['single-broker', '--broker', `${broker}`]),
+      ...adviseBeforeRestart(facts, ['single-broker', ...nameDiagnosedBroker(broker)]),
     }
     // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares
     // the disks first. If the disk is lost, only that recovery can elect another replica.
@@ -90,10 +91,14 @@ export const singleBrokerScenario: Scenario = {
   verdict: 'single-broker',
   symptoms: ['One Kafka broker is down', 'Under-replicated partitions alerts', 'Some topics may be unavailable'],
   objectives: { rto: minutes(10), rpoRecords: 0 },
-  flags: { broker: 'the broker to recover, if kdr cannot tell' },
+  flags: {
+    broker: 'the broker to recover, if kdr cannot tell; kdr restarts it even if it is healthy',
+    ifNeeded: 'with --broker: if that broker has recovered by itself, leave it running and only verify',
+  },
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod --broker 2',
+    '--cluster prod --broker 2 --if-needed',
     '--cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
   ],
   diagnosis: {

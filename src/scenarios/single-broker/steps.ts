@@ -2,6 +2,8 @@
 // broker at a time, wait for the old registration and the ISR, and prove the result with records.
 
 import { phase, type RunbookPart } from '../../engine/step.ts'
+import { needsRestartWhileServing } from '../../judgement/brokers/status.ts'
+import type { Survey } from '../../model/survey.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
 import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -16,6 +18,11 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
 export const buildSingleBrokerSteps = (options: RecoveryOptions, sources: ScenarioSources): readonly RunbookPart[] => {
   const { from, inspections, verify, watched } = prepareBrokerRecovery(identifyFailedBroker(options), options, sources)
+  // A broker that served from the start is restarted because the operator named it, or for a fault that it still has.
+  const isRestartWanted = (now: Survey): boolean => {
+    const { broker, healthy } = from.from.value()
+    return healthy && (!options.ifNeeded || needsRestartWhileServing(now, broker))
+  }
   return [
     buildInspectionPhase(...inspections, classifyBrokerFailure(from)),
     ...watched(
@@ -25,7 +32,7 @@ export const buildSingleBrokerSteps = (options: RecoveryOptions, sources: Scenar
         ensureOperatorCreatesPods('operator', from.disks),
         reconnectBroker(from),
         repairFailedLogDirs(from),
-        stopFailedBroker(from),
+        stopFailedBroker({ ...from, isRestartWanted }),
         waitForRegistrationExpiry(from),
         inspectBrokerDisks(from),
         ...compareReplicasAndElect(from),

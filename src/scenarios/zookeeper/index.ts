@@ -317,6 +317,7 @@ export const zookeeperScenario: Scenario = {
     snapshot:
       "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: " +
       'folders or .tar.gz files, separated by commas',
+    ifNeeded: 'if every node of the quorum serves again, verify the cluster instead of refusing',
   },
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --snapshot ./zk1-data.tar.gz'],
   diagnosis: {

@@ -101,7 +101,7 @@ export const buildZooKeeperSteps = (options: RecoveryOptions, sources: ScenarioS
         'Verify',
         sendCanaryRecords(proof),
         verifyRecovery(proof),
-        checkStability({ ...proof, interval: options.stability }),
+        checkStability({ ...proof, interval: options.stability, roles: ['zookeeper', 'controller'] }),
       ),
     ),
   ]
@@ -260,8 +260,8 @@ const repairQuorum = (
 }
 
 /** What the steps of the list find out, and later ones read. */
-const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions, sources: ScenarioSources) => {
-  const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null))
+const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, sources: ScenarioSources) => {
+  const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null, ifNeeded))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
   const disks = createReplicaDisks(() => outage.valueOrNull()?.dead ?? [])

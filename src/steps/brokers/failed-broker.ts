@@ -34,7 +34,7 @@ export interface FailedBroker {
   readonly restarts: number
   /** Why kdr takes the broker for failed, as text. */
   readonly because: string
-  /** The broker looks up. The gate then warns before a restart. */
+  /** The broker served when the run began. */
   readonly healthy: boolean
   readonly verdict: string
 }
@@ -46,8 +46,8 @@ export interface FailedBrokerInputs {
 export interface FailedBrokerCriteria {
   /** Broker id; null: the broker that is down. */
   readonly broker: number | null
-  /** A broker that is up again is not restarted, because the operator did not ask for it by name. */
-  readonly leaveHealthy?: true
+  /** A broker that serves is restarted only for a cause that kdr sees, and not because it was named. */
+  readonly ifNeeded?: boolean
   /** Brokers that serve and need the recovery anyway. They count if none is down. */
   readonly serving?: (now: Survey) => readonly number[]
 }
@@ -209,18 +209,17 @@ export const identifyFailedBroker = (criteria: FailedBrokerCriteria): FailedBrok
       'kdr asks the platform and the cluster which broker is down. ' +
       'Restarting the wrong broker would take down a second one.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    judge: (now, world) => {
-      const found = resolveFailedBroker(now, world.diagnose(now), criteria)
-      return criteria.leaveHealthy === true && 'target' in found
-        ? { target: { ...found.target, healthy: false } }
-        : found
-    },
+    judge: (now, world) => resolveFailedBroker(now, world.diagnose(now), criteria),
     preview: ({ broker, member }, commands) => ({
       sentence: `the node of broker ${broker} is ${member}`,
       commands: [commands.list(), formatUnderReplicatedCommand(commands)],
     }),
-    summary: ({ because, healthy }) =>
-      `${because}${healthy ? '; it looks up, so check whether it needs a recovery at all' : ''}`,
+    summary: ({ because, healthy }) => {
+      if (!healthy) return because
+      return criteria.ifNeeded
+        ? `${because}; kdr leaves it running, unless it finds a fault that needs a restart`
+        : `${because}; it looks up, so check whether it needs a recovery at all`
+    },
   })
 
 /** A new incarnation runs, not the failed one. */

@@ -73,11 +73,15 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
   return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
 }
 
-/** `unknown` when kdr could not read enough; `blocked` when it is another kind of outage. */
+/**
+ * The brokers of the outage. `unknown` when kdr could not read enough; `blocked` when it is another kind of outage.
+ * With `ifNeeded`, an outage whose brokers are all up again has no dead broker, and is not blocked.
+ */
 export const resolveBrokerOutage = (
   now: Survey,
   diagnosis: Diagnosis,
   gone: readonly number[],
+  ifNeeded = false,
 ): StepResolution<BrokerOutage> => {
   if (!now.members.known)
     return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
@@ -86,6 +90,7 @@ export const resolveBrokerOutage = (
   const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
   if (!('target' in found)) return found
   const { dead, survivors, unrun } = found.target
+  if (ifNeeded && dead.length + unrun.length === 0) return { target: { dead: [], survivors, gone, unrun } }
   const failed = explainNotMultiBroker(now, found.target, gone) ?? toFailedBrokers(now, dead)
   return 'target' in failed ? { target: { dead: failed.target, survivors, gone, unrun } } : failed
 }
@@ -131,6 +136,10 @@ const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): string 
 /** The first survey has every aspect that later steps need, because a dry run continues from it. */
 export const OUTAGE_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'logs', 'throttles']
 
+/** The brokers whose recovery the run proves. If all had come back before it began, any of them may have been down. */
+export const listRecoveredBrokers = ({ dead, survivors, gone }: BrokerOutage): readonly number[] =>
+  dead.length + gone.length === 0 ? survivors : dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker]))
+
 /** One of the dead brokers, for steps that handle a single broker. */
 export const selectDeadBroker = (outage: Decision<BrokerOutage>, broker: number): Decision<FailedBroker> => {
   const find = ({ dead }: BrokerOutage): FailedBroker => {
@@ -171,14 +180,17 @@ const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
 }
 
 /** `gone`: brokers that will not come back. kdr moves their replicas to others. */
-export const identifyOutage = ({ gone }: Pick<BrokerOutage, 'gone'>): IncidentDecision<BrokerOutage> =>
+export const identifyOutage = ({
+  gone,
+  ifNeeded,
+}: Pick<BrokerOutage, 'gone'> & { readonly ifNeeded?: boolean }): IncidentDecision<BrokerOutage> =>
   decideIncident<BrokerOutage>({
     id: 'check-outage',
     title: 'Check which brokers are down and which survive',
     why: 'Surviving brokers may hold the last replicas in sync. They stay up.',
     budget: { expected: seconds(5), deadline: minutes(2) },
     survey: surveyAfterSessionExpiry,
-    judge: (now, world) => resolveBrokerOutage(now, world.diagnose(now), gone),
+    judge: (now, world) => resolveBrokerOutage(now, world.diagnose(now), gone, ifNeeded),
     preview: (outage, commands) => ({
       sentence: describeOutage(outage),
       commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],

@@ -16,13 +16,15 @@ import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
-import { isKnownFalse, known, valueOr } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { projectBroker, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { buildStopStep, getNodeState, type NodeTarget, observeNode, withNodeStopped } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { createRejoinWait } from '../polling.ts'
 import { describeBrokerMove, type FailedBrokerInputs, hasNewIncarnation } from './failed-broker.ts'
 
 /** For a step that may start the broker. */
@@ -52,8 +54,21 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = {
   },
 }
 
-export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: BrokerStartInputs): Step =>
-  buildStopStep<StopBrokerTarget>({
+interface BrokerStopInputs extends BrokerStartInputs {
+  /** Whether the broker has to restart although it serves. It is asked again after the question. By default: no. */
+  readonly isRestartWanted?: (now: Survey, world: ReadWorld) => boolean | Promise<boolean>
+}
+
+/** The broker answers but is not registered, as in the first seconds after it was frozen. */
+const mayBeRegistering = (now: Survey, id: number): boolean => {
+  const reachable = findBrokerById(now, id)?.reachable
+  return reachable !== undefined && isKnownTrue(reachable) && getBrokerStatus(now, id).status === 'down'
+}
+
+export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
+  const { from, disks, guards = brokerStopGuards(), isRestartWanted } = inputs
+  const surveyAfterRejoin = createRejoinWait()
+  return buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the remains of the failed broker',
     why:
@@ -65,8 +80,8 @@ export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: B
     guards: [...guards, restartPossibleGuard, recordLossOnRestartGuard(disks.facts)],
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: async (world) => {
-      const now = await world.survey()
-      const { broker, member: name, healthy } = from.value()
+      const { broker, member: name } = from.value()
+      const now = await surveyAfterRejoin(world, name, (each) => mayBeRegistering(each, broker))
       const moved = describeBrokerMove(now, from.value())
       if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
       if (hasNewIncarnation(now, from.value())) return { nothing: `${name} already runs again` }
@@ -76,7 +91,7 @@ export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: B
       const { status, because } = getBrokerStatus(now, broker)
       const failure = classifyFailure(now, broker)
       const flaps = failure.kind === 'flapping'
-      if (status === 'up' && !healthy && !flaps)
+      if (status === 'up' && !flaps && !(await isRestartWanted?.(now, world)))
         return { nothing: `kdr leaves it running, because it serves again: ${because}` }
       if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
       if (failure.restart === 'no')
@@ -118,6 +133,7 @@ export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: B
       return { state: 'not-started', detail: `${member} still runs` }
     },
   })
+}
 
 /**
  * KRaft: the broker itself retries after DUPLICATE_BROKER_REGISTRATION until its old session is fenced

@@ -12,10 +12,14 @@ import {
 } from '../../judgement/preexisting.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
 import { decideLoss, formatLostRecords } from '../../model/loss.ts'
-import { findBrokerById, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { filterNodesByRole, type NodeRole } from '../../model/node.ts'
+import { findBrokerById, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { FLAP_WINDOW_MS } from '../../survey/flapping.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { type NodeTarget, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
 import { surveyUntil } from '../polling.ts'
 import { didCanaryPassBroker } from './canary.ts'
@@ -152,14 +156,44 @@ interface StabilitySample {
   readonly interruptions: number
   /** null: the incarnation could not be read. */
   readonly brokers: readonly { readonly id: number; readonly incarnation: string | null }[]
+  /** The nodes with the watched roles, as they ran when the check began. */
+  readonly nodes: readonly NodeTarget[]
+  readonly isFlapping: boolean
 }
 
+interface StabilityCriteria extends Omit<RecoveryCriteria, 'loss'> {
+  readonly interval: Millis
+  /** The run is also about the nodes with these roles. Like its brokers, they must neither restart nor hang. */
+  readonly roles?: readonly NodeRole[]
+}
+
+const listRunningNodes = (now: Survey, roles: readonly NodeRole[]): readonly NodeTarget[] =>
+  roles
+    .flatMap((role) => filterNodesByRole(now.members, role))
+    .flatMap(({ name, state, uid, waiting }) =>
+      isKnownAs(state, 'running') && uid.known && valueOr(waiting, null)?.reason !== 'Terminating'
+        ? [{ member: name, uid: uid.value }]
+        : [],
+    )
+
+/** A node that could not be read has not failed: the checks of its service decide about it. */
+const hasFailedAgain = (now: Survey, { member, uid }: NodeTarget): boolean => {
+  if (now.members.known && findNodeByName(now, member) === undefined) return true
+  const observed = observeNode(now, member)
+  return observed !== null && (observed.state !== 'running' || observed.uid !== uid)
+}
+
+/** Why one of the brokers counts as flapping; undefined: none does. */
+const describeFlapping = (now: Survey, brokers: readonly number[]): string | undefined =>
+  brokers.flatMap((id) => findBrokerById(now, id)?.flaps?.because ?? [])[0]
+
 /**
- * Every survey of an interval must be healthy: after one that is not, the interval begins again. The result is reported
- * separately, outside the RTO.
+ * Every survey of an interval must be healthy: after one that is not, the interval begins again. A broker that has been
+ * flapping may stay up for longer than the interval, so the check lasts until it no longer counts as flapping. The
+ * result is reported separately, outside the RTO.
  */
-export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { readonly interval: Millis }): Step => {
-  const { through, extraAspects = [], interval } = criteria
+export const checkStability = (criteria: StabilityCriteria): Step => {
+  const { through, extraAspects = [], interval, roles = [] } = criteria
   const runChecks = createHealthChecker(criteria)
   const listProblems = (checks: readonly HealthCheck[]) =>
     describeFailedChecks(checks.filter(({ id }) => !ADVISORY_CHECKS.has(id)))
@@ -183,15 +217,18 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
           since: null,
           interruptions: 0,
           brokers: through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) })),
+          nodes: listRunningNodes(now, roles),
+          isFlapping: describeFlapping(now, through()) !== undefined,
         },
       }
     },
+    minTimeout: ({ isFlapping }) => (isFlapping ? FLAP_WINDOW_MS + interval : 0),
     preview: () => `watch the cluster for ${formatDuration(interval)}`,
     track: (now, sample) =>
       listProblems(runChecks(now)).length === 0
         ? { ...sample, since: sample.since ?? now.takenAt }
         : { ...sample, since: null, interruptions: sample.interruptions + (sample.since === null ? 0 : 1) },
-    done: (now, { since, interruptions, brokers }) => {
+    done: (now, { since, interruptions, brokers, nodes }) => {
       const checks = runChecks(now)
       const wrong = listProblems(checks).join('; ')
       const healthyFor = now.takenAt - (since ?? now.takenAt)
@@ -220,6 +257,16 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
           detail,
           fatalReason: `broker ${joinTruncated(fenced)} left the cluster during the check`,
         }
+      const failed = nodes.filter((node) => hasFailedAgain(now, node)).map(({ member }) => member)
+      if (failed.length > 0)
+        return {
+          state: 'under-way',
+          detail,
+          fatalReason: `${joinTruncated(unique(failed))} stopped, hung or restarted during the check`,
+        }
+      const flapping = describeFlapping(now, through())
+      if (flapping !== undefined)
+        return { state: 'under-way', detail: `waiting to see whether it stays up: ${flapping}` }
       const remaining = interval - healthyFor
       return { state: settled ? 'done' : 'under-way', detail, ...(remaining > 0 && { remaining }) }
     },

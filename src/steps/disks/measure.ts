@@ -9,7 +9,7 @@ import {
   getDiskSpaceStatus,
   isServingWithoutLogDir,
 } from '../../judgement/brokers/classify-failure.ts'
-import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { isTopicTiered } from '../../judgement/loss/tiering.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
@@ -231,7 +231,8 @@ export interface DiskStepInputs extends FailedBrokerInputs {
   readonly diskUsed: number
 }
 
-export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<DiskMeasurement> =>
+/** `ifNeeded`: the run continues if the broker has room and runs again, and then only verifies. */
+export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs, ifNeeded = false): Decision<DiskMeasurement> =>
   decide<DiskMeasurement>({
     id: 'measure-disk',
     title: 'Measure the disk and find out what fills it',
@@ -241,7 +242,8 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member } = from.value()
-      if (!needsDiskSpace(now, broker, diskUsed))
+      const isBack = ifNeeded && ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
+      if (!isBack && !needsDiskSpace(now, broker, diskUsed))
         return {
           blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`,
           hint: kdr('diagnose'),
@@ -326,7 +328,7 @@ interface FreeSpaceCheck {
    * A broker that serves needs a restart all the same: for its failed directory, or for the file system of a grown
    * volume.
    */
-  readonly needsRestart: () => boolean
+  readonly needsRestart: (now: Survey, world: ReadWorld) => Promise<boolean>
 }
 
 /**
@@ -343,10 +345,11 @@ export const checkSpaceToStart = ({
   measured,
   clearing,
 }: MeasuredDiskInputs & { readonly clearing: LeftoverDeletion }): FreeSpaceCheck => {
-  let restarts = false
+  const needsRestart = (now: Survey, claims: readonly VolumeClaimSize[]): boolean =>
+    isServingWithoutLogDir(now, from.value().broker) || claims.some(({ pending }) => pending)
   const describeSpace = (now: Survey, claims: readonly VolumeClaimSize[]): string | { readonly full: string } => {
     const { broker, member } = from.value()
-    if (isBrokerUp(now, broker) && !restarts) return `${member} serves, and needs no restart`
+    if (isBrokerUp(now, broker) && !needsRestart(now, claims)) return `${member} serves, and needs no restart`
     const grown = listGrownClaims(measured.value(), claims)
     const { freeSpace, because } = getDiskSpaceStatus(now, broker)
     // A file system that grows with its pod still looks full.
@@ -367,9 +370,7 @@ export const checkSpaceToStart = ({
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
       const now = await world.survey()
-      const { broker, member } = from.value()
-      const claims = await readBoundClaims(world, now, member)
-      restarts = isServingWithoutLogDir(now, broker) || claims.some(({ pending }) => pending)
+      const claims = await readBoundClaims(world, now, from.value().member)
       const found = describeSpace(now, claims)
       if (typeof found === 'string') return { target: { summary: found } }
       return {
@@ -379,5 +380,8 @@ export const checkSpaceToStart = ({
     },
     summary: ({ summary }) => summary,
   })
-  return { step, needsRestart: () => restarts }
+  return {
+    step,
+    needsRestart: async (now, world) => needsRestart(now, await readBoundClaims(world, now, from.value().member)),
+  }
 }

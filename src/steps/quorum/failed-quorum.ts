@@ -1,13 +1,14 @@
 // Decides once, from a survey, which quorum a recovery is about and which case it is. Later steps get that decision.
 import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { adviseRebuildOnNewDisks, findBrokersClusterId } from '../../judgement/quorum/identity.ts'
+import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
 import { canOutvoteRebuild } from '../../judgement/quorum/rebuild-plan.ts'
 import {
   classifyQuorumFailure,
   formatQuorumName,
   getQuorumStatus,
+  type QuorumFailure,
   type QuorumRecoveryCase,
 } from '../../judgement/quorum/status.ts'
 import { adviseOnUnknown } from '../../model/kdr-command.ts'
@@ -52,8 +53,21 @@ export const sortNodesForStart = ({ disks }: QuorumStepInputs, names: readonly s
 export const listEmptyQuorumNodes = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk, combined }) => disk === 'blank' && !combined).map(({ name }) => name)
 
-export const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<FailedQuorum> => {
-  const judged = classifyQuorumFailure(now, hasSnapshot)
+const toRecoveredQuorum = (now: Survey): QuorumFailure => ({
+  kind: usesKraft(now) ? 'kraft' : 'zookeeper',
+  case: 'held',
+  because: 'every node serves again, so kdr only verifies',
+  broken: [],
+})
+
+/** With `ifNeeded`, a quorum whose nodes all serve again has no broken node, and is not blocked. */
+export const resolveFailedQuorum = (
+  now: Survey,
+  hasSnapshot: boolean,
+  ifNeeded = false,
+): StepResolution<FailedQuorum> => {
+  const found = classifyQuorumFailure(now, hasSnapshot)
+  const judged = ifNeeded && 'nothingToRecover' in found ? { target: toRecoveredQuorum(now) } : found
   if (!('target' in judged)) return judged
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
@@ -113,7 +127,7 @@ const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unk
 })
 
 /** `hasSnapshot`: the operator named a copy that may replace the lost data. */
-export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum> =>
+export const identifyFailedQuorum = (hasSnapshot = false, ifNeeded = false): Decision<FailedQuorum> =>
   decide<FailedQuorum>({
     id: 'check-quorum',
     title: 'Check the quorum and the disks of its nodes',
@@ -123,7 +137,7 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
     budget: { expected: seconds(5), deadline: minutes(11) },
     resolve: (world) =>
       retryWhileUnknown(world, async (now) => {
-        const found = resolveFailedQuorum(now, hasSnapshot)
+        const found = resolveFailedQuorum(now, hasSnapshot, ifNeeded)
         if (!('target' in found) || found.target.case !== 'kraft') return found
         return { target: checkControllerLogs(now, found.target, await readControllerCopies(world, now)) }
       }),

@@ -48,6 +48,7 @@ import {
   unknownNodeState,
   withNodeStopped,
 } from '../nodes.ts'
+import { createRejoinWait, retryWhileUnknown } from '../polling.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
 import { findVoters } from './votes.ts'
@@ -245,6 +246,7 @@ export const startQuorumNode = (
       ...quorumStartGuards<QuorumNodeTarget>(),
       recordLossGuard(inputs.disks.facts, (now, { member, besides }) => listBrokersOnNodes(now, [member, ...besides])),
     ],
+    ...(id === 'start-member' && { requiredNode: inputs.member }),
     raiseEffect: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),
     resolve: async (world) => {
       const resolution = await resolveFromQuorumSurvey(world, (now) =>
@@ -374,8 +376,16 @@ const isStuck = (now: Survey, node: ClusterNode): boolean => {
   )
 }
 
-const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
-  buildStopStep<QuorumNodeTarget>({
+/** The node runs and takes no part in the quorum, as in the first seconds after it was frozen. */
+const mayBeRejoining = (now: Survey, name: string): boolean => {
+  const observed = observeNode(now, name)
+  return observed?.state === 'running' && isStuck(now, observed.node)
+}
+
+const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
+  const { member: name } = inputs
+  const surveyAfterRejoin = createRejoinWait(QUORUM_ASPECTS)
+  return buildStopStep<QuorumNodeTarget>({
     id: 'stop-member',
     title: 'Stop the remains of the node',
     why: 'A frozen or half-dead node must stop before a new one starts on the same disk.',
@@ -384,13 +394,17 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
     guards: quorumStopGuards(),
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: (world) =>
-      resolveFromQuorumSurvey(world, (now) => {
-        const observed = observeNode(now, inputs.member)
-        if (observed === null) return unknownNodeState(inputs.member)
-        return isStuck(now, observed.node)
-          ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
-          : { nothing: `${inputs.member} is ${observed.state}` }
-      }),
+      retryWhileUnknown(
+        world,
+        (now): StepResolution<QuorumNodeTarget> => {
+          const observed = observeNode(now, name)
+          if (observed === null) return unknownNodeState(name)
+          return isStuck(now, observed.node)
+            ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
+            : { nothing: `${name} is ${observed.state}` }
+        },
+        { survey: () => surveyAfterRejoin(world, name, (now) => mayBeRejoining(now, name)) },
+      ),
     describe: ({ member, operated }) => ({
       sentence: `stop ${member}, which takes no part in the quorum`,
       changes: [
@@ -407,6 +421,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
       return { state: 'done', detail: `${member} no longer runs in its old incarnation` }
     },
   })
+}
 
 /** null for a ZooKeeper server. The first round may come before there is a quorum. */
 export const repairControllerFiles = (

@@ -153,10 +153,16 @@ const findUnreservedIds = async (world: ReadWorld, { topic, stored }: RegistryVi
   return topics.length === 0 ? null : `records of ${joinTruncated(topics)} have ids that ${topic} has lost`
 }
 
+interface RegistryCriteria {
+  readonly schemas: SchemaManifestFile | null
+  /** The run continues if the registry works again, and then only verifies. */
+  readonly ifNeeded?: boolean
+}
+
 const resolveRegistryIncident = async (
   world: ReadWorld,
   now: Survey,
-  file: SchemaManifestFile | null,
+  { schemas: file, ifNeeded }: RegistryCriteria,
 ): Promise<StepResolution<RegistryIncident>> => {
   const found = resolveRecoverableRegistry(now, world.diagnose(now))
   if (!('target' in found)) return found
@@ -179,7 +185,8 @@ const resolveRegistryIncident = async (
   const missing = listMissingSchemas(view, safe)
   const importing = manifest !== null && isLeftInImportMode(view)
   const unreserved = row.holds === false && missing.length === 0 ? await findUnreservedIds(world, view) : null
-  if (row.holds === false && missing.length === 0 && !importing && unreserved === null) {
+  const works = row.holds === false && missing.length === 0 && !importing && unreserved === null
+  if (works && !ifNeeded) {
     if (manifest !== null)
       return {
         blocked:
@@ -202,7 +209,7 @@ const resolveRegistryIncident = async (
   return {
     target: {
       members: view.instances.flatMap(({ member }) => member ?? []),
-      because: row.holds === true ? row.because : lost,
+      because: row.holds === true || works ? row.because : lost,
       expected: manifest === null ? listExistingSchemas(view) : safe,
       safe,
       raw: manifest?.raw != null,
@@ -215,11 +222,7 @@ const resolveRegistryIncident = async (
   }
 }
 
-export const identifyRegistryFailure = ({
-  schemas,
-}: {
-  readonly schemas: SchemaManifestFile | null
-}): RegistryDecision => {
+export const identifyRegistryFailure = (criteria: RegistryCriteria): RegistryDecision => {
   const decision: IncidentDecision<RegistryIncident> = decideIncident<RegistryIncident>({
     id: 'check-registry',
     title: 'Check the Schema Registry',
@@ -228,7 +231,7 @@ export const identifyRegistryFailure = ({
     migrate: (journalled) => ({ stale: [], incomplete: [], ...journalled }),
     shortfalls: (_, { incomplete }) =>
       incomplete.map((what) => shortfall('backup-gap', `the export is incomplete: ${what}`)),
-    judge: (now, world) => resolveRegistryIncident(world, now, schemas),
+    judge: (now, world) => resolveRegistryIncident(world, now, criteria),
     preview: ({ members, because }, commands) => ({
       sentence: `the registry of ${members.join(', ')}: ${because}`,
       commands: [
@@ -240,7 +243,7 @@ export const identifyRegistryFailure = ({
     summary: ({ because, expected }) =>
       expected.length === 0 ? because : `${because}; ${expected.length} schemas must be there at the end`,
   })
-  return { ...decision, manifest: schemas }
+  return { ...decision, manifest: criteria.schemas }
 }
 
 // Saves evidence before kdr touches a registry: logs, the survey, and the schemas that each instance has in memory,

@@ -245,6 +245,7 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       }
     },
     effect: 'restart',
+    startsNode: ({ member }) => member,
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     preview: ({ member, uid, because }, commands) => ({
       sentence: `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,

@@ -51,7 +51,7 @@ describe('a cluster whose brokers are all up', () => {
     expect(diagnoseCluster(lost)).toMatchObject({
       verdict: 'at-risk',
       brokers: [2],
-      next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'lab'],
+      next: ['recover', 'single-broker', '--broker', '2', '--if-needed', '--cluster', 'lab'],
     })
     expect(diagnoseCluster(lost).doNot.join()).not.toMatch(/a broker:/)
     for (const state of [asKnown('gone' as const), UNKNOWN_VALUE]) {

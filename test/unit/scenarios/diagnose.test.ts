@@ -69,7 +69,7 @@ const CASES: readonly Case[] = [
       survey: withDeadBroker(makeHealthySurvey(kind), 2),
       verdict: 'single-broker',
       brokers: [2],
-      next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'lab'],
+      next: ['recover', 'single-broker', '--broker', '2', '--if-needed', '--cluster', 'lab'],
     },
     {
       name: `${kind}: one broker just killed, still registered`,
@@ -591,7 +591,7 @@ describe('the first-match table', () => {
     ])
     expect(incidents[1]).toMatchObject({
       brokers: [1],
-      next: ['recover', 'single-broker', '--broker', '1', '--cluster', 'lab'],
+      next: ['recover', 'single-broker', '--broker', '1', '--if-needed', '--cluster', 'lab'],
       instead: null,
     })
     expect(incidents[2]).toMatchObject({
@@ -704,5 +704,5 @@ it('names the cluster in a recovery also if the survey has no name, as for a del
     selection: { cluster: { name: 'lab/kafka', flags: ['--namespace', 'kafka'] } },
   }
   const { command } = buildDiagnosisView(cluster, survey, diagnoseCluster(survey), null)
-  expect(command).toBe('kdr recover single-broker --broker 1 --namespace kafka')
+  expect(command).toBe('kdr recover single-broker --broker 1 --if-needed --namespace kafka')
 })

@@ -85,7 +85,7 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
   const { terminal } = invocation
   const { junit: _, ...options } = invocation.options
   const { run, mirror, survey } = state.view
-  const named = ['recover', scenario, ...(broker === null ? [] : ['--broker', String(broker)])]
+  const named = ['recover', scenario, ...(broker === null ? [] : ['--broker', String(broker)]), '--if-needed']
   const command = resume === null ? formatKdrCommand(nameNextCommand(named, survey)) : kdr('runs', 'resume', resume)
   const failover = mirror?.choices.at(-1)
   printNotes(
@@ -107,7 +107,7 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
   }
   const own = {
     ...invocation,
-    options: { ...options, ...(broker !== null && { broker }) },
+    options: { ...options, ...(broker !== null && { broker }), ifNeeded: true as const },
     // Not a copy: the size of the terminal may change.
     terminal:
       terminal.format === 'json'

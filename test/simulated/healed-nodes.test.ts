@@ -1,0 +1,189 @@
+// A failure that ends by itself after its diagnosis: kdr touches no node, verifies, and notices if the failure returns.
+import { describe, expect, it } from 'vitest'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
+import { killSimNode, pauseSimNode, startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
+import { buildResumedOptions } from '../../src/cli/run/scenario.ts'
+import type { ClusterSettings } from '../../src/config/load.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { Approver } from '../../src/engine/interaction.ts'
+import { encodeJournalValue } from '../../src/engine/journal-values.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { mapKnown } from '../../src/model/known.ts'
+import { minutes, seconds } from '../../src/units.ts'
+import { quorumRunbook, registryRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { diagnoseNow, runCommand } from './follow-next.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { recoverAlone } from './recover-alone.ts'
+import type { Simulation } from './simulation.ts'
+import {
+  type CurableIncident,
+  openFrozenNode,
+  openFullDisk,
+  openStuckPartition,
+  withRevivedNodes,
+} from './vanished-causes.ts'
+
+const listTouchedNodes = ({ world }: Simulation): readonly string[] =>
+  world.effects.flatMap(({ by, what, target }) =>
+    by === 'kdr' && (what === 'stop' || what === 'start') ? [`${what} ${target}`] : [],
+  )
+
+const heal = async ({ simulation, removeCause }: CurableIncident): Promise<void> => {
+  const { clock } = simulation.beside()
+  await removeCause(clock)
+  await clock.sleep(seconds(30))
+}
+
+const isStabilityCheck = (event: RunEvent): boolean => event.type === 'step.started' && event.step === 'check-stability'
+
+const INCIDENTS: readonly (readonly [scenario: string, open: () => Promise<CurableIncident>])[] = [
+  ['single-broker', withRevivedNodes('kill-broker', {})],
+  ['single-broker', () => openFrozenNode('kafka3', {}, { mode: 'kraft' })],
+  ['disk-full', () => openFullDisk(false)],
+  ['multi-broker', withRevivedNodes('kill-two', {})],
+  ['zookeeper', () => openFrozenNode('zk1', {}, { mode: 'zookeeper' })],
+  ['zookeeper', () => openFrozenNode('ctl1', {}, { mode: 'kraft' })],
+  ['partitions', () => openStuckPartition('hang-transaction')],
+  ['schema-registry', withRevivedNodes('stop-registry', {}, { registries: 2 })],
+]
+
+describe.each(INCIDENTS)('a failure that ends between the diagnosis and the run of %s', (scenario, open) => {
+  it('is verified by kdr recover, which touches no node', async () => {
+    const incident = await open()
+    let isHealed = false
+    const { exit, attempts } = await recoverAlone(incident.simulation, {}, async () => {
+      if (!isHealed) await heal(incident)
+      isHealed = true
+    })
+    expect(attempts.map(({ request }) => request.scenario)).toEqual([scenario])
+    expect(attempts[0]?.events.some(isStabilityCheck)).toBe(true)
+    expect(exit).toBe('ok')
+    expect(listTouchedNodes(incident.simulation)).toEqual([])
+  })
+
+  it('is left alone by the command that the diagnosis has printed', async () => {
+    const incident = await open()
+    const { next } = await diagnoseNow(incident.simulation)
+    await heal(incident)
+    const { exit, why, verdict } = await runCommand(incident.simulation, next)
+    if (next.includes('--broker')) expect(exit, why).toBe('ok')
+    else expect(verdict?.cause, why).toBe('nothing-to-recover')
+    expect(listTouchedNodes(incident.simulation)).toEqual([])
+  })
+})
+
+describe('a healthy broker', () => {
+  it('is restarted if the operator names it', async () => {
+    const simulation = openSimulation()
+    expect((await runCommand(simulation, ['recover', 'single-broker', '--broker', '2'])).exit).toBe('ok')
+    expect(listTouchedNodes(simulation)).toEqual(['stop kafka2', 'start kafka2'])
+  })
+
+  it('is restarted with --if-needed while it has a fault that needs a restart', async () => {
+    const simulation = openSimulation({ logDirs: 2 })
+    getDisasters(simulation).failDirectory('kafka2', true)
+    getDisasters(simulation).failDirectory('kafka2', false)
+    await simulation.clock.sleep(seconds(30))
+    const { next } = await diagnoseNow(simulation)
+    expect(next).toContain('--if-needed')
+    expect((await runCommand(simulation, next)).exit).toBe('ok')
+    expect(listTouchedNodes(simulation)).toEqual(['stop kafka2', 'start kafka2'])
+  })
+
+  it.each([
+    ['is restarted by the resume of a run that the operator has begun for it', true, ['stop kafka2', 'start kafka2']],
+    ['is left alone by the resume of a run whose journal does not say who has named it', false, []],
+  ])('%s', async (_, isJournalled, touched) => {
+    const first = openSimulation()
+    const approver: Approver = { ask: async () => ({ approved: false, by: 'operator', answer: 'n' }) }
+    const { deps } = composeRun(first, { broker: 2, approver })
+    const { ifNeeded: __, ...released } = deps.options
+    const options = isJournalled ? deps.options : released
+    const { run } = await executeRun({ ...deps, options })
+
+    const resumed = await buildResumedOptions(encodeJournalValue(options), {} as ClusterSettings, {})
+    const { exit, why } = await executeRun({ ...composeRun(first.reboot()).deps, options: resumed }, run)
+    expect(exit, why).toBe('ok')
+    expect(listTouchedNodes(first)).toEqual(touched)
+  })
+})
+
+describe('a frozen broker that continues just before kdr would stop it', () => {
+  it('gets time to register again', async () => {
+    const { simulation, removeCause } = await openFrozenNode('kafka3', {}, {})
+    const ask: Approver['ask'] = (...question) => {
+      removeCause(simulation.clock)
+      return createDrillApprover().ask(...question)
+    }
+    const { exit, why } = await executeRun(composeRun(simulation, { approver: { ask } }).deps)
+    expect(exit, why).toBe('ok')
+    expect(listTouchedNodes(simulation)).toEqual([])
+  })
+
+  it('is left alone if a guard was waiting for information meanwhile', async () => {
+    const { simulation, removeCause } = await openFrozenNode('kafka3', {}, {})
+    const { deps, events } = composeRun(simulation)
+    let blindUntil: number | null = null
+    const observe: typeof deps.observe = async (...asked) => {
+      const now = await deps.observe(...asked)
+      if (!events.some(({ type }) => type === 'gate.answered')) return now
+      // The first survey after the answer resolves the step again. The next ones are those of its guards.
+      if (blindUntil !== null)
+        return now.takenAt < blindUntil ? { ...now, target: { ...now.target, identity: '' } } : now
+      blindUntil = now.takenAt + seconds(20)
+      removeCause(simulation.clock)
+      return now
+    }
+    const { exit, why } = await executeRun({ ...deps, observe })
+    expect(exit, why).toBe('ok')
+    expect(listTouchedNodes(simulation)).toEqual([])
+  })
+})
+
+describe.each([
+  ['kafka3', { broker: 3 }],
+  ['ctl1', { scenario: quorumRunbook }],
+  ['registry2', { scenario: registryRunbook }],
+] as const)('a run that has left %s alone', (name, given) => {
+  it.each(['restarts', 'hangs'] as const)('fails if the node %s during the stability check', async (failure) => {
+    const simulation = openSimulation({ mode: 'kraft', registries: 2 })
+    const { state } = simulation
+    const node = getSimNode(state, name)
+    const fail = (): void => {
+      if (failure === 'hangs') pauseSimNode(state, node)
+      else {
+        killSimNode(state, node)
+        startSimNode(state, node)
+      }
+    }
+    const events = (event: RunEvent) => void (isStabilityCheck(event) && state.time.after(seconds(3), fail))
+    const { exit, why } = await executeRun(composeRun(simulation, { ...given, ifNeeded: true, events }).deps)
+    expect(exit).not.toBe('ok')
+    expect(why).toMatch(/during the check|is paused/)
+  })
+})
+
+it('watches a broker that has been crashing for as long as it counts as flapping', async () => {
+  const simulation = openSimulation({ restartPolicy: 'always' })
+  const { state } = simulation
+  const { deps } = composeRun(simulation, {
+    broker: 3,
+    ifNeeded: true,
+    pace: { poll: seconds(5), heartbeat: minutes(1) },
+  })
+  const flaps = { kind: 'crashes', because: 'broker 3 flaps' } as const
+  const observe: typeof deps.observe = async (...asked) => {
+    const now = await deps.observe(...asked)
+    return {
+      ...now,
+      brokers: mapKnown(now.brokers, (all) => all.map((each) => (each.id === 3 ? { ...each, flaps } : each))),
+    }
+  }
+  state.time.after(minutes(5), () => killSimNode(state, getSimNode(state, 'kafka3')))
+  const { exit, why } = await executeRun({ ...deps, observe })
+  expect(exit).not.toBe('ok')
+  expect(why).toContain('during the check')
+  expect(listTouchedNodes(simulation)).toEqual([])
+})

@@ -69,6 +69,8 @@ export interface RecoveryOptions {
    * only waits and verifies. Otherwise it restarts a healthy `broker`, and refuses if it finds nothing to recover.
    */
   readonly ifNeeded?: boolean
+  /** A `broker` that serves is restarted only if one of its replicas still copies nothing. */
+  readonly ifStalled?: boolean
   /** Brokers that will not come back: kdr moves their replicas to others. */
   readonly gone: readonly number[]
   /** A manifest from `kdr schemas export`, to restore lost schemas; null: none. */
@@ -108,6 +110,7 @@ interface DrillExpectation {
 export type ScenarioFlag =
   | 'broker'
   | 'ifNeeded'
+  | 'ifStalled'
   | 'gone'
   | 'schemas'
   | 'snapshot'

@@ -55,6 +55,7 @@ export const runCommand = async (
     pace: SLOW_POLLING,
     gone: readFlag(words, '--gone'),
     ifNeeded: words.includes('--if-needed'),
+    ifStalled: words.includes('--if-stalled'),
     events,
     ...(broker === undefined ? {} : { broker }),
   })

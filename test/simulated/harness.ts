@@ -26,18 +26,28 @@ export const composeRun = (
   given: Partial<RunDeps<RecoveryOptions>> & {
     readonly broker?: number
     readonly ifNeeded?: boolean
+    readonly ifStalled?: boolean
     readonly gone?: readonly number[]
     readonly schemas?: RecoveryOptions['schemas']
     readonly snapshot?: RecoveryOptions['snapshot']
   } = {},
 ): ComposedRun => {
   const events: RunEvent[] = []
-  const { broker = null, ifNeeded = false, gone = [], schemas = null, snapshot = null, ...overrides } = given
+  const {
+    broker = null,
+    ifNeeded = false,
+    ifStalled = false,
+    gone = [],
+    schemas = null,
+    snapshot = null,
+    ...overrides
+  } = given
   const deps: RunDeps<RecoveryOptions> = {
     scenario: singleBrokerRunbook,
     options: {
       broker,
-      ifNeeded,
+      ifNeeded: ifNeeded || ifStalled,
+      ifStalled,
       gone,
       schemas,
       snapshot,

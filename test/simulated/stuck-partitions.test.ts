@@ -163,11 +163,11 @@ describe('kdr deletes no copy', () => {
 it('advises a restart that heals a replica whose log line has scrolled away, and deletes nothing', async () => {
   const simulation = await breakWith('fail-follower')
   for (const node of simulation.world.members()) node.log.length = 0
-  const restart = 'recover single-broker --broker 3'
+  const restart = 'recover single-broker --broker 3 --if-stalled'
   expect(await diagnose(simulation)).toMatchObject({ next: [], instead: expect.stringContaining(restart) })
   expect(await recover(simulation)).toMatchObject({ result: { exit: 'failed' }, acts: [] })
 
-  const { result, acts } = await recover(simulation, { scenario: singleBrokerRunbook, broker: 3 })
+  const { result, acts } = await recover(simulation, { scenario: singleBrokerRunbook, broker: 3, ifStalled: true })
   expect(result, result.why).toMatchObject({ exit: 'ok' })
   expect(acts).not.toContain('fetch-again')
 })

@@ -212,10 +212,13 @@ const openLostZooKeeper = async (started: readonly string[], options: Partial<Si
   return toIncident(simulation, { scenario: quorumRunbook, snapshot }, () => returnQuorumDisks(simulation))
 }
 
-export const openStuckPartition = async (fault: Fault): Promise<CurableIncident> => {
+export const openStuckPartition = async (
+  fault: Fault,
+  given: RunInput = { scenario: partitionsRunbook },
+): Promise<CurableIncident> => {
   const simulation = await openAfterFault(fault)
   const { state } = simulation
-  return toIncident(simulation, { scenario: partitionsRunbook }, () => {
+  return toIncident(simulation, given, () => {
     state.hanging.clear()
     for (const partition of state.partitions())
       for (const id of partition.replicas) state.getLog(id, partition).failedIn = null
@@ -279,6 +282,11 @@ const BROKER_CAUSES: readonly VanishingCause[] = [
       mislead('kafka3', true)
       return toIncident(simulation, { broker: 3 }, () => mislead('kafka3', false))
     },
+  },
+  {
+    name: 'a stalled follower fetches again before its restart',
+    steps: ['stop-remains'],
+    open: () => openStuckPartition('fail-follower', { broker: 3, ifStalled: true }),
   },
   { name: 'a killed broker starts', steps: ['start-broker'], open: withRevivedNodes('kill-broker', { broker: 3 }) },
   {

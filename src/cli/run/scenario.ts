@@ -37,6 +37,7 @@ export const resolveScenario = (id: string | undefined, argv?: readonly string[]
 export interface ScenarioFlagValues {
   readonly broker?: number
   readonly ifNeeded?: boolean
+  readonly ifStalled?: boolean
   readonly gone?: readonly (number | string)[]
 }
 
@@ -65,7 +66,7 @@ export const validateScenarioFlags = (scenario: Scenario | null, given: Scenario
 /** `settings` is null without a cluster, as on a printed page. */
 export const buildScenarioOptions = (
   settings: ClusterSettings | null,
-  { broker, ifNeeded = false, gone = [] }: ScenarioFlagValues,
+  { broker, ifNeeded = false, ifStalled, gone = [] }: ScenarioFlagValues,
   {
     schemas = null,
     snapshot = null,
@@ -76,11 +77,11 @@ export const buildScenarioOptions = (
   const configured = Object.entries(settings?.thresholds ?? {}).filter(([, value]) => value !== undefined)
   return {
     broker: broker ?? null,
-    ifNeeded,
+    ifNeeded: ifNeeded || ifStalled === true,
     gone: gone.filter((each) => typeof each === 'number'),
     schemas,
     snapshot,
-    ...omitUndefined({ rebuild, data }),
+    ...omitUndefined({ ifStalled, rebuild, data }),
     thresholds: { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) },
     stability: settings?.stabilityInterval ?? DEFAULT_STABILITY_WAIT_MS,
   }

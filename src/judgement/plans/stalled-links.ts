@@ -51,7 +51,7 @@ export const adviseNetworkCheck = (stalls: readonly StalledReplica[]): string =>
 
 /** A new process has new fetchers and new connections, and keeps its copies. */
 export const adviseFollowerRestart = (broker: number): string =>
-  `restart broker ${broker}: ${kdr('recover', 'single-broker', '--broker', String(broker))}`
+  `restart broker ${broker}: ${kdr('recover', 'single-broker', '--broker', String(broker), '--if-stalled')}`
 
 export const adviseOnStalledLinks = (stalls: readonly StalledReplica[]): string =>
   `${adviseNetworkCheck(stalls)}. If the network works, ${adviseFollowerRestart(listStalledFollowers(stalls)[0] ?? -1)}`

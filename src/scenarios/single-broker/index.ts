@@ -94,6 +94,7 @@ export const singleBrokerScenario: Scenario = {
   flags: {
     broker: 'the broker to recover, if kdr cannot tell; kdr restarts it even if it is healthy',
     ifNeeded: 'with --broker: if that broker has recovered by itself, leave it running and only verify',
+    ifStalled: 'like --if-needed, but also restart the broker if one of its replicas lags and copies nothing',
   },
   usages: [
     '--cluster prod --dry-run',

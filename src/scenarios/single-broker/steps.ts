@@ -4,9 +4,11 @@
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { needsRestartWhileServing } from '../../judgement/brokers/status.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
 import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
+import { hasStalledReplica } from '../../steps/brokers/stalled-follower.ts'
 import { reconnectBroker } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
 import { repairAndStartBroker, repairFailedLogDirs } from '../../steps/disks/repair-and-start.ts'
@@ -19,9 +21,11 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 export const buildSingleBrokerSteps = (options: RecoveryOptions, sources: ScenarioSources): readonly RunbookPart[] => {
   const { from, inspections, verify, watched } = prepareBrokerRecovery(identifyFailedBroker(options), options, sources)
   // A broker that served from the start is restarted because the operator named it, or for a fault that it still has.
-  const isRestartWanted = (now: Survey): boolean => {
+  const isRestartWanted = async (now: Survey, world: ReadWorld): Promise<boolean> => {
     const { broker, healthy } = from.from.value()
-    return healthy && (!options.ifNeeded || needsRestartWhileServing(now, broker))
+    if (!healthy) return false
+    if (!options.ifNeeded || needsRestartWhileServing(now, broker)) return true
+    return options.ifStalled === true && hasStalledReplica(world, broker)
   }
   return [
     buildInspectionPhase(...inspections, classifyBrokerFailure(from)),

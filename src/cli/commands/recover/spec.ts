@@ -39,6 +39,7 @@ const defineScenarioFlag = (name: ScenarioFlag) => ({
 const SCENARIO_FLAGS = {
   '--broker <id>': { ...defineScenarioFlag('broker'), parse: parseBrokerIdFlag },
   '--if-needed': defineScenarioFlag('ifNeeded'),
+  '--if-stalled': defineScenarioFlag('ifStalled'),
   '--gone <ids>': { ...defineScenarioFlag('gone'), parse: parseGoneFlag },
   '--schemas <file>': defineScenarioFlag('schemas'),
   '--snapshot <paths>': defineScenarioFlag('snapshot'),

@@ -10,6 +10,7 @@ import type { Approver } from '../../src/engine/interaction.ts'
 import { encodeJournalValue } from '../../src/engine/journal-values.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { mapKnown } from '../../src/model/known.ts'
+import type { QuorumVoter } from '../../src/model/quorum.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { quorumRunbook, registryRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
@@ -90,6 +91,23 @@ describe('a healthy broker', () => {
     expect(next).toContain('--if-needed')
     expect((await runCommand(simulation, next)).exit).toBe('ok')
     expect(listTouchedNodes(simulation)).toEqual(['stop kafka2', 'start kafka2'])
+  })
+
+  it('is restarted with --if-needed while the controller in its process does not fetch from the leader', async () => {
+    const simulation = openSimulation({ mode: 'kraft', combined: 3 })
+    const { deps } = composeRun(simulation, { broker: 1, ifNeeded: true })
+    const silence = (voter: QuorumVoter) => (voter.id === 1 ? { ...voter, lastFetchAgo: minutes(5) } : voter)
+    const observe: typeof deps.observe = async (...asked) => {
+      const now = await deps.observe(...asked)
+      if (listTouchedNodes(simulation).length > 0) return now
+      const coordination = mapKnown(now.coordination, (view) =>
+        view.kind === 'kraft' ? { ...view, voters: mapKnown(view.voters, (all) => all.map(silence)) } : view,
+      )
+      return { ...now, coordination }
+    }
+    const { exit, why } = await executeRun({ ...deps, observe })
+    expect(exit, why).toBe('ok')
+    expect(listTouchedNodes(simulation)).toEqual(['stop kafka1', 'start kafka1'])
   })
 
   it.each([

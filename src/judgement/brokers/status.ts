@@ -5,6 +5,7 @@ import { isFullVolume } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
+import { isVoterActive } from '../../model/quorum.ts'
 import {
   type DiagnosisClue,
   findBrokerById,
@@ -16,7 +17,7 @@ import {
 } from '../../model/survey.ts'
 import { formatDuration, formatInstant, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
-import { describeLoggedDamage, isMisadvertised, listNodesWithoutBroker } from '../survey-views.ts'
+import { describeLoggedDamage, getKraftView, isMisadvertised, listNodesWithoutBroker } from '../survey-views.ts'
 
 export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
 
@@ -298,10 +299,20 @@ export const formatFailedLogDirs = (now: Survey, id: number): string | null => {
   return failed.length === 0 ? null : failed.map(({ path, error }) => `${path} (${error})`).join(', ')
 }
 
-/** Whether a broker that serves has a fault that only a restart repairs: a failed log directory, or a wrong address. */
+const isSilentVoter = (now: Survey, id: number): boolean => {
+  const view = getKraftView(now)
+  return view !== null && valueOr(view.voters, []).some((each) => each.id === id && isVoterActive(view, each) === false)
+}
+
+/**
+ * Whether a broker that serves has a fault for which the diagnosis advises a restart: a wrong advertised address, a
+ * failed log directory, or a controller in the same process that does not fetch from its leader.
+ */
 export const needsRestartWhileServing = (now: Survey, id: number): boolean => {
   const broker = findBrokerById(now, id)
-  return broker !== undefined && (isMisadvertised(broker) || listFailedLogDirs(now, id).length > 0)
+  return (
+    broker !== undefined && (isMisadvertised(broker) || listFailedLogDirs(now, id).length > 0 || isSilentVoter(now, id))
+  )
 }
 
 /** Why waiting for the replicas of these brokers does not help. */

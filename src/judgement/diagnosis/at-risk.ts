@@ -27,6 +27,7 @@ import {
   describeStalledLinks,
   findCommonBroker,
   listStalledFollowers,
+  nameStalledFollower,
 } from '../plans/stalled-links.ts'
 import { describeFindings, explainLaggingReplicas, isHopeless, type ReplicaStall } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
@@ -57,12 +58,13 @@ const findStopRefusal = (now: Survey, broker: number) =>
 
 /**
  * The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the
- * advice names the guard's reason instead.
+ * advice names the guard's reason instead. `flags` name the broker, and the condition of its restart.
  */
 const adviseRestart = (
   now: Survey,
   id: number,
   first: string | null,
+  flags = nameDiagnosedBroker(id),
 ): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
   const refusal = findStopRefusal(now, id)
   const prefix = first === null ? '' : `${first}, then `
@@ -77,7 +79,7 @@ const adviseRestart = (
   }
   return first === null
     ? { scenario: 'single-broker' }
-    : { advice: `${prefix}restart broker ${id}`, command: ['recover', 'single-broker', ...nameDiagnosedBroker(id)] }
+    : { advice: `${prefix}restart broker ${id}`, command: ['recover', 'single-broker', ...flags] }
 }
 
 /**
@@ -222,7 +224,7 @@ const explainLagWithoutCause = (survey: Survey, match: RuleResult, lagging: read
   const first = `let the replicas catch up. If they make no progress, ${adviseNetworkCheck(lagging)}. If the network works`
   return {
     ...match,
-    ...adviseRestart(survey, follower, first),
+    ...adviseRestart(survey, follower, first, nameStalledFollower(follower)),
     because: `${match.because}. ${links}`,
     evidence: [...match.evidence, evidenceFor(AT_RISK, links, 'ListOffsets')],
     brokers: common === null ? match.brokers : [common],

@@ -49,9 +49,12 @@ export const adviseNetworkCheck = (stalls: readonly StalledReplica[]): string =>
   return `check the network between ${between} (firewall, routes, DNS, the inter-broker listener)`
 }
 
+/** The flags of an advised restart of a follower, which may have caught up when the operator types them. */
+export const nameStalledFollower = (broker: number): readonly string[] => ['--broker', `${broker}`, '--if-stalled']
+
 /** A new process has new fetchers and new connections, and keeps its copies. */
 export const adviseFollowerRestart = (broker: number): string =>
-  `restart broker ${broker}: ${kdr('recover', 'single-broker', '--broker', String(broker), '--if-stalled')}`
+  `restart broker ${broker}: ${kdr('recover', 'single-broker', ...nameStalledFollower(broker))}`
 
 export const adviseOnStalledLinks = (stalls: readonly StalledReplica[]): string =>
   `${adviseNetworkCheck(stalls)}. If the network works, ${adviseFollowerRestart(listStalledFollowers(stalls)[0] ?? -1)}`

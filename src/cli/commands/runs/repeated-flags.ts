@@ -79,6 +79,7 @@ const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<st
   const { pods } = restore
   return {
     broker: all.broker,
+    'if-needed': all.ifNeeded,
     gone: [...(all.gone ?? []), ...(rebuild?.goneNodes ?? [])],
     schemas: all.schemas?.path,
     snapshot: all.snapshot?.paths.join(),

@@ -117,7 +117,8 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
 
   deployment: 'Files or folders that complete-loss builds the cluster from.',
   applications: 'Programs that use Kafka, in the order in which to start them.',
-  'applications.name': 'Its name on the platform, as deployment/billing.',
+  'applications.name':
+    'Its name on the platform, as deployment/billing. shop/* means the Deployments of namespace shop.',
   health: 'URLs that must answer with 2xx before the next application starts.',
   event: 'A test event at the end of complete-loss.',
   'event.url': 'kdr posts the event there, as JSON.',

@@ -321,7 +321,10 @@ const zooKeeperSchema = strictObjectSchema({
 
 /** An application that uses Kafka, and the URLs that must answer before kdr starts the next one. */
 const applicationSchema = strictObjectSchema({
-  name: textSchema('the name of an application'),
+  name: v.pipe(
+    textSchema('the name of an application'),
+    v.regex(/^(?:[^*]*|[a-z0-9-]+\/\*)$/, 'expected a name, or NAMESPACE/* for the Deployments of a namespace'),
+  ),
   health: v.optional(listOrSingleSchema(endpointUrlSchema, 'expected a list of http://host:port/path')),
 })
 

@@ -230,6 +230,8 @@ clusters:
   #   # their settings.
   #   applications:
   #     - deployment/billing
+  #     # On Kubernetes: the Deployments of namespace payments, apart from operators and kdr.
+  #     - payments/*
   #     # health must answer with 2xx before kdr starts the next application.
   #     - { name: deployment/shop, health: http://shop:8080/health }
   #   # At the end kdr posts one event to this URL (JSON with an id) and waits until it is in the topic.

@@ -1,5 +1,5 @@
 // What a recovery from a complete loss needs apart from the cluster: applications, the deployment, and unused volumes.
-import { groupBy } from '../collections.ts'
+import { groupBy, unique } from '../collections.ts'
 import type { Known } from './known.ts'
 import type { ManagingTool } from './node.ts'
 import type { FollowUp } from './verdict.ts'
@@ -29,6 +29,11 @@ export interface KafkaApplication {
   readonly finished?: true
   /** Why it counts as a user of Kafka, for the person who is asked. */
   readonly because: string
+  /**
+   * The pattern of the configuration that selects it, such as `shop/*`, and the Deployments that the pattern leaves out,
+   * each with the reason. Omitted if no pattern selects it.
+   */
+  readonly selectedBy?: { readonly pattern: string; readonly leftOut: readonly string[] }
   /** The tool that would scale it up again. */
   readonly owner: Known<ManagingTool | null>
   /** Only that tool can scale it. */
@@ -40,6 +45,24 @@ export interface KafkaApplication {
   /** The stopped users of Kafka that `prepare` would start for it. Omitted: none. */
   readonly startsClients?: readonly string[]
 }
+
+/** Whether this entry of the configuration's `applications` means the application, by name or as a pattern. */
+export const isNamedBy = (
+  entry: string,
+  { name, selectedBy }: Pick<KafkaApplication, 'name' | 'selectedBy'>,
+): boolean => entry === name || entry === selectedBy?.pattern
+
+/** Whether a pattern selects the application although a person has scaled it to 0. A recovery leaves it alone. */
+export const isSwitchedOffInPattern = ({ selectedBy, replicas, held }: KafkaApplication): boolean =>
+  selectedBy !== undefined && replicas === 0 && held === null
+
+/** What the patterns of these applications leave out, one line for each pattern. */
+export const describeLeftOut = (applications: readonly KafkaApplication[]): readonly string[] =>
+  unique(
+    applications.flatMap(({ selectedBy }) =>
+      selectedBy?.leftOut.length ? `${selectedBy.pattern} leaves out ${selectedBy.leftOut.join(', ')}` : [],
+    ),
+  )
 
 /** A volume that no node uses and that may have data of this cluster. */
 export interface UnusedVolume {

@@ -82,6 +82,8 @@ export interface PlatformPermission {
   readonly name?: string
   /** null: cluster-wide. */
   readonly namespace: string | null
+  /** The namespace is not the cluster's own, but that of an application. */
+  readonly isForApplications?: true
   readonly allowed: Known<boolean>
 }
 
@@ -454,7 +456,7 @@ export interface RebuildReader {
   /**
    * Programs that use Kafka: the named ones, or, if none is named, those whose settings have a bootstrap address of
    * this cluster. Schema Registry and Connect are always included, because they would create their own topics if they
-   * started before the restore. Unknown names are omitted.
+   * started before the restore. Unknown names are omitted. On Kubernetes, a name may be a pattern such as `shop/*`.
    */
   applications(named: readonly string[], signal: AbortSignal): Promise<readonly KafkaApplication[]>
   /** Volumes that no node uses now and that may have data of this cluster. */

@@ -1,14 +1,15 @@
 // Applications in a complete loss that kdr must not stop, or cannot start.
 import { assert, expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
-import { mapKnown } from '../../src/model/known.ts'
+import { known, mapKnown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
+import type { RebuildOptions } from '../../src/scenarios/scenario.ts'
 import { APPLICATIONS, composeRebuild, openLostCluster } from './complete-loss-setup.ts'
 import { onceAt, openLiveLoss } from './live-clients-setup.ts'
 
-const composeAmended = async (amend: (now: Survey) => Partial<Survey>) => {
+const composeAmended = async (amend: (now: Survey) => Partial<Survey>, rebuild: Partial<RebuildOptions> = {}) => {
   const loss = await openLostCluster()
-  const { deps, events } = composeRebuild(loss)
+  const { deps, events } = composeRebuild(loss, rebuild)
   const observe: typeof deps.observe = (...args) => deps.observe(...args).then((now) => ({ ...now, ...amend(now) }))
   return { deps: { ...deps, observe }, events, world: loss.simulation.world }
 }
@@ -44,6 +45,24 @@ it("keeps the platform's error, and lists the services that are still down", asy
   expect(JSON.stringify(events.filter(({ type }) => type === 'step.settled'))).toContain(
     'NOT BACK: billing: no such image',
   )
+})
+
+it('starts the applications of a pattern together, because one may need another', async () => {
+  const selectedBy = { pattern: 'shop/*', leftOut: ['kdr-protect (kdr itself)'] }
+  const { deps, events } = await composeAmended(
+    ({ applications }) => ({
+      applications: mapKnown(applications, (all) => {
+        const ready = all.some(({ replicas }) => replicas === 0) && { ready: known(0, 'test') }
+        return all.map((each) => (each.role === 'application' ? { ...each, selectedBy, ...ready } : each))
+      }),
+    }),
+    { applications: [{ name: 'shop/*', health: [] }] },
+  )
+  const about = { applications: [], deployment: [] }
+  const observe: typeof deps.observe = (aspects, base, signal) => deps.observe(aspects, base, signal, about)
+  expect(await executeRun({ ...deps, observe })).toMatchObject({ exit: 'ok' })
+  expect(JSON.stringify(events)).toContain('shop/* leaves out kdr-protect (kdr itself)')
+  expect(JSON.stringify(events)).not.toContain('NOT BACK')
 })
 
 /** As the self-heal of Argo CD does. This application writes nothing. */

@@ -199,7 +199,7 @@ const createKubeReader = (
     permissions: async (need, signal) =>
       need === 'operator' && (await takeKubeSnapshot(client, signal).catch(() => null))?.strimzi === undefined
         ? []
-        : checkKubePermissions(client, need, signal, listener.current()),
+        : checkKubePermissions(client, need, signal, listener.current(), settings.applications),
     rebuild: rebuild.reader,
   }
 }
@@ -344,6 +344,8 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly connection?: ListenerRequest
   readonly requestTimeout?: Millis
   readonly listeners?: ListenerChoice
+  /** The configured applications. kdr needs permissions in their namespaces. */
+  readonly applications?: readonly string[]
   readonly readSavedNodes?: RoleSelectors['readSavedNodes']
 }
 

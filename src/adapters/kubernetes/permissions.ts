@@ -5,6 +5,7 @@ import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { DeclaredListener, PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { KubeClient } from './client.ts'
+import { listOtherNamespaces } from './rebuild/application-names.ts'
 
 type RequiredKubeVerbs = readonly [resource: string, verbs: readonly string[], scope?: 'cluster' | 'namespace']
 
@@ -63,6 +64,21 @@ const REBUILD_VERBS: readonly RequiredKubeVerbs[] = [
   ['deployments.apps', ['get', 'create', 'patch']],
   ['persistentvolumeclaims', ['create', 'delete']],
 ]
+
+/** To stop and start applications of another namespace: deploy/rbac-applications.yaml grants this list there. */
+const APPLICATION_VERBS: readonly RequiredKubeVerbs[] = [
+  ['deployments.apps', ['get', 'list', 'patch']],
+  ['pods', ['list']],
+  ['horizontalpodautoscalers.autoscaling', ['list']],
+]
+const STATEFUL_APPLICATION_VERBS: RequiredKubeVerbs = ['statefulsets.apps', ['get', 'list', 'patch']]
+
+const listApplicationPermissions = (applications: readonly string[], ownNamespace: string) =>
+  listOtherNamespaces(applications, ownNamespace).flatMap(({ namespace, hasStatefulSets }) =>
+    [...APPLICATION_VERBS, ...(hasStatefulSets ? [STATEFUL_APPLICATION_VERBS] : [])].flatMap(([resource, verbs]) =>
+      verbs.map((verb) => ({ verb, resource, namespace, isForApplications: true as const })),
+    ),
+  )
 
 /** To build a cluster of Strimzi from a backup: deploy/rbac-strimzi-rebuild.yaml grants this list. */
 const SAVED_RESOURCES_VERBS: readonly RequiredKubeVerbs[] = [
@@ -165,6 +181,7 @@ export const checkKubePermissions = (
   need: PermissionScope,
   signal: AbortSignal,
   listener: DeclaredListener | null = null,
+  applications: readonly string[] = [],
 ): Promise<readonly PlatformPermission[]> => {
   const { namespace } = client
   const needed = [
@@ -173,6 +190,7 @@ export const checkKubePermissions = (
       namespace: scope === 'cluster' ? null : namespace,
     })),
     ...(need === 'login' ? (listener?.reads ?? []) : []).map((each) => ({ ...each, namespace })),
+    ...(need === 'everything' ? listApplicationPermissions(applications, namespace) : []),
   ]
   return Promise.all(needed.map((permission) => reviewAccess(client, permission, signal)))
 }

@@ -12,7 +12,9 @@ import type { World } from '../wiring/world-type.ts'
 
 /** `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
 const formatPermissions = (permissions: readonly PlatformPermission[]): string => {
-  const byResource = groupBy(permissions, ({ resource }) => resource)
+  const byResource = groupBy(permissions, ({ resource, namespace, isForApplications }) =>
+    isForApplications ? `${resource} in namespace ${namespace}` : resource,
+  )
   return Array.from(byResource, ([resource, all]) => `${all.map(({ verb }) => verb).join('+')} ${resource}`).join(', ')
 }
 

@@ -201,6 +201,7 @@ const openPlatform = async (
       env,
       listeners,
       requestTimeout,
+      applications: settings.rebuild?.applications.map(({ name }) => name) ?? [],
       readSavedNodes: readSavedWorkloads,
       connection: { ...settings, onSecrets: terminal.registerSecrets },
     })

@@ -16,7 +16,7 @@ import { checkConsumerLag, computeGroupLags, type LagSample } from '../../judgem
 import { toEvidence } from '../../model/evidence.ts'
 import { unknown, valueOr } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
-import type { ApplicationRole } from '../../model/rebuild.ts'
+import { isNamedBy, isSwitchedOffInPattern, type KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -40,10 +40,7 @@ const MAX_ATTEMPTS = 3
 const RETRY_INTERVAL_MS = seconds(2)
 const METADATA_TIMEOUT_MS = minutes(1)
 
-interface ApplicationToVerify {
-  readonly name: string
-  readonly role: ApplicationRole
-}
+type ApplicationToVerify = Pick<KafkaApplication, 'name' | 'role' | 'selectedBy'>
 
 /** The configured applications, otherwise those that the platform shows. Registry and Connect belong to the system. */
 export const selectApplications =
@@ -51,10 +48,12 @@ export const selectApplications =
   (now: Survey): readonly ApplicationToVerify[] => {
     const discovered = valueOr(now.applications, [])
     if (applications.length === 0) return discovered.filter(({ role, finished }) => role === 'application' && !finished)
-    return applications.map(({ name }) => ({
-      name,
-      role: discovered.find((each) => each.name === name)?.role ?? 'application',
-    }))
+    return applications.flatMap(({ name }): readonly ApplicationToVerify[] => {
+      const named = discovered.filter((each) => isNamedBy(name, each))
+      return named.length === 0
+        ? [{ name, role: 'application' }]
+        : named.filter((each) => !isSwitchedOffInPattern(each))
+    })
   }
 
 const sampleLag = async (
@@ -94,8 +93,13 @@ const sampleLag = async (
 }
 
 /** Without a health URL, kdr knows only what the platform says. */
-const describeMissingHealthUrls = (names: readonly string[], { applications }: VerifyOptions): string => {
-  const without = names.filter((name) => !applications.some((each) => each.name === name && each.health.length > 0))
+const describeMissingHealthUrls = (
+  checked: readonly ApplicationToVerify[],
+  { applications }: VerifyOptions,
+): string => {
+  const hasUrl = (each: ApplicationToVerify) =>
+    applications.some(({ name, health }) => health.length > 0 && isNamedBy(name, each))
+  const without = checked.filter((each) => !hasUrl(each)).map(({ name }) => name)
   return without.length === 0
     ? ''
     : `; only the platform was asked about ${joinTruncated(without)}: no health URL is configured`
@@ -107,7 +111,8 @@ const checkApplicationHealth = (
   problems: ApplicationProblems,
   why: string | undefined,
 ): VerifyChecks => {
-  const names = selectApplications(options)(now).map(({ name }) => name)
+  const checked = selectApplications(options)(now)
+  const names = checked.map(({ name }) => name)
   const row = { id: 'applications', title: 'Every application is ready and healthy', source: 'health URLs, platform' }
   if (names.length === 0) {
     const found = now.applications.known ? 'kdr found none' : `kdr cannot find them: ${now.applications.why}`
@@ -116,7 +121,7 @@ const checkApplicationHealth = (
   const wrong = names.flatMap((name) => (problems.has(name) ? [`${name}: ${problems.get(name)}`] : []))
   if (wrong.length > 0) return toVerifyChecks({ ...row, ...failCheck(wrong.join('; ')) })
   if (why !== undefined) return toVerifyChecks({ ...row, ...unknownCheck(why) })
-  const text = `${plural(names.length, 'application')}${describeMissingHealthUrls(names, options)}`
+  const text = `${plural(names.length, 'application')}${describeMissingHealthUrls(checked, options)}`
   return toVerifyChecks({ ...row, ...passCheck(toEvidence(names.length, 'application'), text) })
 }
 

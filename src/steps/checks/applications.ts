@@ -37,8 +37,10 @@ export const listExpectedApplications = (
   { applications, missing }: FoundApplications,
   now: Survey,
 ): readonly ExpectedApplication[] => {
-  const found = [...applications, ...missing.map((name) => ({ name, role: 'application' as const }))]
-  const created = valueOr(now.applications, []).filter(
+  const surveyed = valueOr(now.applications, [])
+  const absent = missing.filter((entry) => surveyed.every(({ selectedBy }) => selectedBy?.pattern !== entry))
+  const found = [...applications, ...absent.map((name) => ({ name, role: 'application' as const }))]
+  const created = surveyed.filter(
     ({ name, replicas, held }) => (replicas > 0 || held !== null) && found.every((each) => each.name !== name),
   )
   return [...found, ...created]

@@ -35,6 +35,7 @@ import { filterNodesByRole } from '../../model/node.ts'
 import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { isNamedBy, type KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type Coverage, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -76,8 +77,9 @@ const findStoppedSide = ({ kind, source }: PairMove, now: Survey): Survey | null
   const side = getPair(now).source
   if (source.applications.length === 0 || isCancelling(now)) return null
   if (kind === 'failover' && !side.applications.known) return null
-  const named = new Set(source.applications.map(({ name }) => name))
-  return { ...side, applications: mapKnown(side.applications, (all) => all.filter(({ name }) => named.has(name))) }
+  const isNamed = (application: KafkaApplication) =>
+    source.applications.some(({ name }) => isNamedBy(name, application))
+  return { ...side, applications: mapKnown(side.applications, (all) => all.filter(isNamed)) }
 }
 
 export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step => {
@@ -169,10 +171,9 @@ const explainSecondWriter = (now: Survey): string | null => {
 const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] => {
   const { incoming } = getPair(now)
   const unserved = listUnservedPartitions(now, listMovedCopies(now))
-  const absent = target.applications.filter(({ name }) => {
-    const found = valueOr(now.applications, []).find((each) => each.name === name)
-    return found !== undefined && valueOr(found.ready, 0) < Math.max(1, found.replicas)
-  })
+  const absent = target.applications
+    .flatMap(({ name }) => valueOr(now.applications, []).filter((each) => isNamedBy(name, each)))
+    .filter(({ ready, replicas }) => valueOr(ready, 0) < Math.max(1, replicas))
   return compact([
     explainClosedTarget(now),
     unserved.length > 0 && `${joinTruncated(unserved)} has no leader that answers`,

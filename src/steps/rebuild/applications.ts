@@ -1,7 +1,7 @@
 // Stops the applications while the cluster is empty: they would create topics with wrong settings and write into the
 // restore. Afterwards kdr starts them in order, each after the previous one is healthy. An application that does not
 // come back is named in the report, and the others start without it.
-import { compact, pick, unique } from '../../collections.ts'
+import { compact, groupBy, pick, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
@@ -11,7 +11,13 @@ import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } fr
 import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { adviseToolPause } from '../../model/node.ts'
-import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
+import {
+  type ApplicationRole,
+  describeLeftOut,
+  isNamedBy,
+  isSwitchedOffInPattern,
+  type KafkaApplication,
+} from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -75,22 +81,35 @@ export const discoverApplications = (order: readonly string[]): ApplicationsDeci
           unknown: `the applications could not be read: ${applications.why}`,
           hint: applications.hint ?? `${kdr('doctor')} shows what kdr cannot reach`,
         }
-      const all = applications.value
-        .filter(({ name, finished }) => !finished || order.includes(name))
+
+      const rank = (application: KafkaApplication) => {
+        const at = order.findIndex((entry) => isNamedBy(entry, application))
+        return at < 0 ? order.length : at
+      }
+      const found = applications.value
+        .filter((each) => (!each.finished || order.includes(each.name)) && !isSwitchedOffInPattern(each))
+        .sort((a, b) => rank(a) - rank(b))
         .map((each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }))
-      const rank = ({ name }: CountedApplication) => (order.includes(name) ? order.indexOf(name) : order.length)
-      const missing = order.filter((name) => !all.some((each) => each.name === name))
-      return { target: { applications: all.toSorted((a, b) => rank(a) - rank(b)), missing } }
+      const missing = order.filter((entry) => !applications.value.some((each) => isNamedBy(entry, each)))
+      return { target: { applications: found, missing } }
     },
     summary: describeApplications,
   }),
 })
 
+/** Replaces each pattern by the applications that it selects. A failover takes its list from the configuration. */
+const expandPatterns = ({ applications }: FoundApplications, now: Survey): readonly CountedApplication[] =>
+  applications.flatMap((entry) => {
+    const selected = valueOr(now.applications, []).filter(({ selectedBy }) => selectedBy?.pattern === entry.name)
+    return selected.length === 0 ? [entry] : selected.map(({ name }) => ({ ...entry, name }))
+  })
+
 /** Includes applications that the deployment has created since, scaled to 0 until the data is back. */
 const includeNewApplications = (
-  { applications }: FoundApplications,
+  found: FoundApplications,
   now: Survey,
 ): readonly Pick<CountedApplication, 'name' | 'role'>[] => {
+  const applications = expandPatterns(found, now)
   const created = valueOr(now.applications, []).filter(
     ({ name, held }) => held !== null && applications.every((each) => each.name !== name),
   )
@@ -115,12 +134,22 @@ export const findApplicationSkipReason = (now: Survey, found: Decision<FoundAppl
 interface StopApplicationsTarget {
   readonly applications: readonly Pick<KafkaApplication, 'name' | 'version' | 'replicas'>[]
   readonly unscalable: readonly string[]
+  /** What the patterns of the configuration leave out, one line for each pattern. */
+  readonly leftOut: readonly string[]
 }
 
 type ScaledApplications = readonly Pick<KafkaApplication, 'name' | 'replicas'>[]
 
+const MAX_NAMES_IN_SENTENCE = 10
+
 const describeReplicas = (applications: ScaledApplications): string =>
-  joinTruncatedBy(applications, ({ name, replicas }) => formatInstances(name, replicas), 10)
+  joinTruncatedBy(applications, ({ name, replicas }) => formatInstances(name, replicas), MAX_NAMES_IN_SENTENCE)
+
+/** A question lists every application, because a pattern may select more than the operator expects. */
+const describeRemaining = (applications: ScaledApplications): readonly string[] => {
+  const rest = applications.slice(MAX_NAMES_IN_SENTENCE).map(({ name, replicas }) => formatInstances(name, replicas))
+  return rest.length === 0 ? [] : [`also ${rest.join(', ')}`]
+}
 
 /**
  * A tool that manages the applications would scale them up again during the restore. Helm does that only at the next
@@ -185,9 +214,10 @@ export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => {
       if (isRestored()) return { nothing: 'every record is already restored' }
-      const { applications } = await world.survey()
+      const now = await world.survey()
+      const { applications } = now
       if (!applications.known) return { unknown: `the applications could not be read: ${applications.why}` }
-      const names = new Set(found.value().applications.map(({ name }) => name))
+      const names = new Set(expandPatterns(found.value(), now).map(({ name }) => name))
       // Producers stop first, and the applications that others need stop last.
       const running = applications.value.filter(({ name, replicas }) => names.has(name) && replicas > 0).reverse()
       if (running.length === 0) return { nothing: 'no application runs' }
@@ -195,12 +225,15 @@ export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value
         target: {
           applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })),
           unscalable: running.flatMap(({ name, isUnscalable }) => (isUnscalable ? [name] : [])),
+          leftOut: describeLeftOut(running),
         },
       }
     },
-    preview: ({ applications, unscalable }) => ({
+    preview: ({ applications, unscalable, leftOut = [] }) => ({
       sentence: `stop ${describeReplicas(applications)}`,
       changes: [
+        ...describeRemaining(applications),
+        ...leftOut,
         'they start again once the records are back, with as many instances as now',
         ...unscalable.map((name) => `${name} keeps running: kdr cannot scale it`),
       ],
@@ -293,7 +326,7 @@ export const findApplicationProblem = async (
 ): Promise<string | null> => {
   const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects])
   const found = findSurveyedApplication(now, name)
-  const urls = healthUrls.get(name) ?? []
+  const urls = healthUrls.get(name) ?? healthUrls.get(found?.selectedBy?.pattern ?? name) ?? []
   if (found === undefined) {
     if (now.applications.known) return 'the platform does not have it'
     // Some platforms show no applications. An answer at a health URL is better evidence anyway.
@@ -330,6 +363,13 @@ interface StartApplicationsTarget {
   readonly applications: ScaledApplications
   /** The journal of an older kdr lacks them. */
   readonly prerequisites: readonly string[]
+  /** For each pattern, the names of the applications that it selects. The journal of an older kdr lacks them. */
+  readonly groups: readonly (readonly string[])[]
+}
+
+const groupByPattern = (applications: ScaledApplications, now: Survey): StartApplicationsTarget['groups'] => {
+  const getPattern = (name: string) => findSurveyedApplication(now, name)?.selectedBy?.pattern
+  return [...groupBy(applications.map(({ name }) => name).filter(getPattern), getPattern).values()]
 }
 
 interface EarlyStart {
@@ -359,7 +399,7 @@ export const startApplications = (
   const givenUp = new Map<string, string>()
   const getReplicas = (now: Survey, name: string): number | null =>
     findSurveyedApplication(now, name)?.held ??
-    found.value().applications.find((each) => each.name === name)?.count ??
+    expandPatterns(found.value(), now).find((each) => each.name === name)?.count ??
     null
   const listStopped = (now: Survey) =>
     includeNewApplications(found.value(), now).flatMap(({ name, role: ownRole }) => {
@@ -429,22 +469,33 @@ export const startApplications = (
       if (early !== undefined && clients.length > 0)
         return { nothing: `it depends on ${joinTruncated(unique(clients))}, which must wait for all records` }
       const prerequisites = applications.flatMap(({ name }) => findSurveyedApplication(now, name)?.prerequisites ?? [])
-      return { target: { applications, prerequisites: mustRun ? [] : unique(prerequisites) } }
+      const groups = groupByPattern(applications, now)
+      return { target: { applications, groups, prerequisites: mustRun ? [] : unique(prerequisites) } }
     },
     preview: ({ applications, prerequisites = [] }) => ({
       sentence: `start ${describeReplicas(applications)}`,
-      changes: ['each with its old number of instances', ...prerequisites.map((each) => `first ${each}`)],
+      changes: [
+        ...describeRemaining(applications),
+        'each with its old number of instances',
+        ...prerequisites.map((each) => `first ${each}`),
+      ],
     }),
-    act: async (world, { applications }, signal) => {
+    act: async (world, { applications, groups = [] }, signal) => {
       givenUp.clear()
       const giveUp = (name: string) => (error: unknown) => {
         signal.throwIfAborted()
         givenUp.set(name, errorMessage(error))
         world.reportProgress({ detail: `${name} is not back: ${errorMessage(error)}` })
       }
-      // These start together: one may be the database without which another never becomes ready.
-      for (const each of applications.filter(isUnordered)) await release(world, each, signal).catch(giveUp(each.name))
+      // Applications without an order start together: one may be the database without which another is never ready.
+      const releaseTogether = async (group: ScaledApplications) => {
+        for (const each of group) await release(world, each, signal).catch(giveUp(each.name))
+      }
+      await releaseTogether(applications.filter(isUnordered))
+
       for (const [done, each] of applications.entries()) {
+        const group = groups.find(([first]) => first === each.name) ?? []
+        await releaseTogether(applications.filter(({ name }) => group.includes(name)))
         world.reportProgress({ detail: each.name, measure: { done, total: applications.length, unit: 'applications' } })
         if (!givenUp.has(each.name)) await startOne(world, each, signal).catch(giveUp(each.name))
       }

@@ -3,6 +3,7 @@
 import {
   PatchStrategy,
   setHeaderOptions,
+  type V1Deployment,
   type V1Pod,
   type V1PodSpec,
   type V1Service,
@@ -33,34 +34,8 @@ import {
   type KubeWorkloadRef,
   updateKubeWorkload,
 } from '../workload-writes.ts'
+import { ALL_DEPLOYMENTS, explainUnselected, listOtherNamespaces, parseWorkloadName } from './application-names.ts'
 import { isClusterWorkload, type ScalableKubeWorkload } from './statefulsets.ts'
-
-const KIND_ALIASES: Readonly<Record<string, 'Deployment' | 'StatefulSet'>> = {
-  deployment: 'Deployment',
-  deployments: 'Deployment',
-  deploy: 'Deployment',
-  statefulset: 'StatefulSet',
-  statefulsets: 'StatefulSet',
-  sts: 'StatefulSet',
-}
-
-interface KubeWorkloadName {
-  readonly namespace: string
-  readonly kind: 'Deployment' | 'StatefulSet'
-  readonly name: string
-}
-
-/**
- * Workloads by the operator's names: `deployment/billing`, with the namespace before it if it is not the cluster's own.
- * A bare name means a Deployment. null: the text names nothing that kdr can scale.
- */
-export const parseWorkloadName = (text: string, defaultNamespace: string): KubeWorkloadName | null => {
-  const parts = text.split('/')
-  const name = parts.pop() ?? ''
-  const kind = KIND_ALIASES[parts.pop()?.toLowerCase() ?? 'deployment']
-  const [namespace = defaultNamespace, ...more] = parts
-  return name === '' || namespace === '' || kind === undefined || more.length > 0 ? null : { namespace, kind, name }
-}
 
 // Finds what would scale a program up again after kdr has scaled it to 0. A HorizontalPodAutoscaler alone does not: it
 // ignores 0.
@@ -228,10 +203,14 @@ interface NamespaceWorkloads {
   readonly scalers: readonly PodAutoscaler[]
 }
 
-const readNamespaceWorkloads = async (client: KubeClient, signal: AbortSignal): Promise<NamespaceWorkloads> => {
+const readNamespaceWorkloads = async (
+  client: KubeClient,
+  withStatefulSets: boolean,
+  signal: AbortSignal,
+): Promise<NamespaceWorkloads> => {
   const [deployments, statefulSets, pods, scalers] = await Promise.all([
     listResources(client, 'deployments.apps', signal),
-    listResources(client, 'statefulsets.apps', signal),
+    withStatefulSets ? listResources(client, 'statefulsets.apps', signal) : [],
     listResources(client, 'pods', signal),
     listResources(client, 'horizontalpodautoscalers.autoscaling', signal),
   ])
@@ -281,26 +260,60 @@ const toApplication = (
 
 const SERVICE_ROLES = ['schema-registry', 'connect'] as const
 
-/** The named workloads, in other namespaces, too; each keeps the name that the operator gave it. */
-const findNamedWorkloads = async (own: NamespaceWorkloads, named: readonly string[], signal: AbortSignal) => {
-  const parsed = named.flatMap((text) => {
-    const name = parseWorkloadName(text, own.client.namespace)
-    return name === null ? [] : [{ ...name, text }]
+/** In the form that `kubectl get` takes. */
+const formatWorkloadName = ({ kind, object }: ScalableKubeWorkload): string =>
+  `${kind.toLowerCase()}/${object.metadata?.name ?? ''}`
+
+interface NamedWorkload extends Pick<KafkaApplication, 'name' | 'selectedBy'> {
+  readonly space: NamespaceWorkloads
+}
+
+/** The Deployments that a pattern such as `shop/*` selects, apart from those that the configuration names one by one. */
+const selectDeployments = (
+  space: NamespaceWorkloads,
+  pattern: string,
+  named: ReadonlyMap<ScalableKubeWorkload, NamedWorkload>,
+  selectors: RoleSelectors,
+) => {
+  const judged = space.all
+    .filter((workload) => workload.kind === 'Deployment' && !named.has(workload))
+    .map((workload) => ({ workload, why: explainUnselected(workload.object as V1Deployment, space.pods, selectors) }))
+  const leftOut = judged.flatMap(({ workload, why }) =>
+    why === null ? [] : `${workload.object.metadata?.name} (${why})`,
+  )
+  return { workloads: judged.flatMap(({ workload, why }) => (why === null ? workload : [])), pattern, leftOut }
+}
+
+/** The named workloads, also of other namespaces. One that is named by itself keeps the name that it was given. */
+const findNamedWorkloads = async (
+  own: NamespaceWorkloads,
+  named: readonly string[],
+  selectors: RoleSelectors,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<ScalableKubeWorkload, NamedWorkload>> => {
+  const others = listOtherNamespaces(named, own.client.namespace).map(({ namespace, hasStatefulSets }) =>
+    readNamespaceWorkloads({ ...own.client, namespace }, hasStatefulSets, signal),
+  )
+  const spaces = [own, ...(await Promise.all(others))]
+  const entries = named.flatMap((text) => {
+    const parsed = parseWorkloadName(text, own.client.namespace)
+    const space = spaces.find(({ client }) => client.namespace === parsed?.namespace)
+    return parsed === null || space === undefined ? [] : [{ ...parsed, text, space }]
   })
-  const others = [...new Set(parsed.map(({ namespace }) => namespace))].filter(
-    (namespace) => namespace !== own.client.namespace,
-  )
-  const spaces = [
-    own,
-    ...(await Promise.all(others.map((namespace) => readNamespaceWorkloads({ ...own.client, namespace }, signal)))),
-  ]
-  return new Map(
-    parsed.flatMap(({ namespace, kind, name, text }) => {
-      const space = spaces.find(({ client }) => client.namespace === namespace)
-      const found = space?.all.find((each) => each.kind === kind && each.object.metadata?.name === name)
-      return space === undefined || found === undefined ? [] : [[found, { space, name: text }] as const]
-    }),
-  )
+
+  const found = new Map<ScalableKubeWorkload, NamedWorkload>()
+  for (const { space, kind, name, text } of entries) {
+    const workload = space.all.find((each) => each.kind === kind && each.object.metadata?.name === name)
+    if (workload !== undefined) found.set(workload, { space, name: text })
+  }
+
+  for (const { space, namespace, text } of entries.filter(({ name }) => name === ALL_DEPLOYMENTS)) {
+    const { workloads, ...selectedBy } = selectDeployments(space, text, found, selectors)
+    const prefix = space === own ? '' : `${namespace}/`
+    for (const workload of workloads)
+      found.set(workload, { space, name: `${prefix}${formatWorkloadName(workload)}`, selectedBy })
+  }
+  return found
 }
 
 /** Throws `forbidden` where kdr may not list workloads, or not read a service or a ConfigMap. */
@@ -310,8 +323,8 @@ export const listKubeApplications = async (
   named: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly KafkaApplication[]> => {
-  const own = await readNamespaceWorkloads(client, signal)
-  const given = await findNamedWorkloads(own, named, signal)
+  const own = await readNamespaceWorkloads(client, true, signal)
+  const given = await findNamedWorkloads(own, named, selectors, signal)
   const brokers = own.all.filter(({ object }) => getTemplateRoles(object, selectors).includes('broker'))
   const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
   const findAddress = createAddressFinder(client, { labels, selectors }, signal)
@@ -322,8 +335,7 @@ export const listKubeApplications = async (
   const findServiceRole = ({ object }: ScalableKubeWorkload) =>
     SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
   const others = found.map(async (workload): Promise<readonly KafkaApplication[]> => {
-    // In the form that `kubectl get` takes.
-    const name = `${workload.kind.toLowerCase()}/${workload.object.metadata?.name ?? ''}`
+    const name = formatWorkloadName(workload)
     const role = findServiceRole(workload)
     if (role !== undefined) return [toApplication(own, workload, { name, role, because: 'it keeps its data in Kafka' })]
     if (getHeldReplicas(workload.object) !== null)
@@ -334,13 +346,14 @@ export const listKubeApplications = async (
       ? []
       : [toApplication(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
   })
-  const chosen = [...given].map(([workload, { space, name }]) =>
-    toApplication(space, workload, {
+  const chosen = [...given].map(([workload, { space, name, selectedBy }]) => ({
+    ...toApplication(space, workload, {
       name,
       role: findServiceRole(workload) ?? 'application',
-      because: 'the configuration names it',
+      because: `the configuration names ${selectedBy?.pattern ?? 'it'}`,
     }),
-  )
+    ...(selectedBy && { selectedBy }),
+  }))
   return [
     ...chosen,
     ...(await Promise.all(others)).flat(),

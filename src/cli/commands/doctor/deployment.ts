@@ -6,6 +6,7 @@ import { joinTruncated } from '../../../judgement/findings.ts'
 import { checkApplicationClaims } from '../../../judgement/guards/platform.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { valueOr } from '../../../model/known.ts'
+import { describeLeftOut, isNamedBy, isSwitchedOffInPattern } from '../../../model/rebuild.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { RebuildReader } from '../../../ports/platform.ts'
 import { minutes, plural } from '../../../units.ts'
@@ -24,6 +25,7 @@ const planRebuild = async (
   const named = (rebuild?.applications ?? []).map(({ name }) => name)
   const { source, changes } = await reader.plan(files, signal)
   const applications = await reader.applications(named, signal)
+  const started = applications.filter((each) => !isSwitchedOffInPattern(each))
   const obstacles = [
     ...((await reader.findObstacles?.(files, signal)) ?? []),
     ...compact(applications.map(checkApplicationClaims)).map(({ because, instead }) => ({
@@ -31,7 +33,7 @@ const planRebuild = async (
       fix: instead,
     })),
     ...named
-      .filter((name) => applications.every((each) => each.name !== name))
+      .filter((name) => !applications.some((each) => isNamedBy(name, each)))
       .map((name) => ({ why: `there is no application ${name}`, fix: 'correct applications in the configuration' })),
   ]
   if (obstacles.length > 0)
@@ -40,7 +42,8 @@ const planRebuild = async (
       unique(obstacles.map(({ fix }) => fix)).join('\n'),
     )
   const detail = compact([
-    `kdr has planned the rebuild from ${source}, with ${plural(applications.length, 'application')}`,
+    `kdr has planned the rebuild from ${source}, with ${plural(started.length, 'application')}`,
+    ...describeLeftOut(applications),
     changes.length > 0 && `the cluster differs now in ${joinTruncated(changes.map(({ what }) => what))}`,
   ])
   return DEPLOYMENT.pass(toEvidence(1, 'plan'), detail.join('; '))

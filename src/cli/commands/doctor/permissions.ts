@@ -336,8 +336,9 @@ export const checkPlatformPermissions = async (
       check.pass(toEvidence(all.length, 'permission'), `kdr has all ${all.length} permissions that a recovery needs`),
     ]
   const toFinding = required.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
+  const where = missing.some(({ isForApplications }) => isForApplications) ? ' in the namespace of the Role' : ''
   const fix =
-    "ask an administrator to apply this Role and to bind it to kdr's account " +
+    `ask an administrator to apply this Role and to bind it to kdr's account${where} ` +
     '(kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n' +
     renderMissingRoles(missing)
   return [{ ...toFinding(formatMissingPermissions(missing), fix), required: required.length > 0 }]

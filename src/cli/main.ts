@@ -2,7 +2,7 @@
 import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, usageError } from '../errors.ts'
-import { formatKdrCommand } from '../model/kdr-command.ts'
+import { formatKdrCommand, pickRebuildFlags } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
@@ -103,6 +103,7 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
     refineSelection(terminal, {
       ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),
+      rebuildFlags: pickRebuildFlags(invocation.argv),
     })
     exitCode = EXIT_CODES[await run(invocation)].code
   })

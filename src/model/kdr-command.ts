@@ -87,6 +87,8 @@ export interface CommandSelection {
   readonly deployment?: readonly string[] | undefined
   readonly storeAsOf?: Instant | undefined
   readonly timeout?: Millis | undefined
+  /** The flags with which the operator has chosen what a rebuild restores, as `--backup NAME`. */
+  readonly rebuildFlags?: readonly string[] | undefined
 }
 
 export interface AdvisedCommand {
@@ -121,6 +123,41 @@ export const omitFlags = (words: readonly string[], flags: readonly string[]): r
 export const omitBrokerFlags = (words: readonly string[]): readonly string[] =>
   omitFlags(words, ['--broker']).filter((word) => word !== '--if-needed')
 
+const REBUILD_VALUE_FLAGS = [
+  '--backup',
+  '--to-time',
+  '--first',
+  '--exclude-topic',
+  '--offsets',
+  '--replication-factor',
+  '--rate',
+  '--workers',
+  '--image',
+]
+const REBUILD_SWITCHES = [
+  '--retained-only',
+  '--restore-retention',
+  '--verify-first',
+  '--in-cluster',
+  '--no-fence',
+  '--connect-stopped',
+  '--dry-run',
+  '-n',
+]
+
+/** The `rebuildFlags` of a command line. Empty unless it is a rebuild. */
+export const pickRebuildFlags = (argv: readonly string[]): readonly string[] =>
+  argv.includes('recover') && argv.includes('complete-loss')
+    ? argv.filter(
+        (word, at) =>
+          [...REBUILD_VALUE_FLAGS, ...REBUILD_SWITCHES].includes(word.replace(/=.*/s, '')) ||
+          REBUILD_VALUE_FLAGS.includes(argv[at - 1] ?? ''),
+      )
+    : []
+
+const isGoneCommand = (words: readonly string[]): boolean =>
+  words.length === 4 && words.slice(0, 3).join(' ') === 'recover complete-loss --gone'
+
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
   if (selectors.includes('argument') && words[words[0] === 'runs' ? 2 : 1]?.startsWith('-') === false) return []
@@ -147,6 +184,7 @@ export const addSelection = (words: readonly string[], selection: CommandSelecti
     value === undefined || !selectors.includes(name) || words.includes(`--${name}`) ? [] : [`--${name}`, value]
   return [
     ...(at < 0 ? [...words, ...clusterFlags] : words.toSpliced(at, 2, ...clusterFlags)),
+    ...((isGoneCommand(omitFlags(words, ['--cluster'])) && selection?.rebuildFlags) || []),
     ...flag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
     ...flag('store', selection?.store),
     ...(selection?.deployment ?? []).flatMap((path) => flag('deployment', path)),
@@ -251,6 +289,10 @@ export const kdrOn = (name: string, ...command: KdrCommand): string => formatKdr
 
 /** The `Next:` of advice that begins with a sentence. It must need no repair and no decision before it. */
 export const kdrNext = (...command: KdrCommand): string => encodeCommand({ words: command.map(String), isNext: true })
+
+/** The rebuild that gives up these nodes and volumes. It is spelt with the operator's own choice of what to restore. */
+export const formatGoneCommand = (names: readonly (string | number)[]): string =>
+  kdr('recover', 'complete-loss', '--gone', [...new Set(names.map(String))].join())
 
 /** After a timeout. It is spelt with more time than the operator has given. */
 export const adviseLongerTimeout = (): string => formatKdrCommand(chooseLongerTimeout())

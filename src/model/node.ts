@@ -332,6 +332,8 @@ export interface ClusterNode {
   readonly maySwapAddress?: true
   readonly volumes: readonly NodeVolume[]
   readonly detached?: DetachedVolumes
+  /** Descriptions of unused volumes that would fit the node, but have another cluster id than the backups. */
+  readonly foreignVolumes?: readonly string[]
   /** The settings in its file or environment that judgement needs; omitted if none could be read. */
   readonly configured?: Known<NodeSettings>
   /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */

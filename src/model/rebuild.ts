@@ -115,6 +115,10 @@ export interface DeploymentPlan {
   readonly keptVolumes?: KeptVolumes
   /** Services of the files that do not run, apart from the cluster's nodes, and what to do. Omitted: there are none. */
   readonly stoppedServices?: { readonly names: readonly string[]; readonly advice: string }
+  /** Services that ran at the backup and have no container now. Omitted: there are none. */
+  readonly servicesToStart?: readonly string[]
+  /** Services that did not run at the backup, each with its profile. A rebuild only names them. */
+  readonly idleServices?: readonly string[]
   /** What a person has to do after the rebuild. Omitted: nothing. */
   readonly followUps?: readonly FollowUp[]
 }
@@ -123,6 +127,13 @@ export interface DeploymentPlan {
 export interface RebuildObstacle {
   readonly why: string
   readonly fix: string
+}
+
+/** What a rebuild would start if nothing were left of the cluster and its applications. */
+export interface ApplicationForecast {
+  readonly names: readonly string[]
+  /** One for each application that runs now and would not be started. */
+  readonly obstacles: readonly RebuildObstacle[]
 }
 
 /** What a survey asks the platform when a cluster is rebuilt. */

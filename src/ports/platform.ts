@@ -13,10 +13,12 @@ import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
 import type { ClusterNode, NodePrecautions, PlatformKind, SavedNode, TargetIdentity } from '../model/node.ts'
 import type {
+  ApplicationForecast,
   DeploymentPlan,
   KafkaApplication,
   OperatorSupport,
   RebuildObstacle,
+  RebuildQuery,
   SavedDeployment,
   UnusedVolume,
 } from '../model/rebuild.ts'
@@ -452,6 +454,24 @@ export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
   readonly run?: string
 }
 
+/** The services of a compose project that a rebuild is to start. */
+export interface RebuildServices {
+  /** The services that ran at the backup. null: the backup does not say, because an older kdr made it. */
+  readonly running: readonly string[] | null
+  /** The applications that the configuration names. */
+  readonly named: readonly string[]
+}
+
+/** For a platform whose files do not say which of their services are in use. */
+interface ServiceSelection {
+  /** The services that run now, for a backup. */
+  listRunning(signal: AbortSignal): Promise<readonly string[]>
+  /** From now on, `applications` and `plan` count these services, whatever their profiles are. */
+  useForRebuild(services: RebuildServices): void
+  /** Changes nothing, and throws like `plan`. */
+  forecast(query: RebuildQuery, signal: AbortSignal): Promise<ApplicationForecast>
+}
+
 export interface RebuildReader {
   /**
    * Programs that use Kafka: the named ones, or, if none is named, those whose settings have a bootstrap address of
@@ -472,6 +492,8 @@ export interface RebuildReader {
   readonly listNodesToSave?: (signal: AbortSignal) => Promise<ReadonlyMap<string, SavedNode | null>>
   /** From now on, the cluster has an identity even if its namespace is gone: `deploy` creates that. */
   readonly allowLostNamespace?: () => void
+  /** Omitted unless the platform is compose. */
+  readonly services?: ServiceSelection
   /** Omitted if the platform has no operators that build clusters. */
   readonly saved?: SavedDeploymentAccess
 }
@@ -516,6 +538,8 @@ export interface RebuildWriter {
   hold(application: Pick<KafkaApplication, 'name' | 'version'>, signal: AbortSignal, grace?: Millis): Promise<void>
   /** Creates and starts what the application depends on, and waits for it. Omitted if the platform declares none. */
   readonly prepare?: (application: string, signal: AbortSignal) => Promise<void>
+  /** Creates and starts one of the plan's `servicesToStart`, after what it depends on. */
+  readonly startService?: (service: string, signal: AbortSignal) => Promise<void>
   /** Scales the application up again and removes the stored number. Throws `application-changed`. */
   release(application: Pick<KafkaApplication, 'name' | 'version'>, replicas: number, signal: AbortSignal): Promise<void>
   /**

@@ -24,11 +24,14 @@ const makeBroker = (image: string, id: number, cluster = 'ours') => ({
 
 const paste = (command = '') => execFileSync('sh', ['-c', command], { encoding: 'utf8', stdio: 'pipe' })
 
-const start = async (make: (image: string) => object, project = PROJECT) => {
+const start = async (make: (image: string) => object, project = PROJECT, backupIds: readonly string[] = []) => {
   const { docker, down, file } = await startShellProject(project, make)
   const left: string[] = []
   const settings = { cluster: 'x', project, host: null, context: null, files: [file], env: process.env }
-  const platform = openDocker(settings)
+  const platform = openDocker({
+    ...settings,
+    backups: { listClusterIds: async () => backupIds, readNewest: async () => null },
+  })
   onTestFinished(async () => {
     await Promise.all([platform.close(), down()])
     await docker('volume', 'rm', '--force', ...left)
@@ -36,6 +39,7 @@ const start = async (make: (image: string) => object, project = PROJECT) => {
   await docker('wait', ...Object.keys(make('')).map((service) => `${project}-${service}-1`))
   return {
     docker,
+    platform,
     read: async (service: string) =>
       (await platform.members(newDeadline())).find(({ name }) => name === `${project}-${service}-1`) as ClusterNode,
     /** Returns its volumes, in the order of their paths. */
@@ -85,6 +89,40 @@ it('chooses none where only the cluster id differs, and nothing shows the right 
   const node = await read('a')
   expect(listMatches(node)?.sort()).toEqual([...ours, ...theirs].sort())
   expect(() => paste(node.detached?.attach)).toThrow(/VOLUME.* not found/)
+})
+
+it("offers only the volume with the backup's cluster id, and sees the loss once that is gone", async () => {
+  const other = await start((image) => ({ a: makeBroker(image, 851, 'x$$RANDOM') }), `${PROJECT}-other`)
+  const [theirs = ''] = await other.remove('a')
+  const { docker, platform, read, remove } = await start((image) => ({ a: makeBroker(image, 851) }), PROJECT, ['ours'])
+  const ours = await remove('a')
+  expect(listMatches(await read('a'))).toEqual(ours)
+
+  const plan = await platform.rebuild?.plan([], newDeadline())
+  await expect(platform.builder?.deploy([], { digest: plan?.digest ?? '' }, newDeadline())).rejects.toMatchObject({
+    hint: expect.stringContaining(`kdr recover complete-loss --gone ${PROJECT}-a-1`),
+  })
+
+  await docker('volume', 'rm', ...ours)
+  expect(listStates(await read('a'))).toEqual(['gone'])
+  expect((await platform.rebuild?.plan([], newDeadline()))?.skipped).toContainEqual(
+    expect.stringContaining(theirs.slice(0, 12)),
+  )
+})
+
+it.each([
+  ['another', 'A'.repeat(22), ['gone', 'gone']],
+  ['our', 'B'.repeat(22), ['unknown', 'unknown']],
+])("finds the id of %s cluster in ZooKeeper's transaction log", async (_, id, states) => {
+  // The id is in two parts, because an id that the compose file names counts as the cluster's own.
+  const script =
+    'mkdir /data{,log}/version-2; echo 86 > /data/myid; touch /data/version-2/snapshot.0; ' +
+    `printf '/cluster/id\\0{"version":"1","id":"%s%s"}' ${id.slice(0, 11)} ${id.slice(11)} > /datalog/version-2/log.1`
+  const environment = { ZOO_MY_ID: 86, ZOO_DATA_DIR: '/data', ZOO_DATA_LOG_DIR: '/datalog' }
+  const zk = { user: '0', environment, volumes: ['/data', '/datalog'], entrypoint: ['bash', '-c', script] }
+  const { read, remove } = await start((image) => ({ zk: { image, ...zk } }), PROJECT, ['B'.repeat(22)])
+  await remove('zk')
+  expect(listStates(await read('zk'))).toEqual(states)
 })
 
 it("tells ZooKeeper's snapshots from its transaction logs", async () => {

@@ -103,7 +103,7 @@ it('lets doctor plan the rebuild, and name a missing Dockerfile and a missing mo
   expect(output).toContain('A complete loss could not be recovered as planned')
 })
 
-it("rebuilds it, keeps compose's error, and lists the services that are still down", async () => {
+it("rebuilds it, keeps compose's error, and starts every service that ran at the backup", async () => {
   useDeployment(shells.file)
   docker('rm', '--force', ...docker('ps', '--all', '--quiet', '--filter', `name=${PROJECT}`).split('\n'))
   removeExternals()
@@ -113,14 +113,17 @@ it("rebuilds it, keeps compose's error, and lists the services that are still do
     'create service setup',
     `first create external volume ${VOLUME}`,
     'first start cache',
+    'proxy',
   ])
     expect(plan).toContain(line)
   expect(plan).not.toContain('STILL DOWN')
-  expect(await run(6, 'recover', 'complete-loss', ...LOSS_GRANTS)).toMatch(/are not back: relay: .*No such image/i)
+  expect(await run(6, 'recover', 'complete-loss', ...LOSS_GRANTS)).toMatch(
+    /are not back: relay: .*No such image.*STILL DOWN: proxy/i,
+  )
   expect(listRunning()).toEqual(['billing', 'cache', 'kafka'])
 
   docker('tag', baseImage, RELAY_IMAGE)
-  expect(await run(0, 'runs', 'resume', ...LOSS_GRANTS)).toContain('2 applications back; STILL DOWN: proxy;')
-  expect(listRunning()).toEqual(['billing', 'cache', 'kafka', 'relay'])
+  expect(await run(0, 'runs', 'resume', ...LOSS_GRANTS)).not.toContain('STILL DOWN')
+  expect(listRunning()).toEqual(['billing', 'cache', 'kafka', 'proxy', 'relay'])
   expect(await shells.docker('exec', BROKER, 'bash', '-c', READ_RECORD_SCRIPT)).toContain('kept')
 })

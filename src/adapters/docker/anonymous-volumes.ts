@@ -9,7 +9,7 @@ import type { ClusterNode, DetachedVolumes, NodeVolume } from '../../model/node.
 import { keepsClusterData } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
 import { getEngineStatus } from './engine.ts'
-import { describeVolumeData, findVolumeData, type VolumeData } from './volume-contents.ts'
+import { describeVolumeData, findVolumeData, readZooKeeperClusterId, type VolumeData } from './volume-contents.ts'
 import { type ComposeSnapshot, isAnonymousVolume, openVolumeReader } from './volumes.ts'
 
 const SOURCE = 'the anonymous volumes of the engine'
@@ -49,7 +49,11 @@ const searchVolumes = async (
 ): Promise<VolumeSearch> => {
   const read = async (volume: string, root: string) => {
     const reader = await openVolumeReader(snapshot.engine, volume, '/', signal)
-    return reader && (await findVolumeData(reader, folders)).map((data) => ({ ...data, volume, root }))
+    const identify = async (data: VolumeData): Promise<CandidateVolume> => {
+      const clusterId = data.kind === 'zookeeper' ? await readZooKeeperClusterId(root, data) : data.clusterId
+      return { ...data, clusterId, volume, root }
+    }
+    return reader && Promise.all((await findVolumeData(reader, folders)).map(identify))
   }
   const volumes = await listUnownedVolumes(snapshot, signal)
   if (!snapshot.engineInfo.reachesContainers) return { found: [], isComplete: volumes.length === 0 }
@@ -109,24 +113,45 @@ interface DiskMatch {
   /** Some volume may have data of the node, if only in another folder. */
   readonly hasTrace: boolean
   readonly candidates: readonly CandidateVolume[]
+  /** Volumes that would fit, but have another cluster id than the backups. */
+  readonly foreign: readonly CandidateVolume[]
 }
 
-const matchDisks = (
-  { services }: ComposeSnapshot,
+/**
+ * Omits the data of other clusters than those of the backups, unless the compose files name their id. ZooKeeper's first
+ * snapshot has neither an id nor data, so it counts only beside a volume with transactions.
+ */
+const omitOtherClusters = (found: readonly CandidateVolume[], backupIds: readonly string[], definition: string) => {
+  if (backupIds.length === 0) return found
+  const kept = found.filter(
+    (data) => data.clusterId === null || backupIds.includes(data.clusterId) || namesCluster(definition, data),
+  )
+  return kept.every(({ kind, isUsed }) => kind === 'zookeeper' && !isUsed) ? [] : kept
+}
+
+/** The cluster's id comes from its other disks. If none is left, it comes from the backups and the compose files. */
+const matchDisks = async (
+  { services, listBackedUpIds }: ComposeSnapshot,
   nodes: readonly ClusterNode[],
   found: readonly CandidateVolume[],
-): readonly DiskMatch[] => {
+): Promise<readonly DiskMatch[]> => {
   const clusterIds = nodes.flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []))
+  const needsBackups = clusterIds.length === 0 && found.some(({ clusterId }) => clusterId !== null)
+  const addresses = nodes.flatMap((node) => (node.roles.includes('broker') ? node.addresses : []))
+  const backupIds = (needsBackups && (await listBackedUpIds?.(addresses))) || []
+
   return nodes.flatMap((node) => {
     const service = valueOr(services, []).find(({ name }) => name === node.name)
     const definition = service?.definition ?? ''
-    const possible = found.filter((data) => mayBelongTo(data, node, clusterIds))
+    const fitting = found.filter((data) => mayBelongTo(data, node, clusterIds))
+    const possible = omitOtherClusters(fitting, backupIds, definition)
+    const foreign = fitting.filter((data) => data.clusterId !== null && !possible.includes(data))
     const named = possible.filter((data) => namesCluster(definition, data))
     const declaresId = clusterIds.length === 0 && /CLUSTER_ID":"[\w-]{22}"/.test(definition)
     const own = named.length > 0 || declaresId ? named : possible
     return node.volumes.filter(mayBeDetached).map((disk) => {
       const candidates = own.filter((data) => fitsFolder(data, disk, node))
-      return { node, service, disk, hasTrace: possible.length > 0, candidates }
+      return { node, service, disk, hasTrace: possible.length > 0, candidates, foreign }
     })
   })
 }
@@ -184,6 +209,9 @@ const describeDetached = async (
   }
 }
 
+const describeForeignVolume = ({ volume, clusterId }: CandidateVolume): string =>
+  `the anonymous volume ${volume.slice(0, 12)}, whose cluster id ${clusterId} is not that of the backups`
+
 /** Asks the engine nothing unless a node may have lost such a volume. */
 export const matchAnonymousVolumes = async (
   snapshot: ComposeSnapshot,
@@ -193,12 +221,18 @@ export const matchAnonymousVolumes = async (
   const folders = unique(nodes.flatMap(({ volumes }) => volumes.filter(mayBeDetached).flatMap(listPossibleFolders)))
   if (folders.length === 0) return nodes
   const search = await searchVolumes(snapshot, folders, signal).catch(unlessAborted(signal, () => FAILED_SEARCH))
-  const all = matchDisks(snapshot, nodes, search.found)
+  const all = await matchDisks(snapshot, nodes, search.found)
   const amend = async (node: ClusterNode): Promise<ClusterNode> => {
     const own = all.filter((match) => match.node === node)
     const judged = new Map(own.map((match) => [match.disk, judgeDisk(match, search.isComplete)]))
     const detached = await describeDetached(snapshot, own, all, search.isComplete)
-    return { ...node, volumes: node.volumes.map((disk) => judged.get(disk) ?? disk), ...(detached && { detached }) }
+    const foreignVolumes = unique(own.flatMap(({ foreign }) => foreign.map(describeForeignVolume)))
+    return {
+      ...node,
+      volumes: node.volumes.map((disk) => judged.get(disk) ?? disk),
+      ...(detached && { detached }),
+      ...(foreignVolumes.length > 0 && { foreignVolumes }),
+    }
   }
   return Promise.all(nodes.map(amend))
 }

@@ -195,7 +195,10 @@ export interface DockerRebuild {
   readonly project: string
   readonly readSnapshot: (signal: AbortSignal) => Promise<ComposeSnapshot>
   /** The services of other files than the project's own, with their roles. */
-  readonly readServices: (compose: ComposeClient, signal: AbortSignal) => Promise<ComposeSnapshot['services']>
+  readonly readServices: (
+    compose: ComposeClient,
+    signal: AbortSignal,
+  ) => Promise<Pick<ComposeSnapshot, 'services' | 'dormant'>>
   readonly findContainer: (name: string, signal: AbortSignal) => Promise<DockerContainer | null>
   /** For another project, or with other files than the project's own. */
   readonly getCompose: (project: string, files: readonly string[]) => ComposeClient
@@ -250,19 +253,24 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
  * that exited with 0 may be a server that was stopped. kdr does not read the files of another project.
  */
 const listPrerequisites = (snapshot: ComposeSnapshot, project: string, application: string) => {
-  const all = valueOr(snapshot.services, [])
+  const [all, dormant] = [valueOr(snapshot.services, []), snapshot.dormant ?? []]
   const own = all.filter(({ service }) => service === application)
   const services = listServices(snapshot, project)
   const usesKafka = (each: ProjectService): boolean =>
     (findBrokerReference(each, listBrokerAddresses(services)) ?? findBrokerDependency(each, services, snapshot)) !==
     null
-  const dependencies = listDependencies(all, own, (dependency) => {
-    const ended = services.find(
-      ({ service, containers }) => service === dependency.service && containers.some(hasFinished),
-    )
-    return ended === undefined || !(mustComplete(dependency) || usesKafka(ended))
-  })
-  const clients = services
+  const dependencies = listDependencies(
+    all,
+    own,
+    (dependency) => {
+      const ended = services.find(
+        ({ service, containers }) => service === dependency.service && containers.some(hasFinished),
+      )
+      return ended === undefined || !(mustComplete(dependency) || usesKafka(ended))
+    },
+    dormant,
+  )
+  const clients = [...services, ...listServices({ containers: [], services: known(dormant, 'files') }, project)]
     .filter((each) => dependencies.some(({ service }) => service === each.service) && usesKafka(each))
     .map(({ service }) => service)
   return { clients, dependencies, definitions: [...own, ...dependencies.map(({ definition }) => definition)] }
@@ -287,10 +295,19 @@ const describePrerequisites = async (
   return { ...(prerequisites.length > 0 && { prerequisites }), ...(startsClients.length > 0 && { startsClients }) }
 }
 
+/** Whether the backup says that the service did not run. False outside a rebuild, and if the backup does not say. */
+export const wasIdleAtBackup = (service: string, rebuild: ComposeSnapshot['rebuild']): boolean =>
+  rebuild?.running?.includes(service) === false && !rebuild.named.includes(service)
+
+/** Whether a rebuild only names this service. A Schema Registry always starts, because the restore of schemas needs it. */
+export const isIdleClient = ({ name, role, containers }: ClientService, { rebuild }: ComposeSnapshot): boolean =>
+  containers.length === 0 && role !== 'schema-registry' && wasIdleAtBackup(name, rebuild)
+
 interface DockerAppStatus {
   readonly client: ClientService
   readonly view: KafkaApplication
   readonly marker: HeldAppMarker | undefined
+  readonly isIdle: boolean
 }
 
 const readAppStatuses = async (
@@ -305,7 +322,7 @@ const readAppStatuses = async (
       ...toApplication(client, marker),
       ...(await describePrerequisites(snapshot, project, client.name, held, signal)),
     }
-    return { client, view, marker }
+    return { client, view, marker, isIdle: marker === undefined && isIdleClient(client, snapshot) }
   })
   return Promise.all(statuses)
 }
@@ -320,7 +337,7 @@ export const listDockerApplications = async (
   signal: AbortSignal,
 ): Promise<readonly KafkaApplication[]> =>
   (await readAppStatuses(context, named, signal))
-    .filter((status) => named.includes(status.view.name) || !isSwitchedOff(status))
+    .filter((status) => named.includes(status.view.name) || !(isSwitchedOff(status) || status.isIdle))
     .map(({ view }) => view)
 
 const recheckApplication = async (

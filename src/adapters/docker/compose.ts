@@ -5,12 +5,13 @@ import { existsSync, statSync } from 'node:fs'
 import { delimiter, isAbsolute, join, resolve } from 'node:path'
 import * as v from 'valibot'
 import { omitUndefined, unique } from '../../collections.ts'
-import { errorMessage, KdrError, usageError } from '../../errors.ts'
+import { errorMessage, KdrError, unlessAborted, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { MIB } from '../../units.ts'
 import { detectNodeRoles, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
 import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../system/programs.ts'
+import { listProfileArgs, type ProfileServices, readAllProfiles } from './compose-profiles.ts'
 import type { DockerContainer } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
 
@@ -37,6 +38,9 @@ export interface ComposeService extends Pick<DockerContainer, 'env' | 'roles' | 
   readonly service: string
   /** The name that its container has or will get. */
   readonly name: string
+  readonly profiles: readonly string[]
+  /** Compose starts it without `--profile`: it has no profile, or COMPOSE_PROFILES names one. */
+  readonly isEnabled: boolean
   /** As the files have them. */
   readonly variables: NodeEnvironment
   readonly workingDir: string | null
@@ -85,6 +89,7 @@ const ConfigSourcesSchema = v.fallback(
   {},
 )
 const ServiceSchema = v.object({
+  profiles: v.nullish(v.array(v.string()), []),
   working_dir: v.nullish(v.string(), null),
   configs: ConfigMountsSchema,
   secrets: ConfigMountsSchema,
@@ -174,6 +179,8 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
     return {
       service,
       name: each.container_name ?? `${project}-${service}-1`,
+      profiles: each.profiles,
+      isEnabled: each.profiles.length === 0,
       variables,
       env: variables,
       roles: detectNodeRoles(variables),
@@ -267,7 +274,7 @@ export interface ComposeClient {
   /** The compose command with this project and its files, for a person. `docker`: that command for this engine. */
   format(containers: readonly DockerContainer[], docker: string): Promise<string>
   /**
-   * The services that the files define; unknown where this machine lacks the files or the compose command. Cached until
+   * The services of all profiles that the files define; unknown where this machine lacks the files or the compose command. Cached until
    * a file changes.
    */
   readServices(containers: readonly DockerContainer[], signal: AbortSignal): Promise<Known<readonly ComposeService[]>>
@@ -291,7 +298,7 @@ export const openCompose = (
   env: ProgramEnv,
 ): ComposeClient => {
   let command: Promise<readonly string[] | null> | null = null
-  let cached: { readonly key: string; readonly services: readonly ComposeService[] } | null = null
+  let cached: ({ readonly key: string } & ProfileServices<ComposeService>) | null = null
 
   const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
     const found = buildFileArgs(files, containers) ?? buildFileArgs(deployment.flatMap(resolveComposeFiles), [])
@@ -319,13 +326,21 @@ export const openCompose = (
       maxOutputBytes: 64 * MIB,
     })
 
+  const readCached = async (call: ComposeCall, signal: AbortSignal): Promise<ProfileServices<ComposeService>> => {
+    const key = JSON.stringify([call, call.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
+    const run = (args: readonly string[]) => compose(call, args, CONFIG_TIMEOUT_MS, signal)
+    if (cached?.key !== key)
+      cached = { key, ...(await readAllProfiles(run, (text) => parseComposeConfig(project, text), signal)) }
+    return cached
+  }
+
   const composeUp = async (
     args: readonly string[],
-    what: string,
+    services: readonly string[],
     containers: readonly DockerContainer[],
     signal: AbortSignal,
   ): Promise<void> => {
-    const call = await resolveCall(containers)
+    const [call, what] = [await resolveCall(containers), services.join(', ')]
     if (typeof call === 'string') {
       const hint = `where the files are: docker compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`
       throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, {
@@ -333,7 +348,10 @@ export const openCompose = (
         hint,
       })
     }
-    await compose(call, ['up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
+    // If the files cannot be read, `up` reports why.
+    const read = await readCached(call, signal).catch(unlessAborted(signal, () => null))
+    const profiles = read === null ? [] : listProfileArgs(read, services)
+    await compose(call, [...profiles, 'up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
       signal.throwIfAborted()
       const hint = 'docker compose up shows the whole error'
       throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
@@ -355,17 +373,8 @@ export const openCompose = (
       const call = await resolveCall(containers)
       const by = 'docker compose config'
       if (typeof call === 'string') return unknown(call, by)
-      const key = JSON.stringify([call, call.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
-      if (cached?.key === key) return known(cached.services, by)
       try {
-        cached = {
-          key,
-          services: parseComposeConfig(
-            project,
-            await compose(call, ['config', '--format', 'json'], CONFIG_TIMEOUT_MS, signal),
-          ),
-        }
-        return known(cached.services, by)
+        return known((await readCached(call, signal)).services, by)
       } catch (error) {
         signal.throwIfAborted()
         const unset = listUnsetVariables(error).join(', ')
@@ -377,12 +386,12 @@ export const openCompose = (
     up: (service, containers, signal, scale = 1) =>
       composeUp(
         ['-d', '--no-deps', '--no-recreate', ...(scale === 1 ? [] : ['--scale', `${service}=${scale}`]), service],
-        service,
+        [service],
         containers,
         signal,
       ),
     create: (services, containers, signal) =>
-      composeUp(['--no-start', '--no-deps', ...services], services.join(', '), containers, signal),
+      composeUp(['--no-start', '--no-deps', ...services], services, containers, signal),
   }
 }
 

@@ -48,12 +48,15 @@ import {
 import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
+import { forecastComposeApplications } from './forecast.ts'
 import { type IdentitySettings, ProjectIdentifier } from './identity/identifier.ts'
 import { createContainerInventory } from './inventory.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findLooseDockerVolumes } from './loose-volumes.ts'
 import { findAbsentServices, listDockerNodes, listDockerPrecautions, listServiceAddresses } from './nodes.ts'
 import { findComposeObstacles } from './obstacles.ts'
+import { listRunningServices, startComposeService } from './other-services.ts'
+import { createServiceSelector, type ProjectBackups } from './profiles.ts'
 import { readContainerMetadataLog, readContainerReplicas } from './read-logs.ts'
 import { deployComposeCluster, readComposeDeployment } from './rebuild.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
@@ -83,6 +86,7 @@ interface DockerSettings extends IdentitySettings {
   /** Chooses the cluster, if the project has several. */
   readonly bootstrap?: readonly string[]
   readonly listeners?: ListenerChoice
+  readonly backups?: ProjectBackups
   readonly env: ProgramEnv
 }
 
@@ -178,6 +182,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const engine = openDockerEngine(resolveDockerEndpoint({ host, context }, env))
   const inventory = createContainerInventory(engine, project)
   const identifier = new ProjectIdentifier(engine, settings)
+  const selector = createServiceSelector(project, identifier, settings.backups)
   const routes = identifier.decorate(inventory)
   const identify = async (all: readonly DockerContainer[], signal: AbortSignal) =>
     (await identifier.identify(all, signal)).containers
@@ -200,11 +205,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const readSnapshot = async (signal: AbortSignal, list = inventory.inspectAll): Promise<ComposeSnapshot> => {
     const [engineInfo, listed] = await Promise.all([engine.info(signal), list(signal)])
     identifier.prefetch(listed)
-    const { containers, services } = await identifier.identify(
-      listed,
-      signal,
-      await compose.readServices(listed, signal),
-    )
+    const selected = await selector.select(listed, await compose.readServices(listed, signal), signal)
+    const { containers, services } = selected
     if (containers.length === 0 && !services.known) {
       const message =
         `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, ` +
@@ -221,7 +223,19 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       docker: formatDocker(),
       compose: await compose.format(containers, formatDocker()),
     })
-    const snapshot = { engine, engineInfo, ...own, foreign, listeners, readDisk, exits, formatCommands }
+    const backups = settings.backups && { listBackedUpIds: settings.backups.listClusterIds }
+    const snapshot = {
+      engine,
+      engineInfo,
+      ...selected,
+      ...own,
+      ...backups,
+      foreign,
+      listeners,
+      readDisk,
+      exits,
+      formatCommands,
+    }
     last = { all: own.containers, absent: findAbsentServices(own.services, own.containers), snapshot }
     return snapshot
   }
@@ -263,7 +277,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
 
   const readServices: DockerRebuild['readServices'] = async (other, signal) => {
     const listed = await inventory.update(signal)
-    return (await identifier.identify(listed, signal, await other.readServices(listed, signal))).services
+    return selector.select(listed, await other.readServices(listed, signal), signal)
   }
   const rebuildContext: DockerRebuild = {
     engine,
@@ -442,8 +456,14 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         return identifier.listSeenNodes()
       },
       findObstacles: (others, signal) => findComposeObstacles(rebuildContext, others, signal),
+      services: {
+        listRunning: (signal) => listRunningServices(rebuildContext, signal),
+        useForRebuild: selector.useForRebuild,
+        forecast: (query, signal) => forecastComposeApplications(rebuildContext, settings, query, signal),
+      },
     },
     builder: {
+      startService: (name, signal) => startComposeService(rebuildContext, name, signal),
       hold: (application, signal, grace) => holdDockerApplication(rebuildContext, application, signal, grace),
       prepare: (name, signal) => prepareDockerApplication(rebuildContext, name, signal),
       release: (application, replicas, signal) =>

@@ -14,17 +14,18 @@ interface ServiceDependency extends ComposeDependency {
 
 /**
  * Direct and indirect ones, each after its own. A service comes once for each condition that it must meet. The search
- * ends at the nodes of a cluster, and where `isWanted` refuses.
+ * ends at the nodes of a cluster, and where `isWanted` refuses. A `dormant` service counts only where it is required.
  */
 export const listDependencies = (
   all: readonly ComposeService[],
   roots: readonly ComposeService[],
   isWanted: (dependency: ComposeDependency) => boolean = () => true,
+  dormant: readonly ComposeService[] = [],
 ): readonly ServiceDependency[] => {
   const visited = new Set<string>()
   const visit = ({ dependsOn }: ComposeService, isRequired: boolean): readonly ServiceDependency[] =>
     dependsOn.filter(isWanted).flatMap(({ service, condition, required: isOwnRequired }) => {
-      const definition = all.find((each) => each.service === service)
+      const definition = [...all, ...(isOwnRequired ? dormant : [])].find((each) => each.service === service)
       const required = isRequired && isOwnRequired
       const key = `${service} ${condition} ${required}`
       if (definition === undefined || visited.has(key)) return []

@@ -6,7 +6,8 @@ import { compact, unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { formatGoneCommand, kdr } from '../../model/kdr-command.ts'
+import { known } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
@@ -19,12 +20,13 @@ import {
   keepsClusterData,
   refusedChangeError,
 } from '../system/platforms.ts'
-import { createDependencyStarter, type DockerRebuild, hasFinished } from './applications.ts'
+import { createDependencyStarter, type DockerRebuild } from './applications.ts'
 import { type ComposeClient, type ComposeService, mustComplete, resolveComposeFiles } from './compose.ts'
 import { type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
 import { startContainer, waitForComposeServices } from './control.ts'
 import type { DockerEngine } from './engine.ts'
 import { listDockerNodes } from './nodes.ts'
+import { planOtherServices } from './other-services.ts'
 import {
   createMissingExternals,
   describeExternal,
@@ -90,13 +92,18 @@ const oldDataError = (
  */
 const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
   const disks = nodes.flatMap((node) => node.view.volumes.map((volume) => ({ node, volume })))
-  for (const { node, volume } of disks) {
+  const unreadable = disks.filter(
+    ({ node, volume: { state } }) => !state.known && (node.container === null || mayBeUnmounted(state)),
+  )
+  const goneCommand = formatGoneCommand([...lost, ...unreadable.map(({ node }) => node.view.name)])
+  for (const disk of disks) {
+    const { node, volume } = disk
     const { state } = volume
     if (state.known) continue
-    const isUnreadable = node.container === null || mayBeUnmounted(state)
+    const isUnreadable = unreadable.includes(disk)
     if (isUnreadable && isDeclaredLost(node, volume, lost)) continue
     const otherwise = isUnreadable
-      ? `; if it is lost for good: --gone ${shellQuote(node.view.name)}`
+      ? `; if it is lost for good, start a new run: ${goneCommand}`
       : ', or an empty one in its place'
     throw oldDataError(node, volume, `may hold data: ${state.why}`, `Attach its disk${otherwise}`)
   }
@@ -129,6 +136,7 @@ interface ComposeDeployment {
   readonly nodes: readonly DockerRebuildNode[]
   /** Every service of the files, except those of other clusters. */
   readonly services: readonly ComposeService[]
+  readonly dormant: readonly ComposeService[]
   /** The applications that kdr has stopped. */
   readonly held: readonly string[]
   readonly plan: DeploymentPlan
@@ -173,11 +181,16 @@ const listStoppedDefinitions = (nodes: readonly DockerRebuildNode[]): readonly C
  * ends before the node starts.
  */
 const listNodePrerequisites = (
-  { services, held }: Omit<ComposeDeployment, 'plan'>,
+  { services, dormant, held }: Omit<ComposeDeployment, 'plan'>,
   nodes: readonly DockerRebuildNode[],
 ) => {
   const stopped = listStoppedDefinitions(nodes)
-  const dependencies = listDependencies(services, stopped, (each) => mustComplete(each) || !held.includes(each.service))
+  const dependencies = listDependencies(
+    services,
+    stopped,
+    (each) => mustComplete(each) || !held.includes(each.service),
+    dormant,
+  )
   return { dependencies, definitions: [...stopped, ...dependencies.map(({ definition }) => definition)] }
 }
 
@@ -200,23 +213,6 @@ const planPrerequisites = async (
   ]
 }
 
-/** Without those that kdr holds: only a resumed run gives them their restart policy back. */
-const findStoppedServices = (
-  { project, formatDocker }: DockerRebuild,
-  { services, containers, nodes, held }: Omit<ComposeDeployment, 'plan'>,
-  paths: readonly string[],
-): Pick<DeploymentPlan, 'stoppedServices'> => {
-  const names = services
-    .filter((each) => !held.includes(each.service) && nodes.every(({ definition }) => definition !== each))
-    .map(({ service }) => service)
-    .filter(
-      (name) => !containers.some((each) => each.service === name && (each.status === 'running' || hasFinished(each))),
-    )
-  const files = paths.flatMap((path) => ['-f', path])
-  const advice = `to start them: ${formatDocker('compose', '-p', project, ...files, 'up', '-d', '--no-recreate', ...names)}`
-  return names.length === 0 ? {} : { stoppedServices: { names, advice } }
-}
-
 /** The same before, during and after a rebuild: it covers the service definitions, not the progress of the rebuild. */
 const computeDigest = (services: readonly ComposeService[]): string =>
   createHash('sha256')
@@ -233,7 +229,7 @@ export const readComposeDeployment = async (
   const paths = files.flatMap(resolveComposeFiles)
   const compose = getCompose(project, paths)
   const current = await readSnapshot(signal)
-  const defined = paths.length === 0 ? current.services : await context.readServices(compose, signal)
+  const { services: defined, dormant = [] } = paths.length === 0 ? current : await context.readServices(compose, signal)
   if (!defined.known) {
     const hint = defined.hint ?? 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
     throw usageError(
@@ -265,6 +261,7 @@ export const readComposeDeployment = async (
     containers: current.containers,
     nodes,
     services: own,
+    dormant,
     held: held.map(({ application }) => application),
   }
   const changes = [...(await planPrerequisites(engine, deployment, signal)), ...nodes.flatMap(listChanges)]
@@ -274,12 +271,14 @@ export const readComposeDeployment = async (
     begun && changes.length === 0
       ? [{ what: 'its note that the brokers are not registered yet', change: 'change', diff: [] }]
       : []
+  const foreignVolumes = unique(nodes.flatMap(({ view }) => view.foreignVolumes ?? []))
   const plan = {
     source,
     digest: computeDigest(services),
     changes: [...changes, ...remaining],
     ...(begun ? { begun: true as const } : {}),
-    ...findStoppedServices(context, deployment, paths),
+    ...(foreignVolumes.length > 0 && { skipped: foreignVolumes }),
+    ...planOtherServices(context, { ...current, services: known(own, defined.by), dormant }, deployment.held, paths),
   }
   return { ...deployment, plan }
 }

@@ -1,4 +1,5 @@
 // What a volume holds that no node has mounted: whose data, in which folder, and how far its logs go.
+import { createReadStream } from 'node:fs'
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
@@ -11,7 +12,7 @@ import {
   type ReplicaOnDisk,
 } from '../../model/disks.ts'
 import { raceAbort } from '../../ports/async.ts'
-import { formatInstant, seconds } from '../../units.ts'
+import { formatInstant, MIB, seconds } from '../../units.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas } from '../log-dir/replicas.ts'
 import type { DirectoryReader } from '../nodes/data-folders.ts'
 import { isTopicPartitionFolder } from '../system/platforms.ts'
@@ -73,6 +74,49 @@ export const findVolumeData = async (
 ): Promise<readonly VolumeData[]> => {
   const top = (await listNames(reader, '')).filter((name) => name !== 'lost+found').slice(0, MAX_SEARCHED_FOLDERS)
   return compact(await Promise.all(unique(['', ...expected, ...top]).map((folder) => readFolderData(reader, folder))))
+}
+
+/** The value of Kafka's znode /cluster/id. Snapshots and transaction logs have it as plain text. */
+const CLUSTER_ZNODE_PATTERN = /\{"version":"1","id":"([\w-]{22})"\}/g
+/** ZooKeeper allocates each transaction log in steps of 64 MiB. */
+const MAX_SCANNED_BYTES = 512 * MIB
+const SCAN_OVERLAP_CHARS = 64
+
+/** By folder and the time of its last change. */
+const zooKeeperClusterIds = new Map<string, Promise<string | null>>()
+
+const scanForClusterId = async (files: readonly string[]): Promise<string | null> => {
+  const ids = new Set<string | undefined>()
+  for (const file of files) {
+    let text = ''
+    for await (const chunk of createReadStream(file, { encoding: 'latin1', highWaterMark: MIB })) {
+      text = text.slice(-SCAN_OVERLAP_CHARS) + chunk
+      for (const [, id] of text.matchAll(CLUSTER_ZNODE_PATTERN)) ids.add(id)
+    }
+  }
+  return ids.size === 1 ? ([...ids][0] ?? null) : null
+}
+
+/**
+ * The id of the one Kafka cluster in this data of ZooKeeper. Returns null if it has none or several, or if kdr cannot
+ * search all files. `root` is the volume's folder on this machine.
+ */
+export const readZooKeeperClusterId = async (root: string, { folder }: VolumeData): Promise<string | null> => {
+  const path = join(root, folder, 'version-2')
+  try {
+    const files = (await readdir(path)).map((name) => join(path, name))
+    const stats = await Promise.all(files.map((file) => stat(file)))
+    const isCompressed = files.some((file) => /\.(?:gz|snappy)$/.test(file))
+    if (isCompressed || !stats.every((each) => each.isFile()) || sumBy(stats, ({ size }) => size) > MAX_SCANNED_BYTES)
+      return null
+
+    const key = `${path} ${Math.max(...stats.map(({ mtimeMs }) => mtimeMs))}`
+    const scan = zooKeeperClusterIds.get(key) ?? scanForClusterId(files)
+    zooKeeperClusterIds.set(key, scan)
+    return await scan
+  } catch {
+    return null
+  }
 }
 
 /** A survey does not wait for a large disk. A later one gets the result. */

@@ -8,6 +8,7 @@ import type Docker from 'dockerode'
 import { KdrError, onCode, unlessAborted } from '../../errors.ts'
 import { type Known, known, valueOr } from '../../model/known.ts'
 import type { NodeExitStatus, NodeVolume, VolumeBacking } from '../../model/node.ts'
+import type { RebuildServices } from '../../ports/platform.ts'
 import { MIB, seconds } from '../../units.ts'
 import {
   classifyDataFolders,
@@ -258,6 +259,12 @@ export interface ComposeSnapshot {
   readonly containers: readonly DockerContainer[]
   /** As the compose files define them. */
   readonly services: Known<readonly ComposeService[]>
+  /** The services of profiles that the project does not use. `services` does not have them. */
+  readonly dormant?: readonly ComposeService[]
+  /** Set during a rebuild. */
+  readonly rebuild?: RebuildServices
+  /** The ids that the cluster with these broker addresses had at its backups. Empty if they are not known. */
+  readonly listBackedUpIds?: (addresses: readonly string[]) => Promise<readonly string[]>
   /** Services of another cluster in the same project. Neither list above has them. */
   readonly foreign?: ReadonlySet<string>
   readonly listeners: ListenerChoice

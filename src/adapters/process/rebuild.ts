@@ -7,8 +7,7 @@ import { dirname, isAbsolute, join } from 'node:path'
 import { unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
-import { shellQuote } from '../../model/escaping.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { formatGoneCommand, kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
@@ -86,10 +85,12 @@ const oldDataError = ({ node, volume }: ProcessDisk, why: string, hint: string):
 
 /** Throws `old-data`, exit refused: data of the old cluster must never meet a new one. */
 const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void => {
+  const unmounted = disks.filter(({ volume }) => mayBeUnmounted(volume.state)).map(({ volume }) => volume.path)
+  const goneCommand = formatGoneCommand([...(state.lost ?? []), ...unmounted])
   for (const disk of disks) {
     const diskState = disk.volume.state
     if (diskState.known || isFromThisRebuild(disk, state)) continue
-    const goneHint = mayBeUnmounted(diskState) ? `. If it is lost for good: --gone ${shellQuote(disk.volume.path)}` : ''
+    const goneHint = mayBeUnmounted(diskState) ? `. If it is lost for good, start a new run: ${goneCommand}` : ''
     throw oldDataError(
       disk,
       `may hold data: ${diskState.why}`,

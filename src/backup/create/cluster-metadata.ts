@@ -11,7 +11,7 @@ import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
-type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas' | 'deployment'>
+type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices'>
 
 const readTopicOverrides = async ({ backup }: MetadataPorts, topics: readonly TopicMetadata[], signal: AbortSignal) => {
   const all = new Map<string, Known<ConfigValues>>()
@@ -159,6 +159,7 @@ export const captureClusterMetadata = async (
       clientSettings: unlessEmpty(valuesOrReport('the settings of groups and client metrics', clientSettings)),
       delegationTokens: unlessEmpty(valuesOrReport('delegation tokens', tokens)),
       excludedTopics: unlessEmpty(excludedTopics),
+      runningServices: unlessEmpty((await ports.runningServices?.(signal)) ?? []),
       deployment: (await ports.deployment?.(signal)) ?? undefined,
     }),
   }

@@ -58,6 +58,8 @@ export interface CreateBackupPorts {
   ) => Promise<{ readonly content: unknown; readonly missing: readonly string[] } | null>
   /** null, or omitted: no operator runs the cluster. */
   readonly deployment?: (signal: AbortSignal) => Promise<SavedDeployment | null>
+  /** The services of the compose project that run. Empty on other platforms, and if kdr cannot see them. */
+  readonly runningServices?: (signal: AbortSignal) => Promise<readonly string[]>
   readonly store: BackupStore
   readonly clock: Clock
   /** For a process that makes many backups: it then reads only what is new in the store. */

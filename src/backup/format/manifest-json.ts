@@ -209,6 +209,7 @@ const metadataSchema = v.strictObject({
   delegationTokens: v.exactOptional(
     v.array(v.strictObject({ id: v.string(), owner: v.string(), validUntil: v.number() })),
   ),
+  runningServices: v.exactOptional(v.array(v.string())),
   deployment: v.exactOptional(
     v.strictObject({
       objects: v.array(v.strictObject({ kind: v.string(), name: v.string(), manifest: v.unknown() })),

@@ -185,9 +185,23 @@ const openPlatform = async (
   const { env, terminal } = invocation
   const { name: cluster, platform, bootstrap } = settings
   if (platform.kind === 'docker') {
-    const { openDocker } = await import('../../adapters/docker/open-docker.ts')
+    const [{ openDocker }, { openProjectBackups }] = await Promise.all([
+      import('../../adapters/docker/open-docker.ts'),
+      import('./project-backups.ts'),
+    ])
     const readSavedNodes = (signal: AbortSignal) => loadSavedNodes(invocation, platform.project, signal)
-    return openDocker({ ...platform, cluster, env, deployment, bootstrap, listeners, requestTimeout, readSavedNodes })
+    const backups = openProjectBackups(invocation, platform.project, requestTimeout)
+    return openDocker({
+      ...platform,
+      cluster,
+      env,
+      deployment,
+      bootstrap,
+      listeners,
+      requestTimeout,
+      readSavedNodes,
+      backups,
+    })
   }
   if (platform.kind === 'kubernetes') {
     const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([

@@ -5,9 +5,8 @@
 import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../model/contents.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { formatGoneCommand, kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -51,8 +50,15 @@ export const adviseRecovery = (now: Survey): string =>
 const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: DeclaredLosses): boolean =>
   goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))
 
-const formatGoneFlag = ({ name, id, roles }: ClusterNode): string =>
-  `--gone ${shellQuote(roles.includes('broker') && id.known ? `${id.value}` : name)}`
+/** One command for all nodes whose disks kdr cannot see, so that the next run does not refuse for the next node. */
+const adviseGivingUp = (now: Survey, declared: DeclaredLosses): string => {
+  const unseen = listDataNodes(now)
+    .filter(({ volumes }) => volumes.length === 0 || volumes.some(({ state }) => !state.known))
+    .filter((node) => !isDeclaredGone(node, declared))
+    .map(({ name, id, roles }) => (roles.includes('broker') && id.known ? id.value : name))
+  const subject = unseen.length === 1 ? 'its data is' : `the data of all ${unseen.length} nodes that kdr cannot see is`
+  return `if ${subject} lost for good: ${formatGoneCommand([...declared.gone, ...declared.goneNodes, ...unseen])}`
+}
 
 const checkVolumeLost = (
   now: Survey,
@@ -66,7 +72,7 @@ const checkVolumeLost = (
       ? dataKept(`${path} of ${node.name}${claim} has its data`, hasQuorum(now) ? kdr('diagnose') : adviseRecovery(now))
       : null
   if (isDeclaredGone(node, declared)) return null
-  const goneHint = `if that disk is lost for good: ${formatGoneFlag(node)}`
+  const goneHint = adviseGivingUp(now, declared)
   const instead = `${state.hint ?? `mount or attach it again, then ${adviseRecovery(now)}`}; ${goneHint}`
   return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
 }
@@ -79,7 +85,7 @@ const checkNodeLost = (now: Survey, node: ClusterNode, declared: DeclaredLosses)
     return judged.find(({ state }) => state === 'kept') ?? judged[0] ?? null
   return dataUnseen(
     `kdr cannot see where ${node.name} stores its data`,
-    `${adviseDoctor()}; if the data is lost for good: ${formatGoneFlag(node)}`,
+    `${adviseDoctor()}; ${adviseGivingUp(now, declared)}`,
   )
 }
 
@@ -88,7 +94,7 @@ const REBIND_ADVICE =
   'Without one, do not apply the Kafka resource as it is: it needs its old cluster id (docs/strimzi.md has the steps)'
 
 /** Volumes that no node uses. */
-const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
+const checkUnusedVolumes = (now: Survey, { gone, goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
   if (!now.volumes.known)
     return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, adviseDoctor())
   const left = now.volumes.value.filter(({ name, state }) =>
@@ -97,7 +103,9 @@ const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): Complet
   const [first] = left.filter(({ state }) => state.known).concat(left)
   if (first === undefined) return null
   const others = left.length === 1 ? '' : `, and ${left.length - 1} more`
-  const goneHint = first.state.known ? '' : `; if it has no data: --gone ${shellQuote(first.name)}`
+  const goneHint = first.state.known
+    ? ''
+    : `; if it has no data: ${formatGoneCommand([...gone, ...goneNodes, first.name])}`
   const advice =
     first.outlivedCluster === true
       ? `${REBIND_ADVICE}${first.state.known ? '' : `. If Strimzi did not run it: ${first.giveBack}`}`

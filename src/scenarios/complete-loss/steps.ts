@@ -34,6 +34,7 @@ import {
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
+import { startOtherServices } from '../../steps/rebuild/other-services.ts'
 import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
 import {
   listUnrestoredSettings,
@@ -277,6 +278,7 @@ export const buildCompleteLossSteps = ({
         checkSchemasOfRestore(from, hasRegistry),
         startApplications('connect', applications, health),
         startApplications('application', applications, health),
+        startOtherServices(),
         sendTestEvent(rebuild?.event ?? null, problems),
       ),
       phase(

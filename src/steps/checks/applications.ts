@@ -72,11 +72,13 @@ export const checkApplicationHealth = (
     summary: (healthy, { names }) => `${healthy} of ${plural(names.length, 'application')} ready and healthy`,
   })
 
-/** kdr starts only what uses Kafka, and what that depends on. Empty: every other service runs too. */
+/** Names the services that do not run. Empty: every service runs. */
 const describeStoppedServices = ({ deployment }: Survey, problems: ApplicationProblems): string => {
   if (!deployment.known) return `; the other services could not be read: ${deployment.why}`
   const { names = [], advice } = deployment.value.stoppedServices ?? {}
-  return names.every((name) => problems.has(name)) ? '' : `; STILL DOWN: ${names.join(', ')}; ${advice}`
+  const down = names.every((name) => problems.has(name)) ? '' : `; STILL DOWN: ${names.join(', ')}; ${advice}`
+  const idle = deployment.value.idleServices
+  return idle === undefined ? down : `${down}; not started, because they did not run at the backup: ${idle.join(', ')}`
 }
 
 const adviseOnStoppedServices = ({ deployment }: Survey): readonly FollowUp[] => {

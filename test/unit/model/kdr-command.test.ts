@@ -5,10 +5,12 @@ import { toAdvice } from '../../../src/model/advice.ts'
 import {
   addSelection,
   adviseLongerTimeout,
+  formatGoneCommand,
   formatKdrCommand,
   kdr,
   kdrNext,
   kdrOn,
+  pickRebuildFlags,
   spellCommands,
   spellCommandsInJson,
   splitAtCommands,
@@ -99,4 +101,12 @@ it.each([
   ['check the disk', 'check the disk'],
 ])('prints the stored advice "%s" for its reader', (stored, printed) => {
   expect(spellCommands(markStoredCommands(stored), { cluster: { name: 'staging' }, store: '/b' })).toBe(printed)
+})
+
+it("advises a rebuild with --gone together with the operator's choice of backup, but without their grants", () => {
+  const typed = 'recover complete-loss --backup b1 --gone 1 --allow stop --to-time=2026-01-01 --retained-only'
+  const selection = { cluster: { name: 'prod' }, rebuildFlags: pickRebuildFlags(typed.split(' ')) }
+  expect(spellCommands(formatGoneCommand([1, 'kafka-2', 1]), selection)).toBe(
+    'kdr recover complete-loss --gone 1,kafka-2 --cluster prod --backup b1 --to-time=2026-01-01 --retained-only',
+  )
 })

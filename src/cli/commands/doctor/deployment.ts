@@ -25,15 +25,17 @@ const planRebuild = async (
   const named = (rebuild?.applications ?? []).map(({ name }) => name)
   const { source, changes } = await reader.plan(files, signal)
   const applications = await reader.applications(named, signal)
-  const started = applications.filter((each) => !isSwitchedOffInPattern(each))
+  const forecast = await reader.services?.forecast({ applications: named, deployment: files }, signal)
+  const started = forecast?.names ?? applications.filter((each) => !isSwitchedOffInPattern(each))
   const obstacles = [
     ...((await reader.findObstacles?.(files, signal)) ?? []),
+    ...(forecast?.obstacles ?? []),
     ...compact(applications.map(checkApplicationClaims)).map(({ because, instead }) => ({
       why: because,
       fix: instead,
     })),
     ...named
-      .filter((name) => !applications.some((each) => isNamedBy(name, each)))
+      .filter((name) => !forecast?.names.includes(name) && !applications.some((each) => isNamedBy(name, each)))
       .map((name) => ({ why: `there is no application ${name}`, fix: 'correct applications in the configuration' })),
   ]
   if (obstacles.length > 0)

@@ -44,6 +44,7 @@ import {
   buildCreateOptions,
   createDeploymentExporter,
   createSchemaExporter,
+  createServiceLister,
   toBackupResultJson,
 } from '../backup/create/setup.ts'
 import { KEEP_FLAGS, READ_RECORDS_FLAGS } from '../backup/flags.ts'
@@ -252,6 +253,7 @@ const protectWorld = async (
         kafka,
         schemas: createSchemaExporter(invocation, world),
         deployment: createDeploymentExporter(invocation, world, store, options),
+        runningServices: createServiceLister(world),
         store,
         clock,
       },

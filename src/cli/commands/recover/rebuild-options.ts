@@ -8,14 +8,16 @@ import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } fro
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
+import { openArchive } from '../../../backup/read/read-archive.ts'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
-import { KdrError, usageError } from '../../../errors.ts'
+import { KdrError, onKdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
 import { mayBeUnmounted } from '../../../model/disks.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { RebuildQuery } from '../../../model/rebuild.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { RebuildOptions } from '../../../scenarios/scenario.ts'
 import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
 import {
@@ -287,6 +289,28 @@ export const useSavedDeployment = async (
   })
 }
 
+/** Tells a compose project which services ran at the backup. */
+export const useSavedServices = async (
+  invocation: Invocation,
+  { ports }: World,
+  { backup, applications }: Pick<RebuildOptions, 'backup' | 'applications'>,
+): Promise<void> => {
+  const services = ports.platform.rebuild?.services
+  if (services === undefined || backup === null) return
+
+  const { signal } = invocation.interruption
+  const chosen = chooseStoreByLocation(invocation, backup.store)
+  const read = async (store: BackupStoreReader) =>
+    (await openArchive(store, backup.name, await loadDecryptionKeys(chosen), signal)).metadata(signal)
+  // The run itself reports a backup that it cannot read, and names the next best one.
+  const note = (error: KdrError) => {
+    printWrapped(invocation.terminal, `note: kdr could not read which services ran at the backup: ${error.message}`)
+    return null
+  }
+  const metadata = backup.acceptLossy ? null : await withStore(chosen, read).catch(onKdrError(signal, note))
+  services.useForRebuild({ running: metadata?.runningServices ?? null, named: applications.map(({ name }) => name) })
+}
+
 const PLAN_TIMEOUT_MS: Millis = minutes(1)
 
 /** Files that the operator names come first. Throws `operator-unsupported`, and the errors of the platform's plan. */
@@ -314,6 +338,7 @@ export const buildRebuildOptions = async (invocation: RebuildInvocation, world: 
   const about = { applications: applications.map(({ name }) => name), deployment }
   const lost = await isClusterDataLost(world, given, about, invocation.interruption.signal)
   const pinned = await pinBackupIfPossible(invocation, world, lost)
+  await useSavedServices(invocation, world, { ...pinned, applications })
   // An archive of the old script has no offsets, and a dry run creates no pod.
   const canCompare = !lost && pinned.backup?.acceptLossy === false
   const mountsClaims = world.ports.platform.kind === 'kubernetes' && !invocation.options.dryRun

@@ -180,6 +180,8 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     if (given.rebuild?.deployment.length) world.ports.platform.rebuild?.allowLostNamespace?.()
     if (given.rebuild?.fromBackup !== undefined)
       await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
+    if (given.rebuild)
+      await (await import('../recover/rebuild-options.ts')).useSavedServices(runInvocation, world, given.rebuild)
     const need = entry.need(given)
     return await session.run(given, async (scenario, runWorld) =>
       executeRun(

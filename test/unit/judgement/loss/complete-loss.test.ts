@@ -72,7 +72,7 @@ describe('complete loss', () => {
     const hidden = stopped(changeVolume(lostCluster(), name, { state: UNKNOWN_VALUE }), name)
     expect(classifyCompleteLoss(hidden, NOBODY)).toMatchObject({
       state: 'unseen',
-      instead: expect.stringMatching(/--gone \w+$/),
+      instead: expect.stringMatching(/kdr recover complete-loss --gone \w+/),
     })
     expect(classifyCompleteLoss(hidden, { gone: [], goneNodes: [name] })).toMatchObject({ state: 'lost' })
   })

@@ -115,6 +115,26 @@ export const createDeploymentExporter = (
   }
 }
 
+/** `docker compose down` stops the applications before the brokers, and `kdr protect` may make a backup in between. */
+const SERVICE_MEMORY_MS = minutes(2)
+
+/** Lists the services that run, or that this process has just seen running. A failure does not harm the backup. */
+export const createServiceLister = ({
+  ports,
+  surveyTimeout,
+}: Pick<World, 'ports' | 'surveyTimeout'>): NonNullable<CreateBackupPorts['runningServices']> => {
+  const { platform, clock } = ports
+  const lastSeen = new Map<string, Millis>()
+  return async (signal) => {
+    const running = await platform.rebuild?.services
+      ?.listRunning(clock.deadline(surveyTimeout, signal))
+      .catch(unlessAborted(signal, () => []))
+    const now = clock.monotonic()
+    for (const name of running ?? []) lastSeen.set(name, now)
+    return [...lastSeen].flatMap(([name, at]) => (now - at < SERVICE_MEMORY_MS ? name : [])).sort()
+  }
+}
+
 export const buildCreateOptions = async (
   { options, env }: Invocation<BackupSetupOptions>,
   chosen: ChosenStore,
@@ -263,7 +283,15 @@ export const withBackupSetup = async (
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => clock.monotonic())
   try {
     const deployment = createDeploymentExporter(invocation, world, store, options)
-    const ports = { backup, kafka, schemas: createSchemaExporter(invocation, world), deployment, store, clock }
+    const ports = {
+      backup,
+      kafka,
+      schemas: createSchemaExporter(invocation, world),
+      deployment,
+      runningServices: createServiceLister(world),
+      store,
+      clock,
+    }
     return await work({
       where: chosen.where,
       options,

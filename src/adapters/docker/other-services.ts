@@ -1,0 +1,99 @@
+// The services of a compose project apart from the cluster's nodes: which of them run now, which a rebuild starts,
+// and which it only names.
+import { compact, unique } from '../../collections.ts'
+import { valueOr } from '../../model/known.ts'
+import type { DeploymentPlan } from '../../model/rebuild.ts'
+import { keepsClusterData } from '../system/platforms.ts'
+import { type DockerRebuild, hasFinished, prepareDockerApplication, wasIdleAtBackup } from './applications.ts'
+import type { ComposeService } from './compose.ts'
+import { isContainerUp, listProjectContainers } from './containers.ts'
+import { readRebuildMarkers } from './rebuild-markers.ts'
+import type { ComposeSnapshot } from './volumes.ts'
+
+/** The services that run, in alphabetical order. An application that kdr has stopped for a rebuild counts too. */
+export const listRunningServices = async (
+  { engine, project }: DockerRebuild,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const [containers, { held }] = await Promise.all([
+    listProjectContainers(engine, project, signal),
+    readRebuildMarkers(engine, project, signal),
+  ])
+  const running = containers.filter(isContainerUp).map(({ service }) => service)
+  return unique([...running, ...held.map(({ application }) => application)]).sort()
+}
+
+/** Creates and starts a service that has no container, after the services that it depends on. */
+export const startComposeService = async (context: DockerRebuild, name: string, signal: AbortSignal): Promise<void> => {
+  await prepareDockerApplication(context, name, signal)
+  const { services, containers } = await context.readSnapshot(signal)
+  const scale = valueOr(services, []).find(({ service }) => service === name)?.scale
+  await context.getCompose(context.project, []).up(name, containers, signal, scale)
+}
+
+const describeWithProfiles = ({ service, profiles }: ComposeService): string =>
+  profiles.length === 0 ? service : `${service} (profile ${profiles.join(' or ')})`
+
+type OtherServices = Pick<DeploymentPlan, 'stoppedServices' | 'servicesToStart' | 'idleServices' | 'followUps'>
+
+/**
+ * Sorts the services that do not run. `held` are the applications that kdr has stopped: only a resumed run gives them
+ * their restart policy back. `paths` are the compose files.
+ */
+export const planOtherServices = (
+  { project, formatDocker }: DockerRebuild,
+  { services, containers, dormant = [], rebuild, foreign }: ComposeSnapshot,
+  held: readonly string[],
+  paths: readonly string[],
+): OtherServices => {
+  const getContainers = ({ service }: ComposeService) => containers.filter((each) => each.service === service)
+  const down = valueOr(services, []).filter(
+    (each) =>
+      !keepsClusterData(each) &&
+      !held.includes(each.service) &&
+      !getContainers(each).some((container) => container.status === 'running' || hasFinished(container)),
+  )
+  const absent = down.filter((each) => getContainers(each).length === 0)
+  const idle = absent.filter(({ service }) => wasIdleAtBackup(service, rebuild))
+  const names = down.filter((each) => !idle.includes(each)).map(({ service }) => service)
+  const toStart = absent.map(({ service }) => service).filter((name) => rebuild?.running?.includes(name))
+
+  const formatUp = (some: readonly string[]) =>
+    formatDocker(
+      'compose',
+      '-p',
+      project,
+      ...paths.flatMap((path) => ['-f', path]),
+      'up',
+      '-d',
+      '--no-recreate',
+      ...some,
+    )
+  const notStarted = [...idle, ...dormant].map(describeWithProfiles)
+  const isRecorded = Boolean(rebuild?.running)
+
+  const defined = [...valueOr(services, []), ...dormant, ...containers]
+    .map(({ service }) => service)
+    .concat([...(foreign ?? [])])
+  const undefinedNames = (rebuild?.running ?? []).filter(
+    (name) => !defined.includes(name) && !held.includes(name) && !name.includes('/'),
+  )
+  const followUps = compact([
+    !isRecorded &&
+      notStarted.length > 0 && {
+        text: `start those of these services that you need; the backup does not say which ran: ${notStarted.join(', ')}`,
+        command: formatUp(['SERVICE']),
+      },
+    undefinedNames.length > 0 && {
+      text: `start ${undefinedNames.join(', ')}, which ran at the backup but kdr does not find in the compose files`,
+      command: null,
+    },
+  ])
+
+  return {
+    ...(names.length > 0 && { stoppedServices: { names, advice: `to start them: ${formatUp(names)}` } }),
+    ...(toStart.length > 0 && { servicesToStart: toStart }),
+    ...(isRecorded && notStarted.length > 0 && { idleServices: notStarted }),
+    ...(followUps.length > 0 && { followUps }),
+  }
+}

@@ -1,0 +1,67 @@
+// Tells the Docker adapter what the backups say about its compose project. The store is read only when the adapter
+// asks, which it does when containers are gone.
+
+import type { ProjectBackups } from '../../adapters/docker/profiles.ts'
+import { filterOwnBackups, listRebuildCandidates } from '../../backup/choose/candidates.ts'
+import { openArchive } from '../../backup/read/read-archive.ts'
+import { unique } from '../../collections.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Millis, minutes } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { type ChosenStore, findBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from './backup-store.ts'
+
+const listOwnBackups = async (
+  store: BackupStoreReader,
+  project: string,
+  endpoints: readonly string[],
+  signal: AbortSignal,
+) => {
+  const criteria = { name: null, toTime: null, answering: null, now: Date.now(), command: (name: string) => name }
+  const search = { store, criteria: { ...criteria, endpoints, project, isOnDocker: true }, opener: null, signal }
+  return filterOwnBackups(search, await listRebuildCandidates(store, signal))
+}
+
+const MAX_AGE_MS = minutes(1)
+
+/**
+ * Shares one read of the store between the surveys of a minute. A store that fails gives `fallback`. So does one that
+ * needs longer than `timeout`, but a later survey gets its answer.
+ */
+const shareRead = <T>(
+  invocation: Invocation,
+  timeout: Millis,
+  fallback: T,
+  read: (
+    store: BackupStoreReader,
+    chosen: ChosenStore,
+    addresses: readonly string[],
+    signal: AbortSignal,
+  ) => Promise<T>,
+) => {
+  const readStore = async (addresses: readonly string[]): Promise<T> => {
+    const chosen = findBackupStore(invocation)
+    if (chosen === null) return fallback
+    const signal = AbortSignal.any([invocation.interruption.signal, AbortSignal.timeout(MAX_AGE_MS)])
+    return withStore(withoutOutageWait(chosen), (store) => read(store, chosen, addresses, signal))
+  }
+
+  let last: { readonly until: Millis; readonly answer: Promise<T> } | undefined
+  return (addresses: readonly string[]): Promise<T> => {
+    if (last === undefined || last.until < performance.now())
+      last = { until: performance.now() + MAX_AGE_MS, answer: readStore(addresses) }
+    return raceAbort(last.answer, AbortSignal.timeout(Math.ceil(timeout))).catch(() => fallback)
+  }
+}
+
+export const openProjectBackups = (invocation: Invocation, project: string, timeout: Millis): ProjectBackups => ({
+  listClusterIds: shareRead(invocation, timeout, [], async (store, _, addresses, signal) =>
+    unique((await listOwnBackups(store, project, addresses, signal)).flatMap(({ clusterId }) => clusterId ?? [])),
+  ),
+  readNewest: shareRead(invocation, timeout, null, async (store, chosen, addresses, signal) => {
+    const newest = (await listOwnBackups(store, project, addresses, signal)).find(({ defect }) => defect === null)
+    if (newest === undefined) return null
+    const archive = await openArchive(store, newest.name, await loadDecryptionKeys(chosen), signal)
+    return { running: (await archive.metadata(signal)).runningServices ?? null }
+  }),
+})

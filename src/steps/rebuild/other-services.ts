@@ -1,0 +1,61 @@
+// Starts the services that ran at the backup and are no applications, such as a web front end.
+import { act, type Step } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { valueOr } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import { projectPart } from '../../survey/projection.ts'
+import { minutes, plural } from '../../units.ts'
+
+interface OtherServicesTarget {
+  readonly names: readonly string[]
+}
+
+/** An application has its own step, which starts it in its order. */
+const listServicesToStart = ({ deployment, applications }: Survey): readonly string[] =>
+  (valueOr(deployment, null)?.servicesToStart ?? []).filter((name) =>
+    valueOr(applications, []).every((each) => each.name !== name),
+  )
+
+/** Kafka works without these services, so a failure does not end the run. The last step names what is still down. */
+export const startOtherServices = (): Step => {
+  /** The platform's error for each service that this process could not start. */
+  const errors = new Map<string, string>()
+  return act<OtherServicesTarget>({
+    id: 'start-other-services',
+    title: 'Start the other services that ran at the backup',
+    why: 'Their containers are gone too, and the users of the applications may need them.',
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: ['applications', 'deployment'],
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(30) },
+    resolve: async (world) => {
+      const names = listServicesToStart(await world.survey(['applications', 'deployment']))
+      return names.length === 0 ? { nothing: 'no other service of the backup is missing' } : { target: { names } }
+    },
+    preview: ({ names }) => ({
+      sentence: `start ${names.join(', ')}`,
+      changes: ['a service whose volume was lost starts on an empty one'],
+    }),
+    act: async (world, { names }, signal) => {
+      errors.clear()
+      for (const [done, name] of names.entries()) {
+        world.reportProgress({ detail: name, measure: { done, total: names.length, unit: 'services' } })
+        await world.change.platform.builder
+          ?.startService?.(name, signal)
+          .catch(unlessAborted(signal, (error) => errors.set(name, errorMessage(error))))
+      }
+    },
+    expect: (now) => projectPart(now, 'deployment', ({ servicesToStart: _, ...plan }) => plan),
+    done: (now, { names }) => {
+      if (!now.deployment.known)
+        return { state: 'unknown', detail: `the services could not be read: ${now.deployment.why}` }
+
+      const left = listServicesToStart(now).filter((name) => names.includes(name) && !errors.has(name))
+      if (left.length > 0) return { state: 'not-started', detail: `${left.join(', ')} has no container yet` }
+
+      const failures = Array.from(errors, ([name, why]) => `; NOT STARTED: ${name}: ${why}`).join('')
+      return { state: 'done', detail: `${plural(names.length - errors.size, 'service')} started${failures}` }
+    },
+  })
+}

@@ -1,0 +1,20 @@
+// The services that a backup records as running.
+import { expect, it } from 'vitest'
+import { createServiceLister } from '../../../../../../src/cli/commands/backup/create/setup.ts'
+import { minutes } from '../../../../../../src/units.ts'
+
+it('keeps a service for two minutes, so that a backup during docker compose down still has it', async () => {
+  const { signal } = new AbortController()
+  const state = { at: 0, running: ['kafka', 'billing'] }
+  const ports = {
+    clock: { monotonic: () => state.at, deadline: () => signal },
+    platform: { rebuild: { services: { listRunning: async () => state.running } } },
+  }
+  const list = createServiceLister({ ports, surveyTimeout: 1 } as unknown as Parameters<typeof createServiceLister>[0])
+  await list(signal)
+
+  Object.assign(state, { at: minutes(1), running: ['kafka'] })
+  expect(await list(signal)).toEqual(['billing', 'kafka'])
+  state.at = minutes(2)
+  expect(await list(signal)).toEqual(['kafka'])
+})

@@ -35,6 +35,7 @@ export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, s
     'kafka-transactions': 'org.apache.kafka.tools.TransactionsCommand',
     'kafka-producer-perf-test': 'org.apache.kafka.tools.ProducerPerformance',
     'kafka-metadata-quorum': 'org.apache.kafka.tools.MetadataQuorumCommand',
+    ...(release.mode === 'kraft' ? { 'kafka-features': 'org.apache.kafka.tools.FeatureCommand' } : {}),
     'kafka-configs': 'kafka.admin.ConfigCommand',
     'kafka-broker-api-versions': release.version.startsWith('4')
       ? `${moved}.BrokerApiVersionsCommand`

@@ -27,6 +27,7 @@ const BOOTSTRAP_TOOLS = [
   'kafka-get-offsets',
   'kafka-metadata-quorum',
   'kafka-configs',
+  'kafka-features',
   'kafka-log-dirs',
   'kafka-acls',
   'kafka-delete-records',

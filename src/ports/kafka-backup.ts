@@ -63,6 +63,14 @@ export interface DelegationToken {
   readonly validUntil: Instant
 }
 
+/** The feature levels of a cluster (KIP-584). One with ZooKeeper has none. */
+export interface ClusterFeatures {
+  /** By the feature's name, as `share.version`. A feature at level 0 may be missing. */
+  readonly levels: Readonly<Record<string, number>>
+  /** The highest `metadata.version` that the answering broker supports; null: it does not say. */
+  readonly newestMetadataVersion: number | null
+}
+
 export interface GroupOffset extends TopicPartition {
   readonly offset: bigint
   /** -1: the consumer gave none. */
@@ -150,6 +158,8 @@ export interface KafkaBackupReader {
   clientSettings(groups: readonly string[], signal: AbortSignal): Promise<Known<readonly ClientSettings[]>>
   /** Those that this principal may see. Kafka shows none to a client without a login. */
   delegationTokens(signal: AbortSignal): Promise<Known<readonly DelegationToken[]>>
+  /** Needs no permission. */
+  features(signal: AbortSignal): Promise<Known<ClusterFeatures>>
   /** Bytes of each partition (`orders-3`) on disk, from brokers that answer. Omitted where it is not known. */
   readonly sizes?: (signal: AbortSignal) => Promise<ReadonlyMap<string, number>>
   /** Groups of every broker that answers, so the list may be incomplete. */

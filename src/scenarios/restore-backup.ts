@@ -13,6 +13,7 @@ import { commitGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, restoresData, trackRestoreTopics } from '../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../steps/restore/declared-users.ts'
+import { compareFeatureLevels } from '../steps/restore/features.ts'
 import { liftLeftoverFence } from '../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
 import { openTopics } from '../steps/restore/opening.ts'
@@ -124,6 +125,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
         phase(
           'verify',
           'Verify',
+          compareFeatureLevels(from),
           noteDeferredTopics(from),
           waitForOperators(from),
           verifyRestoredTopics(from),

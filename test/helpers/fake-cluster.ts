@@ -172,6 +172,7 @@ export class FakeCluster {
     shareGroupOffsets: async () => new Map(),
     clientSettings: async () => known([], 'fake'),
     delegationTokens: async () => known([], 'fake'),
+    features: async () => known({ levels: {}, newestMetadataVersion: null }, 'fake'),
     groupNames: async () => this.groups.map(({ group }) => group),
     fetchRaw: async (at: TopicPartition, offset: bigint, options: RawFetchOptions): Promise<RawFetchResult> => {
       const { maxBytes } = options

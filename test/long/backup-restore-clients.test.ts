@@ -190,3 +190,21 @@ it('names every kind of running client, also of a deleted topic, and changes not
   expect((await source.kafka.topics(['orders', 'flags'], newDeadline())).topics).toMatchObject([{ name: 'flags' }])
   expectExit(await restore(source, '--topic', 'orders', '--topic-prefix', 'dr.'), 0)
 })
+
+it('prints the command that raises a feature level to that of the backup', async () => {
+  const runFeatures = (...args: readonly string[]) => runJava('org.apache.kafka.tools.FeatureCommand', ...args)
+  const waitForLevel = (level: number) =>
+    waitUntil(`streams.version is ${level}`, async () => {
+      const features = valueOr(await target.kafka.features(newDeadline()), null)
+      return features !== null && (features.levels['streams.version'] ?? 0) === level
+    })
+  expect(await target.kafka.features(newDeadline())).toMatchObject({ value: { newestMetadataVersion: 30 } })
+  await runFeatures('--bootstrap-server', target.address, 'disable', '--feature', 'streams.version')
+  await waitForLevel(0)
+
+  const output = flattenOutput(await restore(target, '--topic-prefix', 'again.'))
+  const args = `--bootstrap-server ${target.address} upgrade --feature streams.version=1`
+  expect(output).toContain(`kafka-features.sh ${args}`)
+  await runFeatures(...args.split(' '))
+  await waitForLevel(1)
+})

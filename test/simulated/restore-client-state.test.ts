@@ -124,6 +124,44 @@ it('names the delegation tokens that are still valid, and is incomplete', async 
   })
 })
 
+describe('the features of Kafka', () => {
+  const listToDo = async (levels: Record<string, number>, newestMetadataVersion: number, protocolType = 'consumer') => {
+    const [source, target] = [await openSourceCluster({ mode: 'kraft' }), openTarget()]
+    source.state.features = { levels: { 'share.version': 1, 'metadata.version': 29 }, newestMetadataVersion: 29 }
+    target.state.features = { levels, newestMetadataVersion }
+    const { backup } = source.ports
+    const groupOffsets: typeof backup.groupOffsets = async (...args) =>
+      (await backup.groupOffsets(...args)).map((group) => ({ ...group, protocolType }))
+
+    const { exit, events } = await transfer(
+      { ...source, ports: { ...source.ports, backup: { ...backup, groupOffsets } } },
+      target,
+    )
+    expect(exit).toBe('ok')
+    return JSON.stringify(events.filter(({ type }) => type === 'run.finished'))
+  }
+
+  it('prints the command for each level that is lower than at the backup, metadata.version first', async () =>
+    expect(await listToDo({ 'metadata.version': 27 }, 30)).toMatch(
+      /kafka-features.* upgrade --feature metadata.version=29.* upgrade --feature share.version=1/,
+    ))
+
+  it('prints no command for a metadata.version that the brokers do not support', async () => {
+    const toDo = await listToDo({ 'metadata.version': 27, 'share.version': 1 }, 27)
+    expect(toDo).toContain('upgrade Kafka')
+    expect(toDo).not.toContain('kafka-features')
+  })
+
+  it.each([
+    ['streams', 29, true],
+    ['streams', 30, false],
+    ['consumer', 29, false],
+  ])('warns of KAFKA-20254 for a %s group at metadata.version %i: %s', async (protocolType, newest, warns) => {
+    const toDo = await listToDo({ 'metadata.version': newest, 'share.version': 1 }, newest, protocolType)
+    expect([toDo.includes('KAFKA-20254'), toDo.includes('kafka-features')]).toEqual([warns, false])
+  })
+})
+
 describe('the settings of a topic', () => {
   const withFiles = (simulation: Simulation, files: Record<string, string>) => {
     Object.assign(simulation.state.hooks, { files })

@@ -21,6 +21,7 @@ import {
   removeRaftVoter,
   requestLeaderElection,
 } from './admin/controller.ts'
+import { readFeatures } from './admin/features.ts'
 import {
   commitConsumerOffsets,
   describeConsumerGroup,
@@ -143,6 +144,7 @@ export const openKafka = (
     clientSettings: (groups, signal) =>
       noneIfLacking(cluster, 'clientSettings', readClientSettings(cluster, groups, signal), signal),
     delegationTokens: (signal) => listDelegationTokens(cluster, signal),
+    features: (signal) => readFeatures(cluster, signal),
     groupNames: (signal) => listGroupIds(cluster, signal),
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
     validateTopics: (topics, signal) => validateNewTopics(cluster, topics, signal),

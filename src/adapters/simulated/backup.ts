@@ -378,6 +378,7 @@ export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortCont
     callBroker('backup.clientSettings', signal, () => known([...cluster.clientSettings.values()], 'DescribeConfigs')),
   delegationTokens: (signal) =>
     callBroker('backup.delegationTokens', signal, () => known(cluster.delegationTokens, 'DescribeDelegationToken')),
+  features: (signal) => callBroker('backup.features', signal, () => known(cluster.features, 'ApiVersions')),
   groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
   authorizedOperations: (names, groups, signal) =>
     callBroker('backup.permits', signal, ({ address }) =>

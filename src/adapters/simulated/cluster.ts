@@ -7,6 +7,7 @@ import type { ProducerState } from '../../ports/kafka.ts'
 import type {
   AuthorizedOperations,
   ClientSettings,
+  ClusterFeatures,
   DelegationToken,
   GroupOffset,
   NewScramCredential,
@@ -152,6 +153,7 @@ export class SimCluster {
   /** The settings of groups and client metrics, by type and name. Only Kafka 4 has them, so only KRaft here. */
   readonly clientSettings = new Map<string, ClientSettings>()
   delegationTokens: readonly DelegationToken[] = []
+  features: ClusterFeatures = { levels: {}, newestMetadataVersion: null }
   /** The last id given to an idempotent producer. */
   lastProducer = 1000n
   readonly effects: SimEffect[] = []

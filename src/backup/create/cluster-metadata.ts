@@ -127,17 +127,19 @@ export const captureClusterMetadata = async (
 ) => {
   const { backup } = ports
   const asUnknown = (by: string) => unlessAborted(signal, (error) => unknown(errorMessage(error), by))
-  const [overrides, acls, quotas, users, settings, schemas, shareGroups, clientSettings, tokens] = await Promise.all([
-    readTopicOverrides(ports, [...topics, ...excluded], signal),
-    backup.acls(signal).catch(asUnknown('DescribeAcls')),
-    backup.quotas(signal).catch(asUnknown('DescribeClientQuotas')),
-    backup.scramUsers(signal).catch(asUnknown('DescribeUserScramCredentials')),
-    backup.brokerSettings(signal).catch(asUnknown('DescribeConfigs')),
-    readSchemas(ports, incomplete, signal),
-    readShareGroups(ports, topics, incomplete, signal),
-    backup.clientSettings([], signal).catch(asUnknown('DescribeConfigs')),
-    backup.delegationTokens(signal).catch(asUnknown('DescribeDelegationToken')),
-  ])
+  const [overrides, acls, quotas, users, settings, schemas, shareGroups, clientSettings, tokens, features] =
+    await Promise.all([
+      readTopicOverrides(ports, [...topics, ...excluded], signal),
+      backup.acls(signal).catch(asUnknown('DescribeAcls')),
+      backup.quotas(signal).catch(asUnknown('DescribeClientQuotas')),
+      backup.scramUsers(signal).catch(asUnknown('DescribeUserScramCredentials')),
+      backup.brokerSettings(signal).catch(asUnknown('DescribeConfigs')),
+      readSchemas(ports, incomplete, signal),
+      readShareGroups(ports, topics, incomplete, signal),
+      backup.clientSettings([], signal).catch(asUnknown('DescribeConfigs')),
+      backup.delegationTokens(signal).catch(asUnknown('DescribeDelegationToken')),
+      backup.features(signal).catch(asUnknown('ApiVersions')),
+    ])
   const valuesOrReport = <T>(what: string, read: Known<readonly T[]>, problems = incomplete): readonly T[] => {
     if (!read.known) problems.push(`kdr could not read ${what}: ${read.why}`)
     return valueOr(read, [])
@@ -159,6 +161,8 @@ export const captureClusterMetadata = async (
       clientSettings: unlessEmpty(valuesOrReport('the settings of groups and client metrics', clientSettings)),
       delegationTokens: unlessEmpty(valuesOrReport('delegation tokens', tokens)),
       excludedTopics: unlessEmpty(excludedTopics),
+      // A restore only compares them, so a backup without them is complete.
+      featureLevels: unlessEmpty(features.known ? features.value.levels : {}),
       runningServices: unlessEmpty((await ports.runningServices?.(signal)) ?? []),
       deployment: (await ports.deployment?.(signal)) ?? undefined,
     }),

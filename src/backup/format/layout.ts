@@ -38,6 +38,7 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   clientSettings: 'metadata/client-settings.json',
   delegationTokens: 'metadata/delegation-tokens.json',
   excludedTopics: 'metadata/excluded-topics.json',
+  featureLevels: 'metadata/feature-levels.json',
   runningServices: 'metadata/running-services.json',
   deployment: 'metadata/deployment.json',
 }

@@ -209,6 +209,7 @@ const metadataSchema = v.strictObject({
   delegationTokens: v.exactOptional(
     v.array(v.strictObject({ id: v.string(), owner: v.string(), validUntil: v.number() })),
   ),
+  featureLevels: v.exactOptional(v.record(v.string(), v.number())),
   runningServices: v.exactOptional(v.array(v.string())),
   deployment: v.exactOptional(
     v.strictObject({

@@ -169,6 +169,8 @@ export interface BackupMetadata {
   readonly delegationTokens?: readonly DelegationToken[]
   /** Topics whose records are left out on purpose. Apart from `topics`, so that no kdr takes the backup for a copy. */
   readonly excludedTopics?: readonly TopicBackup[]
+  /** The levels of the cluster's features by name, as `share.version`. */
+  readonly featureLevels?: Readonly<Record<string, number>>
   /** The services of the compose project that ran. Omitted on other platforms. */
   readonly runningServices?: readonly string[]
   /** Has secrets if the archive is encrypted. */

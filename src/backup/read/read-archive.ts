@@ -169,6 +169,7 @@ const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set([
   'clientSettings',
   'delegationTokens',
   'excludedTopics',
+  'featureLevels',
   'runningServices',
   'deployment',
 ])

@@ -81,6 +81,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'shareGroupOffsets',
     'clientSettings',
     'delegationTokens',
+    'features',
     'groupNames',
     'runningGroups',
     'groupOffsets',

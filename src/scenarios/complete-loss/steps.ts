@@ -51,6 +51,7 @@ import { commitGroupOffsets, repairGroupOffsets } from '../../steps/restore/cons
 import { cacheChainOpener } from '../../steps/restore/context.ts'
 import { manageKeptTopics, manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
+import { compareFeatureLevels } from '../../steps/restore/features.ts'
 import { deleteReturnedFiller, loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import {
   explainClosedSchemas,
@@ -230,6 +231,7 @@ export const buildCompleteLossSteps = ({
         restoreQuotas(from),
         restoreBrokerSettings(from),
         restoreClientSettings(from),
+        compareFeatureLevels(from),
       ),
       phase(
         'data',

@@ -17,7 +17,7 @@ import {
 } from '../connection/routing.ts'
 import {
   AddRaftVoter,
-  ApiVersionsMetadataOffset,
+  ApiVersionsFeatures,
   DescribeQuorum,
   DescribeQuorumV2,
   type QuorumReplica,
@@ -144,11 +144,14 @@ export const readKraftQuorum = async (
   }
 }
 
-export const readMetadataOffset = (
+export const readMetadataOffset = async (
   cluster: ClusterClient,
   endpoint: string,
   signal: AbortSignal,
-): Promise<bigint | null> => cluster.request(endpoint, PING_LANE, ApiVersionsMetadataOffset, null, signal)
+): Promise<bigint | null> => {
+  const { epoch = -1n } = (await cluster.request(endpoint, PING_LANE, ApiVersionsFeatures, null, signal)) ?? {}
+  return epoch < 0n ? null : epoch
+}
 
 /**
  * Asks all brokers: in ZooKeeper mode only the controller knows, in KRaft any broker forwards. Throws `no-controller`.

@@ -104,13 +104,17 @@ export const DescribeQuorum = defineMessage<null, QuorumResponse>({
   response: partitionOrError(untagged({ error: i16 }), firstPartition(str, QUORUM_V1), NO_QUORUM),
 })
 
-const FEATURES_EPOCH = tagged({ epoch: [1, i64] })
+const FEATURES = tagged({
+  supported: [0, structs({ name: str, min: skipped(i16), max: i16 })],
+  epoch: [1, i64],
+  finalized: [2, structs({ name: str, level: i16, minLevel: skipped(i16) })],
+})
 
 /**
- * ApiVersions, for one field: a KRaft broker gives the offset of its metadata as the epoch of its features
- * (KRaftMetadataCache.features).
+ * ApiVersions, for the features of the cluster; null if the broker answers with an error. A KRaft broker gives the
+ * offset of its metadata as their epoch (KRaftMetadataCache.features).
  */
-export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
+export const ApiVersionsFeatures: WireMessage<null, Decoded<typeof FEATURES> | null> = {
   name: 'ApiVersions',
   key: 18,
   version: 3,
@@ -123,8 +127,7 @@ export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
       api.skip(6) // key, oldest and newest version
       api.tags()
     })
-    const { epoch = -1n } = throttled(FEATURES_EPOCH).read(reader)
-    return epoch < 0n ? null : epoch
+    return throttled(FEATURES).read(reader)
   },
 }
 

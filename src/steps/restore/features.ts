@@ -1,0 +1,96 @@
+// Compares the cluster's feature levels (KIP-584) with those of the backup, and warns of a bug of Kafka that restored
+// offsets can trigger. kdr only names the commands: Kafka cannot lower some levels again, and a higher level may rule
+// out the version of Kafka that the operator wants to go back to.
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { decide, type Step } from '../../engine/step.ts'
+import { errorMessage } from '../../errors.ts'
+import { unknown } from '../../model/known.ts'
+import type { FollowUp } from '../../model/verdict.ts'
+import type { ClusterFeatures } from '../../ports/kafka-backup.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+import { indexTopicPlans, type RestoreContext, readChosenMetadata, restoresData, restoresMetadata } from './context.ts'
+
+type FeatureAdvice = Pick<FollowUp, 'text' | 'command'>
+
+const METADATA_VERSION = 'metadata.version'
+/** The newest level that Kafka 4.2 supports. Kafka's protocol does not tell 4.2.0 from 4.2.1. */
+const METADATA_VERSION_OF_4_2 = 29
+const STREAMS_GROUP_PROTOCOL = 'streams'
+
+/** One item for each feature that is lower than at the backup. `metadata.version` is first, because others need it. */
+const listLowerLevels = (
+  saved: ClusterFeatures['levels'],
+  { levels, newestMetadataVersion }: ClusterFeatures,
+  commands: PlatformCommands,
+): readonly FeatureAdvice[] =>
+  Object.entries(saved)
+    .filter(([name, level]) => level > (levels[name] ?? 0))
+    .sort(([a], [b]) => Number(b === METADATA_VERSION) - Number(a === METADATA_VERSION))
+    .map(([name, level]) => {
+      const difference = `${name} was ${level} at the backup, and is ${levels[name] ?? 0} in this cluster`
+      if (name === METADATA_VERSION && level > (newestMetadataVersion ?? 0))
+        return { text: `upgrade Kafka if your clients need the newer version: ${difference}`, command: null }
+      const command = commands.kafka('kafka-features', ['upgrade', '--feature', `${name}=${level}`])
+      return { text: `raise the feature level, which may not be reversible: ${difference}`, command }
+    })
+
+/**
+ * Kafka keeps offsets that were committed for an unknown group in a classic group, and converts that when a Streams
+ * application joins. Before 4.2.1, a coordinator cannot load the converted group once its log is compacted
+ * (KAFKA-20254). Without the offsets, the application would process every record again, so kdr restores them.
+ */
+const warnOfStreamsGroups = (
+  groups: readonly string[],
+  { newestMetadataVersion }: ClusterFeatures,
+): readonly FeatureAdvice[] => {
+  if (groups.length === 0 || newestMetadataVersion === null || newestMetadataVersion > METADATA_VERSION_OF_4_2)
+    return []
+  const text =
+    'upgrade Kafka to 4.2.1 or later, unless it already is. Older brokers can fail to load these restored streams ' +
+    `groups after a restart, and with them other groups (KAFKA-20254): ${groups.join(', ')}`
+  return [{ text, command: null }]
+}
+
+const listRestoredStreamsGroups = (restore: RestoreContext, { groups }: BackupMetadata): readonly string[] => {
+  if (!restore.options.groups || !restoresData(restore)) return []
+  const topics = indexTopicPlans(restore.plan.value())
+  return groups
+    .filter(({ protocolType }) => protocolType === STREAMS_GROUP_PROTOCOL)
+    .filter(({ offsets }) => offsets.some(({ topic }) => topics.has(topic)))
+    .map(({ group }) => group)
+}
+
+export const compareFeatureLevels = (restore: RestoreContext): Step =>
+  decide<{ readonly followUps: readonly FeatureAdvice[] }>({
+    id: 'compare-features',
+    title: 'Compare the feature levels with those of the backup',
+    why: 'A new cluster has the default levels of its version, and lacks those that were raised by hand.',
+    budget: { expected: seconds(1), deadline: minutes(15) },
+    resolve: async (world) => {
+      const metadata = await readChosenMetadata(restore, world)
+      const isWhole = restoresMetadata(restore) && restore.options.topics.length === 0
+      const saved = (isWhole && metadata.featureLevels) || {}
+      const groups = listRestoredStreamsGroups(restore, metadata)
+      // A cluster that is not built yet cannot be asked.
+      if (Object.keys(saved).length + groups.length === 0 || isProjected(await world.survey([])))
+        return { target: { followUps: [] } }
+
+      const { commands } = world.platform
+      const features = await world.backup
+        .features(world.clock.deadline(minutes(1)))
+        .catch((error: unknown) => unknown(errorMessage(error), 'ApiVersions'))
+      if (!features.known) {
+        const levels = Object.entries(saved).map(([name, level]) => `${name}=${level}`)
+        const text = `compare the feature levels with ${levels.join(', ') || 'the old cluster'}; kdr could not read them: ${features.why}`
+        return { target: { followUps: [{ text, command: commands.kafka('kafka-features', ['describe']) }] } }
+      }
+
+      const lower = listLowerLevels(saved, features.value, commands)
+      return { target: { followUps: [...lower, ...warnOfStreamsGroups(groups, features.value)] } }
+    },
+    isRoutine: ({ followUps }) => followUps.length === 0,
+    summary: ({ followUps }) => followUps.map(({ text }) => text).join('; ') || 'no level is known to be lower',
+    followUps: ({ followUps }) => followUps,
+  }).step

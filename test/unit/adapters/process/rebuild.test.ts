@@ -122,7 +122,9 @@ describe('with KRaft', () => {
     expect(lost).toEqual(NODES.map(one.data))
     await expect(open().deploy({ lost: lost.slice(1) })).rejects.toMatchObject({
       code: 'old-data',
-      hint: expect.stringContaining(`kdr recover complete-loss --gone ${shellQuote([...lost.slice(1), lost[0]].join())}`),
+      hint: expect.stringContaining(
+        `kdr recover complete-loss --gone ${shellQuote([...lost.slice(1), lost[0]].join())}`,
+      ),
     })
     put('kafka2', { 'orders-0/00000000000000000000.log': 'x' })
     await expect(open().deploy({ lost })).rejects.toMatchObject({

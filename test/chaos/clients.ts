@@ -1,14 +1,16 @@
-// The applications of an episode: a producer with acks=all for each partition, and a group that commits offsets.
+// The applications of an episode: a producer with acks=all for each partition, and a group that commits offsets. A plan
+// may add a transactional producer, and one that deletes keys of a compacted topic.
 import { readTopicRecords } from '../../src/drill/ledger.ts'
 import { formatPartition } from '../../src/model/partitions.ts'
 import type { TopicPartition } from '../../src/ports/kafka.ts'
 import { type Instant, seconds } from '../../src/units.ts'
-import type { ChaosCluster, ChaosTopic } from './cluster.ts'
-import type { IncidentLedger } from './ledger.ts'
+import type { ChaosCluster, ChaosTopic, TransactionalProducer } from './cluster.ts'
+import { type IncidentLedger, toRecordId, toTombstoneId } from './ledger.ts'
+import type { PlanAction } from './plan.ts'
 
-/** The value of a record, as a segment file has it. */
-export const RECORD_ID_PATTERN = /<[\w.]+-\d+ \d+>/g
-
+/** Every third transaction is aborted. */
+const TRANSACTIONS_PER_ABORT = 3
+const COMPACTED_CONFIGS = { 'cleanup.policy': 'compact', 'segment.ms': '2000', 'min.cleanable.dirty.ratio': '0.01' }
 const THROTTLE = { key: 'follower.replication.throttled.rate', broker: { type: 'broker', name: '3' } } as const
 
 const buildTopic = (name: string, partitions: number, replicas: number, configs = {}): ChaosTopic => ({
@@ -19,34 +21,79 @@ const buildTopic = (name: string, partitions: number, replicas: number, configs 
   configs: { 'min.insync.replicas': String(replicas - 1), ...configs },
 })
 
+const listPartitions = ({ name, assignments }: ChaosTopic): readonly TopicPartition[] =>
+  assignments.map((_, partition) => ({ topic: name, partition }))
+
 export type ChaosClients = Awaited<ReturnType<typeof startClients>>
 
 /** `prefix` begins the names of topics and group: a lab serves many episodes. */
-export const startClients = async (cluster: ChaosCluster, ledger: IncidentLedger, prefix: string) => {
+export const startClients = async (
+  cluster: ChaosCluster,
+  ledger: IncidentLedger,
+  prefix: string,
+  actions: readonly PlanAction[],
+) => {
   const { ports, write } = cluster
   const { clock } = ports
   const deadline = () => clock.deadline(seconds(60))
   const pairs = buildTopic(`${prefix}.pairs`, 3, 2)
-  const topics = [
+  const plain = [
     buildTopic(`${prefix}.orders`, 3, 3),
     pairs,
     buildTopic(`${prefix}.rolls`, 1, 3, { 'segment.ms': '5000' }),
   ]
+  const transactional = actions.includes('transact') ? [buildTopic(`${prefix}.payments`, 2, 3)] : []
+  const compacted = actions.includes('compact') ? [buildTopic(`${prefix}.accounts`, 2, 3, COMPACTED_CONFIGS)] : []
+  const topics = [...plain, ...transactional, ...compacted]
   await Promise.all(topics.map(cluster.createTopic))
-  const partitions = topics.flatMap(({ name, assignments }) =>
-    assignments.map((_, partition) => ({ topic: name, partition })),
-  )
+  // A copy from broker 1 then replaces a log that is compacted further.
+  if (compacted.length > 0) await cluster.hurryCleaners(['b2', 'b3'])
+  const producer = transactional.length > 0 ? cluster.openTransactionalProducer(prefix) : null
+
   const first = { topic: pairs.name, partition: 0 }
   const lastSuccess = new Map<string, Instant>()
-  let [sent, isStopped, isThrottled] = [0, false, false]
+  let [sent, transactions, isStopped, isThrottled] = [0, 0, false, false]
 
   // After an error, the record may be stored or not. So the next try has a new id.
-  const produce = async (at: TopicPartition, signal: AbortSignal, key: Buffer | null = null): Promise<void> => {
+  const createId = (at: TopicPartition): string => {
     sent += 1
-    const id = `<${formatPartition(at)} ${sent}>`
+    return `<${formatPartition(at)} ${sent}>`
+  }
+  const produce = async (at: TopicPartition, signal: AbortSignal, key: Buffer | null = null): Promise<void> => {
+    const id = createId(at)
     await write.kafka.append(at, [{ key, value: Buffer.from(id) }], signal)
     ledger.acknowledged.set(id, formatPartition(at))
   }
+
+  /** Writes a key that stays and one that does not, and deletes the second key of the round before. */
+  const createKeyWriter = (at: TopicPartition) => {
+    let doomed: readonly string[] = []
+    return async (signal: AbortSignal): Promise<void> => {
+      const [written, deleted] = [[createId(at), createId(at)], doomed]
+      doomed = written.slice(1)
+      for (const id of deleted) ledger.acknowledged.delete(id)
+
+      const values = written.map((id) => ({ key: Buffer.from(id), value: Buffer.from(id) }))
+      const tombstones = deleted.map((id) => ({ key: Buffer.from(id), value: null }))
+      await write.kafka.append(at, [...values, ...tombstones], signal)
+      for (const id of [...written, ...deleted.map(toTombstoneId)]) ledger.acknowledged.set(id, formatPartition(at))
+    }
+  }
+
+  /** Keeps the transaction open for a while, so that a fault often strikes within one. */
+  const transact = async ({ begin, end }: TransactionalProducer): Promise<void> => {
+    const records = transactional.flatMap(listPartitions).map((at) => ({ at, id: createId(at) }))
+    for (const { id } of records) ledger.uncommitted.add(id)
+    await begin(records.map(({ at, id }) => ({ ...at, key: null, value: Buffer.from(id) })))
+    await clock.sleep(cluster.writeInterval)
+
+    transactions += 1
+    if (transactions % TRANSACTIONS_PER_ABORT === 0) return end('abort')
+    for (const { id } of records) ledger.uncommitted.delete(id)
+    await end('commit')
+    for (const { at, id } of records) ledger.acknowledged.set(id, formatPartition(at))
+  }
+
   const repeat = async (name: string, request: (signal: AbortSignal) => Promise<void>): Promise<void> => {
     lastSuccess.set(name, 0)
     while (!isStopped) {
@@ -59,7 +106,9 @@ export const startClients = async (cluster: ChaosCluster, ledger: IncidentLedger
     }
   }
   const running = [
-    ...partitions.map((at) => repeat(formatPartition(at), (signal) => produce(at, signal))),
+    ...plain.flatMap(listPartitions).map((at) => repeat(formatPartition(at), (signal) => produce(at, signal))),
+    ...compacted.flatMap(listPartitions).map((at) => repeat(formatPartition(at), createKeyWriter(at))),
+    producer && repeat('the transactional producer', () => transact(producer)).finally(producer.close),
     repeat('the group', (signal) =>
       write.restore.commitOffsets(prefix, [{ ...first, offset: 0n, leaderEpoch: -1, metadata: null }], signal),
     ),
@@ -72,6 +121,7 @@ export const startClients = async (cluster: ChaosCluster, ledger: IncidentLedger
     reassign: async (): Promise<void> => {
       for (let count = 0; count < 10; count += 1) await produce(first, deadline(), Buffer.alloc(600_000))
       isThrottled = true
+      ledger.reassigned.add(formatPartition(first))
       await write.kafka.alterConfigs(THROTTLE.broker, { [THROTTLE.key]: '250000' }, deadline())
       const throttled = { 'follower.replication.throttled.replicas': '0:3' }
       await write.kafka.alterConfigs({ type: 'topic', name: pairs.name }, throttled, deadline())
@@ -85,7 +135,13 @@ export const startClients = async (cluster: ChaosCluster, ledger: IncidentLedger
     readAll: async (): Promise<ReadonlySet<string>> => {
       const ids = new Set<string>()
       for (const { name, assignments } of topics)
-        await readTopicRecords(ports, name, assignments.length, ({ value }) => ids.add(String(value)), deadline())
+        await readTopicRecords(
+          ports,
+          name,
+          assignments.length,
+          (record) => ids.add(toRecordId(record) ?? ''),
+          deadline(),
+        )
       return ids
     },
     remove: async (): Promise<void> => {

@@ -1,5 +1,6 @@
 // What an episode needs of a cluster with three brokers and a quorum of three. Nodes have the names of a plan.
 import type { RunEvent } from '../../src/engine/events.ts'
+import type { RecordInput, TopicPartition } from '../../src/ports/kafka.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
 import type { RecoveryEnd } from '../../src/scenarios/recovery-loop.ts'
 import type { Instant, Millis } from '../../src/units.ts'
@@ -15,6 +16,8 @@ export interface ChaosTopic {
 export interface ExtraFlags {
   readonly acceptLoss: readonly string[]
   readonly takeOver: string | null
+  /** Types `kdr recover partitions` in place of `kdr recover`. */
+  readonly repairsPartitions: boolean
 }
 
 export interface RecoverResult {
@@ -22,6 +25,20 @@ export interface RecoverResult {
   readonly exitCode: number | null
   /** The reason and the advice of its last diagnosis, or the error. */
   readonly diagnosis: string
+}
+
+/** A producer with one transactional id. After an error, the next transaction first ends the one that was left open. */
+export interface TransactionalProducer {
+  /** Begins a transaction, and writes these records in it. */
+  begin(records: readonly (TopicPartition & RecordInput)[]): Promise<void>
+  end(outcome: 'commit' | 'abort'): Promise<void>
+  close(): Promise<void>
+}
+
+export interface RecoverHooks {
+  readonly onEvent: (event: RunEvent) => void
+  /** kdr is held up between its diagnosis and its first run until this has ended. null: it is not held up. */
+  readonly afterDiagnosis: (() => Promise<unknown>) | null
 }
 
 type NodeAction = (node: string) => unknown
@@ -32,8 +49,19 @@ export interface ChaosCluster {
   /** Between two records of a partition. */
   readonly writeInterval: Millis
   createTopic(topic: ChaosTopic): unknown
+  openTransactionalProducer(transactionalId: string): TransactionalProducer
+  /** Makes the log cleaners of these brokers look for work much more often than those of the others. */
+  hurryCleaners(nodes: readonly string[]): unknown
   readDisks(): readonly StoredReplica[]
   readState(node: string): Promise<'running' | 'paused' | 'stopped'>
+  /** Identifies the node's process. null: it has none. */
+  readUid(node: string): Promise<string | null>
+  /** Whether the node answers, and a broker is also registered. */
+  isServing(node: string): Promise<boolean>
+  /** Separates a broker from the other brokers. Clients, kdr and the quorum still reach all of them. */
+  readonly isolate: NodeAction
+  /** Ends every network partition. */
+  reconnect(): unknown
   readonly kill: NodeAction
   readonly stop: NodeAction
   readonly hang: NodeAction
@@ -46,7 +74,7 @@ export interface ChaosCluster {
   /** Runs the command in this advice that formats the node's disk. False: there is none. */
   formatAsAdvised(node: string, advice: string): Promise<boolean>
   /** `kdr recover` without a scenario, with every grant but that for a loss. */
-  recover(flags: ExtraFlags, onEvent: (event: RunEvent) => void): Promise<RecoverResult>
+  recover(flags: ExtraFlags, hooks: RecoverHooks): Promise<RecoverResult>
   killKdr(): void
 }
 

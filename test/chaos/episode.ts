@@ -8,15 +8,22 @@ import type { Clock } from '../../src/ports/clock.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { type Instant, type Millis, seconds } from '../../src/units.ts'
 import { type ChaosClients, startClients } from './clients.ts'
-import type { ChaosCluster, ExtraFlags, RecoverResult } from './cluster.ts'
+import type { ChaosCluster, ExtraFlags, RecoverHooks, RecoverResult } from './cluster.ts'
 import { type ChaosFaults, prepareFaults } from './faults.ts'
-import { formatStatedLoss, type IncidentFacts, judgeIncident, listRunEndings } from './judge.ts'
-import { IncidentLedger } from './ledger.ts'
+import {
+  formatStatedLoss,
+  type IncidentFacts,
+  judgeFalseAlarm,
+  judgeHarms,
+  judgeIncident,
+  listRunEndings,
+} from './judge.ts'
+import { IncidentLedger, type StoredReplica, toTombstoneId } from './ledger.ts'
 import { ALL_NODES, type PlanStep, parsePlan } from './plan.ts'
 
 /** Brokers write their checkpoint every 5 s. */
 const WARM_UP_MS = seconds(6)
-const MAX_COMMANDS = 6
+const MAX_COMMANDS = 8
 
 interface EpisodeResult extends IncidentFacts {
   readonly problems: readonly string[]
@@ -57,10 +64,14 @@ const waitForHealth = (cluster: ChaosCluster, clients: ChaosClients, timeout: Mi
   return waitForEmpty(cluster.ports.clock, timeout, () => listBroken(cluster, clients, since))
 }
 
+/** Leaves out deleted values, because each broker compacts its log at another time. */
+const formatLog = ({ records }: StoredReplica): string =>
+  records.filter((id) => !records.includes(toTombstoneId(id))).join()
+
 /** A replica in the ISR can still have other records than its leader. */
 const listDiverged = async ({ ports, readDisks }: ChaosCluster, prefix: string): Promise<readonly string[]> => {
   const { partitions } = await ports.kafka.metadata(ports.clock.deadline(seconds(30)))
-  const logs = new Map(readDisks().map(({ broker, partition, records }) => [`${broker} ${partition}`, records.join()]))
+  const logs = new Map(readDisks().map((replica) => [`${replica.broker} ${replica.partition}`, formatLog(replica)]))
   return [...partitions.rows()]
     .filter(({ topic }) => topic.startsWith(prefix))
     .filter((row) => unique(row.replicas.map((broker) => logs.get(`${broker} ${formatPartition(row)}`))).length > 1)
@@ -68,7 +79,7 @@ const listDiverged = async ({ ports, readDisks }: ChaosCluster, prefix: string):
 }
 
 /** Plays the step after its delay, but before the first verification: later, it would begin another incident. */
-const scheduleDuringRun = (clock: Clock, step: PlanStep, play: (step: PlanStep) => Promise<void>) => {
+const scheduleDuringRun = (clock: Clock, delay: Millis, play: () => Promise<void>) => {
   const hurry = new AbortController()
   let played: Promise<void> | undefined
   return {
@@ -76,9 +87,9 @@ const scheduleDuringRun = (clock: Clock, step: PlanStep, play: (step: PlanStep) 
       const isDue = event.type === 'run.finished' || (event.type === 'step.started' && event.step === 'verify-recovery')
       if (event.type === 'step.acted' && /start|stop/.test(event.step))
         played ??= clock
-          .sleep(step.delay ?? 0, hurry.signal)
+          .sleep(delay, hurry.signal)
           .catch(() => {})
-          .then(() => play(step))
+          .then(play)
       else if (isDue && played !== undefined) hurry.abort()
     },
     settle: () => played,
@@ -86,35 +97,51 @@ const scheduleDuringRun = (clock: Clock, step: PlanStep, play: (step: PlanStep) 
 }
 
 const addAdvisedFlags = (flags: ExtraFlags, advice: string): ExtraFlags => ({
+  ...flags,
   acceptLoss: unique([...flags.acceptLoss, ...(advice.match(/(?<=--accept-loss )[\w.-]+:[\d,-]*\d/g) ?? [])]),
   takeOver: /--take-over ([\w-]+)/.exec(advice)?.[1] ?? flags.takeOver,
 })
 
 /**
- * Types `kdr recover` again only after a kill of kdr, after the repair of a machine, or with a grant that kdr has asked
- * for. Never forces a guard.
+ * Types `kdr recover` again only after a kill of kdr, after the repair of a machine or the network, or with a grant that
+ * kdr has asked for. Never forces a guard. If kdr starts no run in a network partition, the operator tries
+ * `kdr recover partitions`, because a command is easier than a search for the cause.
  */
-const operate = async (cluster: ChaosCluster, faults: ChaosFaults, onEvent: (event: RunEvent) => void, log: Log) => {
+const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: RecoverHooks, log: Log) => {
   const events: RunEvent[] = []
   const actions: string[] = []
-  let flags: ExtraFlags = { acceptLoss: [], takeOver: null }
+  let flags: ExtraFlags = { acceptLoss: [], takeOver: null, repairsPartitions: false }
   const respond = async ({ end, diagnosis }: RecoverResult): Promise<string | null> => {
     const last = listRunEndings(events).at(-1)
     const advice = ['run-stopped', 'no-progress', 'killed'].includes(end) ? `${last?.why}\n${last?.hint}` : diagnosis
+    const before = flags
+    flags = {
+      ...flags,
+      repairsPartitions: faults.isPartitioned() && end === 'by-hand' && last === undefined,
+    }
+    if (flags.repairsPartitions) return 'typed kdr recover partitions'
+
     const repaired = await faults.repair(advice)
     if (repaired !== null) return repaired
-    const before = flags
     flags = addAdvisedFlags(flags, advice)
     if (flags.takeOver !== before.takeOver) return 'took the lock'
     if (flags.acceptLoss.length > before.acceptLoss.length) return 'accepted a loss'
-    return end === 'killed' ? 'typed it again' : null
+    return end === 'killed' || before.repairsPartitions ? 'typed it again' : null
+  }
+
+  let { afterDiagnosis } = hooks
+  const holdOnce = async (): Promise<void> => {
+    const hold = afterDiagnosis
+    afterDiagnosis = null
+    await hold?.()
+  }
+  const onEvent = (event: RunEvent): void => {
+    events.push(event)
+    for (const line of compact([describeEvent(event)])) log(line)
+    hooks.onEvent(event)
   }
   for (let commands = 1; ; commands += 1) {
-    const result = await cluster.recover(flags, (event) => {
-      events.push(event)
-      for (const line of compact([describeEvent(event)])) log(line)
-      onEvent(event)
-    })
+    const result = await cluster.recover(flags, { onEvent, afterDiagnosis: afterDiagnosis && holdOnce })
     log(`kdr recover: ${result.end}, exit ${result.exitCode}: ${result.diagnosis}`)
     const action = result.end === 'healthy' || commands === MAX_COMMANDS ? null : await respond(result)
     if (action === null) return { ...result, events, actions }
@@ -140,7 +167,7 @@ const summarize = (actions: readonly string[], { events, balance: { lost } }: In
   ].join('; ')
 }
 
-/** If the cluster ends healthy, another episode can follow on it. */
+/** If the episode has no problems, another one can follow on the same cluster. */
 export const playEpisode = async (
   cluster: ChaosCluster,
   seed: number,
@@ -151,7 +178,12 @@ export const playEpisode = async (
   const [began, steps, prefix] = [clock.now(), parsePlan(plan), `s${seed}`]
   const log: Log = (line) => print(`${((clock.now() - began) / 1000).toFixed(0).padStart(4)} ${line}`)
   const ledger = new IncidentLedger(cluster.readDisks)
-  const clients = await startClients(cluster, ledger, prefix)
+  const clients = await startClients(
+    cluster,
+    ledger,
+    prefix,
+    steps.map(({ action }) => action),
+  )
   let release = (): unknown => null
   try {
     const before = await waitForHealth(cluster, clients, seconds(120))
@@ -163,23 +195,42 @@ export const playEpisode = async (
     for (const step of steps) if (step.delay === null) await play(step)
     ledger.handOver()
     for (const [name, copies] of groupBy(cluster.readDisks(), ({ partition }) => partition))
-      if (name.startsWith(prefix))
+      if (name.startsWith(prefix) || name.startsWith('__transaction_state'))
         log(
           `${name} end/checkpoint: ${copies.map((each) => `b${each.broker} ${each.end}/${each.highWatermark}`).join(', ')}`,
         )
 
-    const during = steps.filter(({ delay }) => delay !== null).map((step) => scheduleDuringRun(clock, step, play))
-    const result = await operate(cluster, faults, (event) => during.map(({ onEvent }) => onEvent(event)), log)
+    const during = steps.flatMap((step) =>
+      typeof step.delay === 'number' ? scheduleDuringRun(clock, step.delay, () => play(step)) : [],
+    )
+    const late = steps.filter(({ delay }) => delay === 'diagnosed')
+    const hooks: RecoverHooks = {
+      onEvent: (event) => {
+        if (event.type === 'step.acted' || event.type === 'run.finished') ledger.checkReplicas()
+        for (const { onEvent } of during) onEvent(event)
+      },
+      afterDiagnosis: late.length === 0 ? null : () => Promise.all(late.map(play)).then(faults.waitForRestarts),
+    }
+    const result = await operate(cluster, faults, hooks, log)
     await Promise.all(during.map(({ settle }) => settle()))
+    ledger.checkReplicas()
 
     const broken = [...(await waitForHealth(cluster, clients, result.end === 'healthy' ? seconds(40) : 0))]
     await clients.stop()
-    const balance = ledger.balance(broken.length === 0 ? await clients.readAll() : undefined)
+    const readable = broken.length === 0 ? await clients.readAll() : undefined
+    const balance = ledger.balance(readable)
     if (broken.length === 0)
       broken.push(...(await waitForEmpty(clock, seconds(10), () => listDiverged(cluster, `${prefix}.`))))
-    if (broken.length === 0) await clients.remove()
+
     const facts = { events: result.events, balance, broken }
-    const problems = [...judgeIncident(facts), ...judgeCommand(result, facts)]
+    const problems = [
+      ...judgeIncident(facts),
+      ...judgeCommand(result, facts),
+      ...judgeHarms(ledger.listHarms(readable), await faults.listStoppedHealed()),
+      ...(ledger.damaged.size === 0 && result.end === 'healthy' ? judgeFalseAlarm(result.events, result.exitCode) : []),
+    ]
+    // The logs of a failed episode stay for a look at them.
+    if (problems.length === 0) await clients.remove()
     return { ...facts, problems, summary: summarize(result.actions, facts) }
   } finally {
     await release()

@@ -10,6 +10,12 @@ import { BROKER_NODES, type PlanAction, type PlanStep, pickRandom } from './plan
 const UNFLUSHED_SECONDS = [2, 4, 6]
 const DISK_REPAIR_PATTERN = /may not write|permission|read-only|repair the disk|writable|log dirs in \S+ have failed/i
 
+const NETWORK_REPAIR_PATTERN = /network|firewall/i
+/** A node counts as healed once it has served for this long. */
+const HEALED_AFTER_MS = seconds(3)
+/** A leader removes a silent follower from the ISR after at most 1.5 times replica.lag.time.max.ms. */
+const ISR_SHRINK_MS = seconds(47)
+
 export type ChaosFaults = Awaited<ReturnType<typeof prepareFaults>>
 
 /** Copies now the disks that the plan puts back later. */
@@ -26,6 +32,13 @@ export const prepareFaults = async (
     for (const node of action === 'rollback' ? args : []) restorers.set(node, await cluster.copyDisk(node))
   const [damaged, readOnly, wiped] = [new Set<string>(), new Set<string>(), new Set<string>()]
 
+  /** The process of each node that has restarted by itself and served, until another fault strikes it. */
+  const healed = new Map<string, string>()
+  const supervisors: Promise<void>[] = []
+  const struck: string[] = []
+  const countStrikes = (node: string) => struck.filter((each) => each === node).length
+  let isPartitioned = false
+
   const makeWritable = (node: string) => readOnly.delete(node) && cluster.setWritable(node, true)
   const onEach = (act: (node: string) => unknown) => (nodes: readonly string[]) => Promise.all(nodes.map(act))
   const prepareDamage = async (nodes: readonly string[], isVisible: boolean): Promise<void> => {
@@ -33,7 +46,9 @@ export const prepareFaults = async (
     ledger.recordDisks()
     for (const node of nodes) {
       damaged.add(node)
-      if (isVisible && BROKER_NODES.includes(node)) ledger.visiblyDamaged.add(toNodeNumber(node))
+      if (!BROKER_NODES.includes(node)) continue
+      ledger.damaged.add(toNodeNumber(node))
+      if (isVisible) ledger.visiblyDamaged.add(toNodeNumber(node))
     }
   }
   const replaceDisks = (isEmpty: boolean) => async (nodes: readonly string[]) => {
@@ -54,6 +69,30 @@ export const prepareFaults = async (
     for (const node of nodes.filter((each) => BROKER_NODES.includes(each)))
       cluster.cutLogs(node, () => pickRandom(random, flushTimes), reboots)
   }
+
+  const isolate = async (nodes: readonly string[]): Promise<void> => {
+    for (const node of nodes) await cluster.isolate(node)
+    isPartitioned = true
+    await clock.sleep(ISR_SHRINK_MS)
+  }
+
+  const watchHealing = async (node: string, strikesBefore: number): Promise<void> => {
+    const uid = await cluster.readUid(node)
+    const isSame = async () => (await cluster.readUid(node)) === uid && countStrikes(node) === strikesBefore
+    const isDecided = async () => !(await isSame()) || (await cluster.isServing(node))
+    await poll(clock, isDecided, { until: Boolean, every: 500, timeout: seconds(90) })
+
+    await clock.sleep(HEALED_AFTER_MS)
+    if (uid !== null && (await cluster.isServing(node)) && (await isSame())) healed.set(node, uid)
+  }
+  // Not on a damaged disk: the supervisor or the colleague would then lose records, not kdr.
+  const canStart = async (node: string) => !damaged.has(node) && (await cluster.readState(node)) === 'stopped'
+  const restart = async (node: string): Promise<void> => {
+    if (!(await canStart(node))) return
+    await cluster.start(node)
+    supervisors.push(watchHealing(node, countStrikes(node)))
+  }
+
   const actions: Readonly<Record<PlanAction, (args: readonly string[]) => unknown>> = {
     kill: onEach(cluster.kill),
     stop: onEach(cluster.stop),
@@ -73,18 +112,37 @@ export const prepareFaults = async (
       })
     }),
     reassign: clients.reassign,
-    // Not on a damaged disk: the colleague would then lose records, not kdr.
+    isolate,
+    restart: onEach(restart),
+    // These clients run from the beginning.
+    transact: () => {},
+    compact: () => {},
     start: async () => {
-      const states = await Promise.all(BROKER_NODES.map(cluster.readState))
-      const node = BROKER_NODES.find((each, at) => states[at] === 'stopped' && !damaged.has(each))
-      if (node !== undefined) await cluster.start(node)
+      const startable = await Promise.all(BROKER_NODES.map(canStart))
+      await onEach(restart)(BROKER_NODES.filter((_, at) => startable[at]).slice(0, 1))
     },
     killkdr: cluster.killKdr,
     wait: ([length]) => clock.sleep(seconds(Number(length))),
   }
 
   return {
-    play: async ({ action, args }: PlanStep): Promise<void> => void (await actions[action](args)),
+    play: async ({ action, args }: PlanStep): Promise<void> => {
+      for (const node of action === 'restart' || action === 'isolate' ? [] : args) {
+        struck.push(node)
+        healed.delete(node)
+      }
+      await actions[action](args)
+    },
+    /** Resolves when every restarted node has healed or failed. */
+    waitForRestarts: () => Promise.all(supervisors),
+    /** The healed nodes that no longer have the same process. After damage to a disk, kdr may have to stop any node. */
+    listStoppedHealed: async (): Promise<readonly string[]> => {
+      const stopped: string[] = []
+      for (const [node, uid] of damaged.size > 0 ? [] : healed)
+        if ((await cluster.readUid(node)) !== uid) stopped.push(node)
+      return stopped
+    },
+    isPartitioned: () => isPartitioned,
     /** Repairs a broken machine, but only if kdr's advice names the repair. Returns what it did. */
     repair: async (advice: string): Promise<string | null> => {
       for (const node of wiped)
@@ -92,8 +150,13 @@ export const prepareFaults = async (
           return `formatted the new disk of ${node}`
       const nodes = DISK_REPAIR_PATTERN.test(advice) ? [...readOnly] : []
       for (const node of nodes) makeWritable(node)
-      return nodes.length === 0 ? null : `made ${nodes} writable`
+      if (nodes.length > 0) return `made ${nodes} writable`
+
+      if (!isPartitioned || !NETWORK_REPAIR_PATTERN.test(advice)) return null
+      await cluster.reconnect()
+      isPartitioned = false
+      return 'repaired the network'
     },
-    release: () => onEach(makeWritable)([...readOnly]),
+    release: () => Promise.all([onEach(makeWritable)([...readOnly]), cluster.reconnect()]),
   }
 }

@@ -19,6 +19,16 @@ export interface LedgerBalance {
   readonly uncertain: readonly Pick<LostRecord, 'partition'>[]
 }
 
+/** What must never happen, whatever the faults were. Each list names the replicas or the records. */
+export interface RecordHarms {
+  /** Replicas on undamaged disks that were deleted, even if they were fetched again. */
+  readonly deletedReplicas: readonly string[]
+  /** Records that a read_committed consumer gets, although their transaction was not committed. */
+  readonly visibleAborted: readonly string[]
+  /** Deleted keys that have their value again, or will have it once their tombstone expires. */
+  readonly revivedKeys: readonly string[]
+}
+
 type RunEnding = Extract<RunEvent, { readonly type: 'run.finished' }>
 
 export const listRunEndings = (events: readonly RunEvent[]): readonly RunEnding[] =>
@@ -96,3 +106,37 @@ export const judgeIncident = ({ events, balance, broken }: IncidentFacts): reado
     ...judgeProgress(events),
     broken.length > 0 && `not healthy: ${broken.join(', ')}`,
   ])
+
+const MAX_EXAMPLES = 5
+
+/** `stoppedHealed`: nodes that had restarted by themselves and served again, and that kdr then stopped. */
+export const judgeHarms = (harms: RecordHarms, stoppedHealed: readonly string[]): readonly string[] =>
+  Object.entries({
+    'kdr deleted intact replicas': harms.deletedReplicas,
+    'kdr stopped nodes that had healed': stoppedHealed,
+    'aborted records are visible': harms.visibleAborted,
+    'deleted keys come back': harms.revivedKeys,
+  }).flatMap(([harm, found]) =>
+    found.length === 0 ? [] : `harm: ${harm} (${found.length}): ${found.slice(0, MAX_EXAMPLES).join(', ')}`,
+  )
+
+/**
+ * For an incident in which no broker's disk was damaged and no machine rebooted. The clients use acks=all, and no topic
+ * allows an unclean election. So nothing is lost, and kdr must say so in the end. A run that gave up before it changed
+ * anything had nothing to measure, so it does not count.
+ */
+export const judgeFalseAlarm = (events: readonly RunEvent[], exitCode: number | null): readonly string[] => {
+  let [hasChanged, loss] = [false, undefined as Loss | undefined]
+  for (const event of events) {
+    if (event.type === 'step.intent') hasChanged = true
+    if (event.type !== 'run.finished') continue
+
+    if (hasChanged || event.exitCode === 0 || event.exitCode === 9) loss = event.verdict?.loss
+    hasChanged = false
+  }
+
+  const isAlarm = exitCode !== 0 || (loss !== undefined && loss.kind !== 'none')
+  return compact([
+    isAlarm && `false alarm: all disks were intact, but kdr ends with exit ${exitCode}, loss ${formatStatedLoss(loss)}`,
+  ])
+}

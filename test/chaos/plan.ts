@@ -1,5 +1,6 @@
 // The faults of one episode, drawn from a seed, as one line: `kill:b1 wait:11 wipe:q2 wait:1 @3:kill:b2`.
 // b1 to b3 are brokers, q1 to q3 controllers or ZooKeeper servers. `@3:` means 3 s after kdr's first start or stop.
+// `@diagnosed:` means between kdr's diagnosis and its first run.
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { type Millis, seconds } from '../../src/units.ts'
 
@@ -8,9 +9,11 @@ const QUORUM_NODES = ['q1', 'q2', 'q3']
 export const ALL_NODES = [...BROKER_NODES, ...QUORUM_NODES]
 
 /**
- * `rollback` puts an older disk back. `powercut` and `blackout` take the last seconds of each log; only after a
- * `blackout` does the machine show a reboot. `readonly` breaks a log directory until an operator repairs it. `start` is
- * a colleague who starts a broker by hand.
+ * - `rollback` puts an older disk back.
+ * - `powercut` and `blackout` take the last seconds of each log. Only after a `blackout` does the machine show a reboot.
+ * - `readonly` breaks a log directory, and `isolate` separates a broker from the others, until an operator repairs it.
+ * - `restart` is a supervisor that starts a killed node. `start` is a colleague who starts a broker by hand.
+ * - `transact` and `compact` add clients that use transactions, and that delete keys of a compacted topic.
  */
 const PLAN_ACTIONS = [
   'kill',
@@ -21,7 +24,11 @@ const PLAN_ACTIONS = [
   'powercut',
   'blackout',
   'readonly',
+  'isolate',
+  'restart',
   'reassign',
+  'transact',
+  'compact',
   'start',
   'killkdr',
   'wait',
@@ -34,19 +41,24 @@ export interface PlanStep {
   /** Nodes, or the seconds of a `wait`. */
   readonly args: readonly string[]
   /** null: before kdr is called. */
-  readonly delay: Millis | null
+  readonly delay: Millis | 'diagnosed' | null
+}
+
+const parseDelay = (text: string | undefined): PlanStep['delay'] => {
+  if (text === undefined) return null
+  return text === 'diagnosed' ? text : seconds(Number(text))
 }
 
 export const parsePlan = (plan: string): readonly PlanStep[] =>
   plan.split(' ').map((text) => {
-    const [, delay, name, args] = /^(?:@(\d+):)?([a-z]+)(?::(.+))?$/.exec(text) ?? []
+    const [, delay, name, args] = /^(?:@(\d+|diagnosed):)?([a-z]+)(?::(.+))?$/.exec(text) ?? []
     const action = PLAN_ACTIONS.find((each) => each === name)
     if (action === undefined) throw new Error(`${text} is none of ${PLAN_ACTIONS.join(', ')}`)
     return {
       text,
       action,
       args: args === 'all' ? ALL_NODES : (args?.split(',') ?? []),
-      delay: delay === undefined ? null : seconds(Number(delay)),
+      delay: parseDelay(delay),
     }
   })
 
@@ -60,6 +72,9 @@ const FAULT_KINDS: readonly FaultKind[] = [
   ['rollback', BROKER_NODES, 1, 4],
   ['powercut', BROKER_NODES, 1, 4],
   ['readonly', BROKER_NODES, 1, 2],
+  ['isolate', BROKER_NODES, 1, 4],
+  ['restart', BROKER_NODES, 1, 5],
+  ['restart', QUORUM_NODES, 1, 2],
   ['kill', QUORUM_NODES, 1, 2],
   ['kill', QUORUM_NODES, 2, 2],
   ['hang', QUORUM_NODES, 1, 2],
@@ -99,18 +114,35 @@ const drawFaultDuringRun = (random: SeededRandom): string => {
   return `@${random.between(0, 8)}:${pickRandom(random, [...usual, ...usual, `hang:${pickRandom(random, BROKER_NODES)}`])}`
 }
 
-/** One to three faults, of which the last may come during the recovery. A reassignment may be under way. */
+/** What the clients do beside their plain writes, each with its chance. */
+const WORKLOADS = { transact: 0.35, compact: 0.35, reassign: 0.12 }
+
+/** One to three faults, of which the last may come during the recovery. */
 export const drawPlan = (seed: number): string => {
   const random = createSeededRandom(seed, 'plan')
   const count = pickRandom(random, [1, 2, 2, 3, 3])
   const during = count > 1 && random.next() < 0.45 ? [drawFaultDuringRun(random)] : []
-  const steps = random.next() < 0.12 ? ['reassign'] : []
+  const steps = Object.entries(WORKLOADS).flatMap(([action, chance]) => (random.next() < chance ? action : []))
+  const drawPause = () => `wait:${pickRandom(random, PAUSES_SECONDS)}`
+
   const hit: string[] = []
   for (const [action, pool, size] of drawKinds(random, count - during.length)) {
     const fresh = pool.filter((node) => !hit.includes(node))
     const nodes = pickSeveral(random, fresh.length >= size ? fresh : pool, size).toSorted()
     hit.push(...nodes)
-    steps.push(`${action}:${pool === ALL_NODES ? 'all' : nodes}`, `wait:${pickRandom(random, PAUSES_SECONDS)}`)
+
+    const fault = `${action}:${pool === ALL_NODES ? 'all' : nodes}`
+    if (action === 'restart') steps.push(`kill:${nodes}`, drawPause())
+    if (action === 'restart' && random.next() < 0.6) during.push(`@diagnosed:${fault}`)
+    else steps.push(fault, drawPause())
   }
   return [...steps, ...during].join(' ')
 }
+
+export type SeededPlan = readonly [seed: number, plan: string]
+
+/** The episodes that KDR_SEED and KDR_PLAN ask for, or else the usual ones. */
+export const chooseEpisodes = (usual: readonly SeededPlan[]): readonly SeededPlan[] =>
+  process.env['KDR_SEED']
+    ?.split(',')
+    .map((text) => [Number(text), process.env['KDR_PLAN'] ?? drawPlan(Number(text))]) ?? usual

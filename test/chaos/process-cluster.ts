@@ -1,6 +1,8 @@
 // A lab of real Kafka processes for episodes, recovered by the built kdr.
 import { type ChildProcess, execFile, execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
@@ -12,12 +14,13 @@ import {
   startNodeProcess,
   stopNodeProcess,
 } from '../../src/adapters/process/control.ts'
-import { type ProcessNode, readProcessState } from '../../src/adapters/process/state-file.ts'
+import { type ProcessNode, readProcessState, writeProcessState } from '../../src/adapters/process/state-file.ts'
+import { pollUntilTrue } from '../../src/adapters/system/clock.ts'
 import { onCode } from '../../src/errors.ts'
 import { emptyLabFolder } from '../../src/lab/disk-faults.ts'
 import { getLabStateFile } from '../../src/lab/labs.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { type Instant, minutes, seconds } from '../../src/units.ts'
+import { type Instant, type Millis, minutes, seconds } from '../../src/units.ts'
 import {
   createSandbox,
   getSandboxLabs,
@@ -29,7 +32,9 @@ import {
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 import { newDeadline } from '../real/waiting.ts'
 import { type ChaosCluster, type ChaosTopic, type ExtraFlags, type RecoverResult, toNodeNumber } from './cluster.ts'
+import { giveOwnGroup, hasOwnGroup, openFirewall } from './firewall.ts'
 import { BROKER_NODES } from './plan.ts'
+import { openRealTransactions } from './real-transactions.ts'
 import { cutOpenSegments, readLogDir } from './segments.ts'
 
 const CLUSTER = 'prod'
@@ -40,6 +45,52 @@ export const startChaosLab = async (kafka: LabVersion): Promise<ProcessLab> => {
   const [sandbox, name] = [createSandbox(), 'chaos']
   expectExit(await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, '--empty']), 0)
   return { sandbox, name, clients: openLabClients(sandbox, name) }
+}
+
+const isBroker = ({ roles }: ProcessNode): boolean => roles.includes('broker')
+
+const getStateFile = ({ sandbox, name }: ProcessLab): string =>
+  getLabStateFile(path.join(getSandboxLabs(sandbox), name))
+
+const acceptsConnections = async (listener: string): Promise<boolean> => {
+  const [host, port] = listener.split(':')
+  const socket = connect(Number(port), host)
+  return once(socket, 'connect')
+    .then(
+      () => true,
+      () => false,
+    )
+    .finally(() => socket.destroy())
+}
+
+const isServing = async ({ ports: { kafka, clock } }: LabClients, node: ProcessNode): Promise<boolean> => {
+  const [listener = ''] = node.listeners
+  if (!isBroker(node)) return acceptsConnections(listener)
+
+  const [ping] = await kafka.ping([listener], clock.deadline(seconds(10))).catch(() => [])
+  if (ping?.answer !== 'ready') return false
+  const metadata = await kafka.partialMetadata([], clock.deadline(seconds(10))).catch(() => null)
+  return metadata?.brokers.some(({ endpoint }) => endpoint === listener) === true
+}
+
+const stopNode = async (node: ProcessNode, grace: Millis): Promise<void> =>
+  stopNodeProcess(node, { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null }, grace, newDeadline())
+
+/** Restarts the brokers with group ids of their own, unless they have them. The firewall tells them apart by these. */
+export const prepareForPartitions = async (lab: ProcessLab): Promise<void> => {
+  const state = readProcessState(getStateFile(lab))
+  const brokers = state.nodes.filter(isBroker)
+  if (brokers.every(hasOwnGroup)) return
+
+  await Promise.all(brokers.map((broker) => stopNode(broker, seconds(60))))
+  const nodes = state.nodes.map((node) => (isBroker(node) ? giveOwnGroup(node, brokers) : node))
+  writeProcessState(getStateFile(lab), { ...state, nodes })
+
+  const start = (node: ProcessNode) => startNodeProcess(node, { name: node.name, uid: null }, newDeadline())
+  await Promise.all(nodes.filter(isBroker).map(start))
+  const areServing = async () => (await Promise.all(brokers.map((each) => isServing(lab.clients, each)))).every(Boolean)
+  if (!(await pollUntilTrue(areServing, { every: 1000, timeout: minutes(5) })))
+    throw new Error('the brokers did not restart')
 }
 
 /** The port assigns replicas only for kdr's own topics. */
@@ -56,8 +107,9 @@ const sendSignal = async (node: ProcessNode, signal: NodeJS.Signals): Promise<vo
 
 const copyFolder = (from: string, to: string): void => void execFileSync('cp', ['-a', `${from}/.`, to])
 
-const toRecoverArgs = ({ acceptLoss, takeOver }: ExtraFlags): readonly string[] => [
+const toRecoverArgs = ({ acceptLoss, takeOver, repairsPartitions }: ExtraFlags): readonly string[] => [
   'recover',
+  ...(repairsPartitions ? ['partitions'] : []),
   ...grantRecovery(CLUSTER, 'delete', ...(acceptLoss.length > 0 ? ['lose-data'] : [])),
   ...acceptLoss.flatMap((partitions) => ['--accept-loss', partitions]),
   ...(takeOver === null ? [] : ['--take-over', takeOver]),
@@ -81,9 +133,11 @@ const toRecoverResult = ({ out, err, code, signal }: KdrResult): RecoverResult =
 }
 
 /** For one episode. `folder` gets its journals. */
-export const openProcessCluster = ({ sandbox, name, clients }: ProcessLab, folder: string): ChaosCluster => {
-  const state = getLabStateFile(path.join(getSandboxLabs(sandbox), name))
+export const openProcessCluster = (lab: ProcessLab, folder: string): ChaosCluster => {
+  const { sandbox, clients } = lab
+  const state = getStateFile(lab)
   const { nodes } = readProcessState(state)
+  const firewall = openFirewall(nodes.filter(isBroker))
   const find = (node: string) =>
     nodes.filter(({ roles }) => roles.includes('broker') === BROKER_NODES.includes(node))[
       toNodeNumber(node) - 1
@@ -99,17 +153,25 @@ export const openProcessCluster = ({ sandbox, name, clients }: ProcessLab, folde
     write: clients.write,
     writeInterval: 700,
     createTopic: (topic) => createAssignedTopic(clients, topic),
+    openTransactionalProducer: (id) => openRealTransactions(clients.endpoints, id),
+    hurryCleaners: async (brokers) => {
+      for (const node of brokers) {
+        const broker = { type: 'broker', name: String(toNodeNumber(node)) } as const
+        await clients.write.kafka.alterConfigs(broker, { 'log.cleaner.backoff.ms': '500' }, newDeadline())
+      }
+    },
     readDisks: () => BROKER_NODES.flatMap((node) => readLogDir(toNodeNumber(node), getDisk(node))),
     readState: async (node) => {
       const running = await readNodeProcess(find(node))
       if (running === null) return 'stopped'
       return running.paused ? 'paused' : 'running'
     },
+    readUid: async (node) => (await readNodeProcess(find(node)))?.uid ?? null,
+    isServing: (node) => isServing(clients, find(node)),
+    isolate: (node) => firewall.isolate(find(node)),
+    reconnect: firewall.remove,
     kill: (node) => killNodeProcess(find(node), newDeadline()),
-    stop: async (node) => {
-      const uid = (await readNodeProcess(find(node)))?.uid ?? null
-      await stopNodeProcess(find(node), { name: node, uid }, seconds(15), newDeadline())
-    },
+    stop: (node) => stopNode(find(node), seconds(15)),
     hang: (node) => sendSignal(find(node), 'SIGSTOP'),
     // kdr may be faster.
     start: (node) =>
@@ -137,7 +199,7 @@ export const openProcessCluster = ({ sandbox, name, clients }: ProcessLab, folde
       await promisify(execFile)(tool, args)
       return true
     },
-    recover: async (flags, onEvent) => {
+    recover: async (flags, { onEvent, afterDiagnosis }) => {
       const stalled = setTimeout(() => kdr?.kill('SIGTERM'), STALL_TIMEOUT_MS)
       const onLine = (line: string): void => {
         // A kill may tear the last line.
@@ -145,6 +207,8 @@ export const openProcessCluster = ({ sandbox, name, clients }: ProcessLab, folde
         if (event.type === undefined || event.type === 'step.progress') return
         stalled.refresh()
         onEvent(event)
+        if (event.type === 'run.started' && afterDiagnosis !== null && kdr?.kill('SIGSTOP'))
+          void afterDiagnosis().finally(() => kdr?.kill('SIGCONT'))
       }
       const result = await sandbox.kdr(toRecoverArgs(flags), {
         env: { ...env, ...(bootedAt && { KDR_BOOTED_AT: String(bootedAt) }) },
@@ -155,7 +219,9 @@ export const openProcessCluster = ({ sandbox, name, clients }: ProcessLab, folde
         },
       })
       clearTimeout(stalled)
-      return toRecoverResult(result)
+      // A named recovery prints no document of the loop.
+      const isNamed = flags.repairsPartitions && result.signal === null
+      return isNamed ? { end: 'run-stopped', exitCode: result.code, diagnosis: result.err } : toRecoverResult(result)
     },
     killKdr: () => kdr?.kill('SIGKILL'),
   }

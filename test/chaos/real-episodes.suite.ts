@@ -1,22 +1,31 @@
-// Episodes on real brokers, a test for each seed. A lab serves until an episode leaves it broken.
-// KDR_CHAOS_OUT=DIR keeps transcripts, journals, the logs of failed episodes, and a line for each in results.tsv.
-import { appendFileSync, cpSync, mkdirSync, readFileSync } from 'node:fs'
+// Episodes on real brokers, a test for each seed. A lab serves until an episode fails.
+// KDR_CHAOS_OUT=DIR keeps transcripts, journals, the labs of failed episodes, and a line for each in results.tsv.
+import { spawnSync } from 'node:child_process'
+import { appendFileSync, mkdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { minutes } from '../../src/units.ts'
 import { getSandboxLabs, type ProcessLab, stopProcessLab } from '../real/harness.ts'
 import { playEpisode } from './episode.ts'
-import { drawPlan } from './plan.ts'
-import { openProcessCluster, startChaosLab } from './process-cluster.ts'
+import { explainNoFirewall } from './firewall.ts'
+import { parsePlan, type SeededPlan } from './plan.ts'
+import { openProcessCluster, prepareForPartitions, startChaosLab } from './process-cluster.ts'
 
-export const describeRealEpisodes = (kafka: LabVersion, seeds: readonly number[]) =>
+/** Copies the logs and the disks of the lab, without the large empty index files. A running broker may delete a file. */
+const keepLabFiles = ({ sandbox, name }: ProcessLab, folder: string): void =>
+  void spawnSync('tar', ['-czf', path.join(folder, 'lab.tgz'), '--exclude=*index', '-C', getSandboxLabs(sandbox), name])
+
+export const describeRealEpisodes = (kafka: LabVersion, episodes: readonly SeededPlan[]) =>
   describe(`random faults on Kafka ${kafka}`, () => {
     let healthyLab: ProcessLab | undefined
     afterAll(() => stopProcessLab(healthyLab))
 
-    const episodes = seeds.map((seed) => [seed, process.env['KDR_PLAN'] ?? drawPlan(seed)] as const)
-    it.each(episodes)('seed %i: %s', { timeout: minutes(20) }, async (seed, plan) => {
+    it.for(episodes)('seed %i: %s', { timeout: minutes(30) }, async ([seed, plan], { skip }) => {
+      const hasPartition = parsePlan(plan).some(({ action }) => action === 'isolate')
+      const obstacle = hasPartition ? explainNoFirewall() : null
+      if (obstacle !== null) skip(obstacle)
+
       const lab = healthyLab ?? (await startChaosLab(kafka))
       healthyLab = undefined
       const [began, out] = [Date.now(), path.resolve(process.env['KDR_CHAOS_OUT'] ?? lab.sandbox.home)]
@@ -25,8 +34,9 @@ export const describeRealEpisodes = (kafka: LabVersion, seeds: readonly number[]
       mkdirSync(folder, { recursive: true })
       const log = (line: string) => appendFileSync(transcript, `${line}\n`)
       try {
-        const { problems, broken, summary } = await playEpisode(openProcessCluster(lab, folder), seed, plan, log)
-        if (broken.length === 0) healthyLab = lab
+        if (hasPartition) await prepareForPartitions(lab)
+        const { problems, summary } = await playEpisode(openProcessCluster(lab, folder), seed, plan, log)
+        if (problems.length === 0) healthyLab = lab
         const row = [
           seed,
           kafka,
@@ -36,11 +46,7 @@ export const describeRealEpisodes = (kafka: LabVersion, seeds: readonly number[]
           problems.join('; ') || 'right',
         ]
         appendFileSync(path.join(out, 'results.tsv'), `${row.join('\t')}\n`)
-        if (problems.length > 0)
-          cpSync(path.join(getSandboxLabs(lab.sandbox), lab.name), folder, {
-            recursive: true,
-            filter: (file) => path.basename(file) !== 'data',
-          })
+        if (problems.length > 0) keepLabFiles(lab, folder)
         expect(problems, `${problems[0]}\n${readFileSync(transcript, 'utf8')}`).toEqual([])
       } finally {
         if (healthyLab === undefined) await stopProcessLab(lab)

@@ -3,11 +3,11 @@ import { existsSync, readdirSync, readFileSync, truncateSync, utimesSync } from 
 import path from 'node:path'
 import { hasCode } from '../../src/errors.ts'
 import type { Instant } from '../../src/units.ts'
-import { RECORD_ID_PATTERN } from './clients.ts'
-import type { StoredReplica } from './ledger.ts'
+import { type StoredReplica, toRecordId } from './ledger.ts'
 
 /** Positions in the header of a record batch, format 2. */
-const HEADER = { length: 8, epoch: 12, crc: 17, maxTimestamp: 35, count: 57, end: 61 }
+const HEADER = { length: 8, epoch: 12, crc: 17, attributes: 21, lastDelta: 23, maxTimestamp: 35, count: 57, end: 61 }
+const ATTRIBUTE = { codec: 0x07, transactional: 0x10, control: 0x20 }
 
 /** A running broker may delete a file or a folder at any time. */
 const readUnlessDeleted = <T>(read: () => T, empty: T): T => {
@@ -19,6 +19,41 @@ const readUnlessDeleted = <T>(read: () => T, empty: T): T => {
   }
 }
 
+/** An id for each record of an uncompressed batch. A record that no client of the episode wrote gets its position. */
+const readRecordIds = (batch: Buffer): readonly string[] => {
+  let position = HEADER.end
+  const readVarint = (): number => {
+    let value = 0
+    for (let factor = 1, byte = 0x80; byte >= 0x80; factor *= 0x80) {
+      byte = batch.readUInt8(position)
+      position += 1
+      value += (byte % 0x80) * factor
+    }
+    return value % 2 === 0 ? value / 2 : -(value + 1) / 2
+  }
+  const readBytes = (): Buffer | null => {
+    const length = readVarint()
+    if (length < 0) return null
+    position += length
+    return batch.subarray(position - length, position)
+  }
+
+  const isCompressed = (batch.readInt16BE(HEADER.attributes) & ATTRIBUTE.codec) !== 0
+  return Array.from({ length: batch.readInt32BE(HEADER.count) }, (_, index) => {
+    const fallback = `${batch.readBigInt64BE()} ${index} ${batch.readUInt32BE(HEADER.crc)}`
+    if (isCompressed) return fallback
+
+    const end = readVarint() + position
+    // Skips the attributes, and the deltas of timestamp and offset.
+    position += 1
+    readVarint()
+    readVarint()
+    const id = toRecordId({ key: readBytes(), value: readBytes() })
+    position = end
+    return id ?? fallback
+  })
+}
+
 const readBatches = (file: string) => {
   const data = readUnlessDeleted(() => readFileSync(file), Buffer.alloc(0))
   const batches = []
@@ -28,11 +63,11 @@ const readBatches = (file: string) => {
     const bytes = data.subarray(position, position + size)
     batches.push({
       position,
-      offset: Number(bytes.readBigInt64BE()),
-      count: bytes.readInt32BE(HEADER.count),
-      crc: bytes.readUInt32BE(HEADER.crc),
+      end: Number(bytes.readBigInt64BE()) + bytes.readInt32BE(HEADER.lastDelta) + 1,
+      isTransactional: (bytes.readInt16BE(HEADER.attributes) & ATTRIBUTE.transactional) !== 0,
+      isMarker: (bytes.readInt16BE(HEADER.attributes) & ATTRIBUTE.control) !== 0,
       writtenAt: Number(bytes.readBigInt64BE(HEADER.maxTimestamp)),
-      ids: bytes.toString('latin1', HEADER.end).match(RECORD_ID_PATTERN),
+      ids: readRecordIds(bytes),
     })
     position += size
   }
@@ -50,26 +85,32 @@ const listSegments = (folder: string): readonly string[] =>
     .sort()
     .map((name) => path.join(folder, name))
 
+/** The offsets of a checkpoint file, by partition. */
+const readCheckpoint = (logDir: string, name: string): ReadonlyMap<string, number> => {
+  const text = readUnlessDeleted(() => readFileSync(path.join(logDir, name), 'utf8'), '')
+  const rows = [...text.matchAll(/^(\S+) (\d+) (\d+)$/gm)]
+  return new Map(rows.map(([, topic, index, offset]) => [`${topic}-${index}`, Number(offset)]))
+}
+
 export const readLogDir = (broker: number, logDir: string): readonly StoredReplica[] => {
-  const checkpoint = readUnlessDeleted(
-    () => readFileSync(path.join(logDir, 'replication-offset-checkpoint'), 'utf8'),
-    '',
-  )
-  const marks = new Map(
-    [...checkpoint.matchAll(/^(\S+) (\d+) (\d+)$/gm)].map(([, topic, index, mark]) => [`${topic}-${index}`, mark]),
-  )
+  const highWatermarks = readCheckpoint(logDir, 'replication-offset-checkpoint')
+  // Read before the segments, because a cleaner writes its checkpoint after it has replaced them.
+  const cleanedUpTo = readCheckpoint(logDir, 'cleaner-offset-checkpoint')
+
   return listPartitionFolders(logDir).map((partition) => {
     const batches = listSegments(path.join(logDir, partition)).flatMap(readBatches)
-    const last = batches.at(-1)
+    const listIds = (some: typeof batches) =>
+      some.flatMap(({ ids }) => ids.map((id) => (id.includes('<') ? id : `${partition} ${id}`)))
+    // A partition has only one transactional producer, so every marker ends all records before it.
+    const afterLastMarker = batches.slice(batches.findLastIndex(({ isMarker }) => isMarker) + 1)
     return {
       broker,
       partition,
-      records: batches.flatMap(
-        ({ ids, offset, count, crc }) =>
-          ids ?? Array.from({ length: count }, (_, at) => `${partition} ${offset + at} ${crc}`),
-      ),
-      end: last === undefined ? 0 : last.offset + last.count,
-      highWatermark: Number(marks.get(partition) ?? 0),
+      records: listIds(batches),
+      open: listIds(afterLastMarker.filter(({ isTransactional }) => isTransactional)),
+      cleaned: listIds(batches.filter(({ end }) => end <= (cleanedUpTo.get(partition) ?? 0))),
+      end: batches.at(-1)?.end ?? 0,
+      highWatermark: highWatermarks.get(partition) ?? 0,
     }
   })
 }

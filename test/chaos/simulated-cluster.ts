@@ -2,26 +2,47 @@
 import { createSimTopic } from '../../src/adapters/simulated/controller.ts'
 import { emptySimDisk } from '../../src/adapters/simulated/disks.ts'
 import { pauseSimNode, terminateSimNode } from '../../src/adapters/simulated/lifecycle.ts'
-import type { SimNode } from '../../src/adapters/simulated/state.ts'
+import { getProcessUid, isNodeUp, type SimNode, type SimRecord } from '../../src/adapters/simulated/state.ts'
+import { classifyTransactions } from '../../src/adapters/simulated/transactions.ts'
+import { resolveScenario } from '../../src/cli/run/scenario.ts'
 import { compact } from '../../src/collections.ts'
 import { parsePartitionRanges } from '../../src/engine/accepted-loss.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { poll } from '../../src/ports/retry.ts'
+import type { RunLock } from '../../src/ports/run-store.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { getDisasters } from '../simulated/disasters.ts'
+import { composeRealRun } from '../simulated/harness.ts'
 import { recoverAlone } from '../simulated/recover-alone.ts'
 import type { Simulation } from '../simulated/simulation.ts'
-import { type ChaosCluster, type ExtraFlags, toNodeNumber } from './cluster.ts'
-import type { StoredReplica } from './ledger.ts'
+import { type ChaosCluster, type ExtraFlags, type RecoverResult, toNodeNumber } from './cluster.ts'
+import { type StoredReplica, toRecordId } from './ledger.ts'
 import { BROKER_NODES } from './plan.ts'
+import { openSimulatedTransactions } from './simulated-transactions.ts'
+
+const recordIds = new WeakMap<SimRecord, string>()
+let otherRecords = 0
+
+/** Replicas share their record objects. A record that no client of the episode wrote gets a number. */
+const getRecordId = (record: SimRecord): string => {
+  otherRecords += 1
+  const id = recordIds.get(record) ?? toRecordId(record) ?? `record ${otherRecords}`
+  recordIds.set(record, id)
+  return id
+}
 
 const readSimDisks = ({ state }: Simulation): readonly StoredReplica[] =>
   [...state.disks].flatMap(([broker, disk]) =>
     [...disk].map(([partition, { records, end }]) => ({
       broker,
       partition: `${partition.topic.name}-${partition.index}`,
-      records: records.map(({ value }) => String(value)),
+      records: records.map(getRecordId),
+      open: classifyTransactions(records).open.map(getRecordId),
+      // The simulation has no log cleaner.
+      cleaned: [],
       end,
       highWatermark: state.getCheckpoint(broker, partition),
     })),
@@ -37,6 +58,25 @@ const toApprover = ({ acceptLoss }: ExtraFlags, cluster: string) =>
     cluster,
   )
 
+/** A run begins by taking the lock. This lock is granted only after `delay`. */
+const delayLock = ({ lock }: Simulation, delay: (() => Promise<unknown>) | null): RunLock => ({
+  ...lock,
+  acquire: async (...args) => {
+    await delay?.()
+    return lock.acquire(...args)
+  },
+})
+
+const recoverPartitions = async (
+  life: Simulation,
+  given: Parameters<typeof recoverAlone>[1],
+): Promise<RecoverResult> => {
+  const scenario = await loadRunbook(resolveScenario('partitions'))
+  const pace = { poll: seconds(5), heartbeat: seconds(60) }
+  const { exit } = await executeRun(composeRealRun(life, { scenario, pace, mode: 'scripted', ...given }))
+  return { end: 'run-stopped', exitCode: EXIT_CODES[exit].code, diagnosis: '' }
+}
+
 export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
   const { state, clock } = simulation
   const disasters = getDisasters(simulation)
@@ -49,8 +89,16 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
     write: simulation.write,
     writeInterval: seconds(2),
     createTopic: (topic) => createSimTopic(state, topic),
+    openTransactionalProducer: (id) => openSimulatedTransactions(simulation, id),
+    hurryCleaners: () => {},
     readDisks: () => readSimDisks(simulation),
     readState: async (node) => find(node).state,
+    readUid: async (node) => getProcessUid(find(node)),
+    isServing: async (node) => isNodeUp(find(node)),
+    isolate: (node) => disasters.isolate(find(node).name, true),
+    reconnect: () => {
+      for (const { name, id } of state.brokers) if (state.isolated.has(id)) disasters.isolate(name, false)
+    },
     kill,
     stop: async (node) => {
       terminateSimNode(state, find(node))
@@ -70,11 +118,13 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
       if (isAdvised) disasters.format(find(node).name)
       return isAdvised
     },
-    recover: async (flags, events) => {
+    recover: async (flags, { onEvent: events, afterDiagnosis }) => {
       const life = simulation.beside()
       kdr = { life, isKilled: false }
-      const given = { approver: toApprover(flags, state.name), takeOver: flags.takeOver, events }
+      const lock = delayLock(life, afterDiagnosis)
+      const given = { approver: toApprover(flags, state.name), takeOver: flags.takeOver, events, lock }
       try {
+        if (flags.repairsPartitions) return await recoverPartitions(life, given)
         const { end, exit, state: last } = await recoverAlone({ ...life, beside: () => life }, given)
         const diagnosis = [last.diagnosis.because, ...last.next, last.diagnosis.instead].join(' ')
         return { end, exitCode: EXIT_CODES[exit].code, diagnosis }

@@ -1,9 +1,20 @@
 // Random faults on real brokers, with `kdr recover` alone. KDR_SEED=7,12 plays other seeds: odd ones with KRaft, even
 // ones with ZooKeeper. KDR_PLAN replaces their faults.
 import { groupBy } from '../../src/collections.ts'
+import { chooseEpisodes } from '../chaos/plan.ts'
 import { describeRealEpisodes } from '../chaos/real-episodes.suite.ts'
 
-const SEEDS = process.env['KDR_SEED']?.split(',').map(Number) ?? [654123, 407183, 717669, 892796, 297144, 193566]
+const EPISODES = chooseEpisodes([
+  [654123, 'hang:b2 wait:11 blackout:all wait:11 @5:start'],
+  [407183, 'rollback:b2 wait:1 powercut:all wait:1 wipe:b1 wait:11'],
+  [717669, 'wipe:b2 wait:1 blackout:all wait:11 wipe:q1 wait:1'],
+  [892796, 'wipe:b3 wait:1 readonly:b1 wait:1'],
+  [297144, 'kill:all wait:1 kill:all wait:11 @6:killkdr'],
+  [193566, 'reassign rollback:b3 wait:1 wipe:b1 wait:1'],
+  [50303, 'transact compact kill:q2,q3 wait:13 powercut:all wait:11'],
+  [770008, 'compact isolate:b2 wait:1 @0:killkdr'],
+  [770011, 'transact compact kill:q2,q3 wait:1 kill:b2 wait:11 @diagnosed:restart:b2'],
+])
 
-for (const [kafka, seeds] of groupBy(SEEDS, (seed) => (seed % 2 === 1 ? '4' : '3.5')))
-  describeRealEpisodes(kafka, seeds)
+for (const [kafka, episodes] of groupBy(EPISODES, ([seed]) => (seed % 2 === 1 ? '4' : '3.5')))
+  describeRealEpisodes(kafka, episodes)

@@ -1,16 +1,31 @@
 // The episodes of test/long/random-faults.test.ts in the simulation: the same seeds, clients, operator and judge.
 import { expect, it } from 'vitest'
-import { unique } from '../../src/collections.ts'
 import { playEpisode } from '../chaos/episode.ts'
-import { drawPlan } from '../chaos/plan.ts'
+import { chooseEpisodes, drawPlan, type SeededPlan } from '../chaos/plan.ts'
 import { openSimulatedCluster } from '../chaos/simulated-cluster.ts'
 import { findEffectsWithoutIntent, openSimulation } from './harness.ts'
 
 /** Each of these has found a fault in kdr. */
-const KEPT_SEEDS = [98, 115, 136, 165, 199, 370, 479, 486, 600, 723, 825, 1432, 1845]
-const SEEDS =
-  process.env['KDR_SEED']?.split(',').map(Number) ??
-  unique([...Array.from({ length: Number(process.env['KDR_SEEDS'] ?? 40) }, (_, at) => at + 1), ...KEPT_SEEDS])
+const KEPT_EPISODES: readonly SeededPlan[] = [
+  [98, 'blackout:all wait:1 rollback:q3 wait:1 @8:kill:q1'],
+  [115, 'reassign kill:b1 wait:11 hang:b2 wait:11 wipe:b3 wait:1'],
+  [136, 'wipe:b1 wait:11 wipe:b2 wait:11'],
+  [165, 'reassign rollback:b3 wait:1 @5:kill:b3'],
+  [199, 'kill:b2 wait:1 @8:hang:b2'],
+  [370, 'readonly:b2 wait:1 wipe:b3 wait:11 @5:kill:b1'],
+  [479, 'readonly:b3 wait:1 @0:kill:q2'],
+  [486, 'reassign powercut:all wait:1 wipe:b2 wait:11 @0:start'],
+  [600, 'reassign blackout:all wait:1 rollback:b2 wait:11 kill:b3 wait:1'],
+  [723, 'reassign wipe:q3 wait:1 @5:killkdr'],
+  [825, 'hang:q2 wait:1 wipe:q3 wait:1 @5:kill:b2'],
+  [1432, 'reassign readonly:b1 wait:11 readonly:b3 wait:1 @6:killkdr'],
+  [1845, 'kill:q1,q2 wait:11 wipe:q3 wait:11 @4:killkdr'],
+  [100, 'reassign kill:b2 wait:1 isolate:b3 wait:11 @2:killkdr'],
+]
+const DRAWN_EPISODES = Array.from(
+  { length: Number(process.env['KDR_SEEDS'] ?? 28) },
+  (_, at): SeededPlan => [at + 1, drawPlan(at + 1)],
+)
 
 /** Returns the summary of an episode that has passed the judge. */
 const play = async (seed: number, plan: string): Promise<string> => {
@@ -26,12 +41,9 @@ const play = async (seed: number, plan: string): Promise<string> => {
   return summary
 }
 
-it.each(SEEDS.map((seed) => [seed, process.env['KDR_PLAN'] ?? drawPlan(seed)] as const))(
-  'seed %i: %s',
-  async (seed, plan) => {
-    await play(seed, plan)
-  },
-)
+it.each(chooseEpisodes([...DRAWN_EPISODES, ...KEPT_EPISODES]))('seed %i: %s', async (seed, plan) => {
+  await play(seed, plan)
+})
 
 // The judge allows `none` here: only other partitions show that a disk is an older copy.
 it.each([

@@ -2,14 +2,14 @@
 import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { Loss } from '../../src/model/loss.ts'
-import { judgeIncident, type LedgerBalance } from '../chaos/judge.ts'
-import { IncidentLedger } from '../chaos/ledger.ts'
+import { judgeFalseAlarm, judgeHarms, judgeIncident, type LedgerBalance } from '../chaos/judge.ts'
+import { IncidentLedger, type StoredReplica } from '../chaos/ledger.ts'
 
 /** Broker 1 had the acknowledged records a, b and c. The faults leave it `left`, and the recovery `kept`. */
 const buildBalance = ({ left = 'a', kept = '', highWatermark = 0, hasRebooted = false }): LedgerBalance => {
   let records = [...'abc']
   const ledger = new IncidentLedger(() => [
-    { broker: 1, partition: 't-0', records, end: records.length, highWatermark },
+    { broker: 1, partition: 't-0', records, open: [], cleaned: [], end: records.length, highWatermark },
   ])
   for (const id of records) ledger.acknowledged.set(id, 't-0')
   ledger.recordDisks()
@@ -75,4 +75,86 @@ it('finds a circle, and a cluster that is still broken', () => {
   expect(judgeIncident({ balance: WHOLE, events: [], broken: ['b1 is stopped'] })).toEqual([
     'not healthy: b1 is stopped',
   ])
+})
+
+/** A ledger of the partition t-0 on broker 1. `setLog` changes that disk. */
+const openLedger = (first: Partial<StoredReplica>, acknowledged: readonly string[]) => {
+  let log = first
+  const empty = { broker: 1, partition: 't-0', records: [], open: [], cleaned: [], end: 0, highWatermark: 0 }
+  const ledger = new IncidentLedger(() => [{ ...empty, ...log }])
+  for (const id of acknowledged) ledger.acknowledged.set(id, 't-0')
+  const setLog = (next: Partial<StoredReplica>) => {
+    log = next
+  }
+  return {
+    ledger,
+    setLog,
+    judgeHarm: (...readable: string[]) => judgeHarms(ledger.listHarms(new Set(readable)), []).join(),
+  }
+}
+
+describe('a replica that is deleted and fetched again', () => {
+  const judgeDeletion = (isDamaged: boolean) => {
+    const { ledger, setLog, judgeHarm } = openLedger({ records: ['a'] }, ['a'])
+    if (isDamaged) ledger.damaged.add(1)
+    ledger.handOver()
+    setLog({ records: [] })
+    ledger.checkReplicas()
+    setLog({ records: ['a'] })
+    return judgeHarm('a')
+  }
+
+  it('is harm if its disk was intact', () => {
+    expect(judgeDeletion(false)).toBe('harm: kdr deleted intact replicas (1): t-0 on broker 1')
+  })
+
+  it('is no harm if a fault had damaged its disk', () => {
+    expect(judgeDeletion(true)).toBe('')
+  })
+})
+
+it('calls the stop of a healed node harm', () => {
+  const none = { deletedReplicas: [], visibleAborted: [], revivedKeys: [] }
+  expect(judgeHarms(none, ['b2'])).toEqual(['harm: kdr stopped nodes that had healed (1): b2'])
+})
+
+describe.each([
+  { disk: 'a damaged disk with their marker', isDamaged: true, open: [], isHarm: true },
+  { disk: 'an intact disk without their marker', isDamaged: false, open: ['kept', 'aborted'], isHarm: true },
+  { disk: 'a damaged disk without their marker', isDamaged: true, open: ['kept', 'aborted'], isHarm: false },
+])('records of transactions on $disk', ({ isDamaged, open, isHarm }) => {
+  const { ledger, judgeHarm } = openLedger({ records: ['kept', 'aborted'], open }, ['kept'])
+  ledger.uncommitted.add('aborted')
+  if (isDamaged) ledger.damaged.add(1)
+  ledger.handOver()
+
+  it(`${isHarm ? 'must stay' : 'may cease to be'} committed`, () => {
+    expect(judge(ledger.balance(new Set()), ending('unknown')).startsWith('harm')).toBe(isHarm)
+  })
+
+  it(`${isHarm ? 'must stay' : 'may cease to be'} aborted`, () => {
+    expect(judgeHarm('aborted').startsWith('harm: aborted records are visible')).toBe(isHarm)
+  })
+})
+
+it.each([
+  ['waits for the cleaner', { records: ['k', 'deleted k'] }, false],
+  ['was removed by the cleaner', { records: ['deleted k'], cleaned: ['deleted k'] }, false],
+  ['has lost its tombstone', { records: ['k'] }, true],
+  ['will outlive its tombstone', { records: ['k', 'deleted k'], cleaned: ['k', 'deleted k'] }, true],
+])('judges a deleted value that %s', (_, log, isHarm) => {
+  const { ledger, setLog, judgeHarm } = openLedger({ records: ['k', 'deleted k'] }, ['deleted k'])
+  ledger.handOver()
+  setLog(log)
+  expect(judgeHarm()).toBe(isHarm ? 'harm: deleted keys come back (1): k on broker 1' : '')
+})
+
+it('fails a false alarm at the end of an incident with intact disks', () => {
+  expect(judgeFalseAlarm([ending('unknown'), ending('none')], 0)).toEqual([])
+  const [change, failure] = [{ type: 'step.intent' } as RunEvent, ending('unknown', 0, { exitCode: 1 })]
+  expect(judgeFalseAlarm([failure], 0)).toEqual([])
+  expect(judgeFalseAlarm([change, failure], 0).join()).toMatch(/^false alarm/)
+  expect(judgeFalseAlarm([], 0)).toEqual([])
+  expect(judgeFalseAlarm([ending('unknown')], 9).join()).toMatch(/^false alarm: .* exit 9, loss unknown$/)
+  expect(judgeFalseAlarm([ending('none')], 9).join()).toMatch(/^false alarm/)
 })

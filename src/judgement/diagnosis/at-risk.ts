@@ -246,7 +246,13 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
     because: `${match.because}. ${cause}`,
     evidence: [...match.evidence, evidenceFor(AT_RISK, cause, 'log of the broker, DescribeConfigs, Fetch')],
   }
-  return first.instead === null ? { ...explained, scenario: 'partitions' } : { ...explained, advice: first.instead }
+  if (first.instead === null) return { ...explained, scenario: 'partitions' }
+
+  // The throttle of a reassignment must not hide a network partition.
+  const unexplained = lagging.filter((stall) => stall.cause === 'unexplained')
+  if (first.cause !== 'throttle' || unexplained.length === 0) return { ...explained, advice: first.instead }
+  const others = `Other replicas lag without a known cause. If they make no progress, ${adviseNetworkCheck(unexplained)}`
+  return { ...explained, advice: `${first.instead}. ${others}` }
 }
 
 /** Replicas lag or have no leader. */

@@ -36,7 +36,8 @@ jobs:
       - name: Install the programs that the tests use
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -y -qq --no-install-recommends age jq kcat libkrb5-dev maven prometheus zstd
+          sudo apt-get install -y -qq --no-install-recommends age jq kcat libkrb5-dev maven prometheus shellcheck zstd
       - run: npm ci
       - run: npm run check
+      - run: npm run check:shell
       - run: npm test

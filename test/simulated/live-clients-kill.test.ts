@@ -1,4 +1,4 @@
-// kill -9 of kdr during a restore in batches, with a topic that a client has written to. With KDR_KILLS=all, at every
+// kill -9 of kdr during a restore in stages, with a topic that a client has written to. With KDR_KILLS=all, at every
 // line of the journal. Clients write to the open topics before the resume.
 import { expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'

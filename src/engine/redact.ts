@@ -174,6 +174,12 @@ const replaceKeyedValue: RedactionRule[1] = (_, key = '', value = '') => replace
 const SECRET_FLAG_SOURCE =
   String.raw`(?<![\w-])(?:--(?!no-)[a-z.-]{0,40}(?:passw(?:or)?d|passphrase|token|client[.-]secret|(?:api|secret|access)-?key)` +
   '|-(?:password|(?:src|dest)?(?:store|key)pass))'
+/** `$NAME` or `${NAME}` in capitals. A value ends before a closing brace. */
+const SHELL_VARIABLE_PATTERN = /^\$\{?[A-Z_][A-Z0-9_]*$/
+
+const replaceFlagValue: RedactionRule[1] = (whole = '', key = '', value = '') =>
+  SHELL_VARIABLE_PATTERN.test(value) ? whole : replaceValue(key, value)
+
 /** Between two arguments: blanks, or the comma of a JSON list. */
 const ARGUMENT_GAP_SOURCE = String.raw`(?: +|\\?", ?(?=\\?"[^-]))`
 
@@ -193,7 +199,7 @@ const REDACTION_RULES: readonly RedactionRule[] = [
   [/\b((?:s3[an]?|gs|az):\/\/[^\s/:@"']*:)[^\s@"']{1,200}@/gi, (_, before = '') => `${before}${REDACTED}@`],
   // The users of a server's JAAS file: user_admin="secret".
   [new RegExp(String.raw`\b(user_[\w.@-]{1,100} ?= ?)(?=\\?["'])(${VALUE_SOURCE})`, 'g'), replaceKeyedValue],
-  [new RegExp(`(${SECRET_FLAG_SOURCE}${ARGUMENT_GAP_SOURCE})(?![-<$])(${VALUE_SOURCE})`, 'gi'), replaceKeyedValue],
+  [new RegExp(`(${SECRET_FLAG_SOURCE}${ARGUMENT_GAP_SOURCE})(?![-<])(${VALUE_SOURCE})`, 'gi'), replaceFlagValue],
   [/(\bcurl\b[^\n]{0,300}? (?:-u|--user) +\\?["']?[^\s:"']*:)[^\s"'\\]+/g, (_, before = '') => `${before}${REDACTED}`],
   [/\b(?:AKIA|ASIA)[0-9A-Z]{16}\b/g, () => REDACTED],
 ]

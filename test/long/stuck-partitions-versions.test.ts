@@ -56,7 +56,7 @@ describe.each(['3.5', '4'])('stuck partitions on Kafka %s', (kafka) => {
     expect(await diagnose()).toMatchObject({
       verdict: 'at-risk',
       because: expect.stringMatching(cause),
-      next: ['recover', 'partitions', '--cluster', name],
+      next: ['recover', 'partitions', '--if-needed', '--cluster', name],
     })
     if (fault === 'leave-throttle')
       expect(await readThrottleCheck()).toMatchObject({ result: 'FAIL', evidence: expect.stringContaining(topic) })

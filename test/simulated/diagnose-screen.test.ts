@@ -192,7 +192,7 @@ describe('one story', () => {
                are left
       Do not:  restart a registry that still answers: it serves schemas from its
                memory, and may not load them again
-      Next:    kdr recover multi-broker --cluster simulated"
+      Next:    kdr recover multi-broker --if-needed --cluster simulated"
     `)
   })
 
@@ -208,7 +208,7 @@ describe('one story', () => {
       Do not:  stop or restart another node of the quorum: it needs a majority, and
                one is missing already
       Do not:  delete or recreate the topic of the registry: it stores the schemas
-      Next:    kdr recover zookeeper --cluster simulated"
+      Next:    kdr recover zookeeper --if-needed --cluster simulated"
     `)
   })
 

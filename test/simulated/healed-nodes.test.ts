@@ -68,9 +68,8 @@ describe.each(INCIDENTS)('a failure that ends between the diagnosis and the run 
     const incident = await open()
     const { next } = await diagnoseNow(incident.simulation)
     await heal(incident)
-    const { exit, why, verdict } = await runCommand(incident.simulation, next)
-    if (next.includes('--broker')) expect(exit, why).toBe('ok')
-    else expect(verdict?.cause, why).toBe('nothing-to-recover')
+    const { exit, why } = await runCommand(incident.simulation, next)
+    expect(exit, why).toBe('ok')
     expect(listTouchedNodes(incident.simulation)).toEqual([])
   })
 })
@@ -194,6 +193,8 @@ it('watches a broker that has been crashing for as long as it counts as flapping
   const flaps = { kind: 'crashes', because: 'broker 3 flaps' } as const
   const observe: typeof deps.observe = async (...asked) => {
     const now = await deps.observe(...asked)
+    // As on a real cluster, only a survey that reads logs shows flapping.
+    if (!asked[0].includes('signals')) return now
     return {
       ...now,
       brokers: mapKnown(now.brokers, (all) => all.map((each) => (each.id === 3 ? { ...each, flaps } : each))),

@@ -29,7 +29,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'multi-broker',
-      next: ['recover', 'multi-broker', '--cluster', 'simulated'],
+      next: ['recover', 'multi-broker', '--if-needed', '--cluster', 'simulated'],
     })
     const single = await executeRun(composeRun(simulation, { scenario: singleBrokerRunbook }).deps)
     expect(['refused', 'unknown']).toContain(single.outcome)

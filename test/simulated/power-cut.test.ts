@@ -34,7 +34,7 @@ describe.each([
     const { deps } = composeRun(simulation, { scenario: quorumRunbook })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'zookeeper',
-      next: ['recover', 'zookeeper', '--cluster', 'simulated'],
+      next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'simulated'],
     })
     expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ verdict: 'healthy' })

@@ -119,7 +119,7 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
       })
       const { hint, why } = await run(simulation, 'recover single-broker', breakReplica)
       await injected
-      expect(hint, why).toBe('kdr recover partitions --cluster simulated')
+      expect(hint, why).toBe('kdr recover partitions --if-needed --cluster simulated')
       expect(simulation.state.time.now()).toBeLessThan(minutes(3))
     },
   )
@@ -164,7 +164,7 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
       }
       expect(await run(simulation, 'recover single-broker --broker 3', kill)).toMatchObject({
         why: expect.stringContaining('a second failure: broker 2'),
-        hint: 'kdr recover multi-broker --cluster simulated',
+        hint: 'kdr recover multi-broker --if-needed --cluster simulated',
       })
       return simulation
     }
@@ -237,7 +237,7 @@ it.each(['fenced', 'deadlocked'] as const)(
     await simulation.clock.sleep(seconds(15))
     expect(await diagnoseNow(simulation)).toMatchObject({
       because: expect.stringContaining('the controller, broker 1, no longer acts'),
-      next: ['recover', 'zookeeper', '--cluster', 'simulated'],
+      next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'simulated'],
     })
     await expectRecovery(simulation, 'recover zookeeper')
     expect(listStops(simulation)).toEqual([])

@@ -5,8 +5,12 @@ import { formatFailedFetcherLog } from '../../src/adapters/simulated/log-lines.t
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { createFollowerStallCheck } from '../../src/judgement/plans/link-progress.ts'
+import { planReplicaRepairs } from '../../src/judgement/plans/replica-repairs.ts'
+import { explainLaggingReplicas } from '../../src/judgement/plans/stalled-replicas.ts'
 import { spellCommands } from '../../src/model/kdr-command.ts'
-import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import { known, mapKnown } from '../../src/model/known.ts'
+import { DIAGNOSIS_ASPECTS, type LaggingReplica, type Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { partitionsScenario } from '../../src/scenarios/partitions/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
@@ -137,6 +141,11 @@ describe('a fetcher that has given a partition up', () => {
     for (const broker of [2, 3]) await stall(simulation, 0, broker)
     const { result, deletions } = await recover(simulation)
     expect([result.why, deletions]).toEqual([expect.stringContaining('several followers of pay-0 have failed'), []])
+
+    // A restart would fail in the same way.
+    const { instead } = await diagnose(simulation)
+    expect(instead).toContain('stop broker 2, move the folder pay-0')
+    expect(instead).not.toContain('restart')
   })
 
   it('keeps its copy if the link stalls during the question', async () => {
@@ -183,5 +192,66 @@ describe('several replicas whose fetchers have failed', () => {
     expect(deletions).toEqual([[0]])
     expect(result).toMatchObject({ exit: 'failed', why: expect.stringContaining('no progress for 5 min') })
     expect(took).toBeLessThan(minutes(7))
+  })
+})
+
+/** On broker 2, pay-0 and pay-1 lag behind broker 1. `log` is what the broker has logged about pay-0. */
+const stallTwo = async (log: LogLines) => {
+  const simulation = openCluster()
+  await stall(simulation, 0, 2, log)
+  await stall(simulation, 1, 2, NO_LOG)
+  return { simulation, observe: composeRun(simulation).deps.observe }
+}
+
+const changeLagging = (now: Survey, changes: Readonly<Record<string, Partial<LaggingReplica>>>): Survey => ({
+  ...now,
+  lagging: mapKnown(now.lagging, (all) => all.map((each) => ({ ...each, ...changes[each.partition] }))),
+})
+
+describe('a throttled replica on the link of a failed one', () => {
+  it('postpones the deletion in the round that lifts the throttle', async () => {
+    const { observe } = await stallTwo(formatFailedFetcherLog)
+    const now = changeLagging(await observe(DIAGNOSIS_ASPECTS, null, never), { 'pay-1': { throttledTo: 1000 } })
+    expect(planReplicaRepairs(now, explainLaggingReplicas(now), [])).toMatchObject({
+      throttled: ['pay'],
+      refetches: [],
+    })
+  })
+
+  it.each([
+    ['forbids the deletion while it stands still', false, []],
+    ['allows the deletion once it moves', true, [[0]]],
+  ])('%s', async (_, isMoving, expected) => {
+    const { simulation, observe: read } = await stallTwo(formatFailedFetcherLog)
+    const move = { topic: 'pay', partition: 1, replicas: [1, 2, 3], adding: [2], removing: [] }
+    let end = 1
+    const observe: typeof read = async (...asked) => {
+      if (isMoving) end += 1
+      const now = changeLagging(await read(...asked), { 'pay-1': { throttledTo: 1e6, end } })
+      return { ...now, reassigning: known([move], 'test') }
+    }
+    const { result, deletions, hint } = await recover(simulation, { observe, pace: { ...pace, poll: seconds(30) } })
+    expect(deletions, result.why).toEqual(expected)
+    if (!isMoving) expect(hint, result.why).toContain('check the network')
+  })
+})
+
+describe('the restart of a stalled follower', () => {
+  type Changes = (at: number) => Parameters<typeof changeLagging>[1]
+  const both = (change: Partial<LaggingReplica>) => () => ({ 'pay-0': change, 'pay-1': change })
+  const otherMoves: Changes = (at) => ({ 'pay-1': { end: at } })
+
+  it.each<[string, boolean, LogLines, Changes]>([
+    ['is needed if nothing moves on the link', true, NO_LOG, both({})],
+    ['is needed for a failed fetcher while another replica moves', true, formatFailedFetcherLog, otherMoves],
+    ['is needed if the broker has not opened the replicas', true, NO_LOG, both({ end: null, refusal: 'NOT_LEADER' })],
+    ['is not needed while another replica on the link moves', false, NO_LOG, otherMoves],
+    ['is not needed while a throttle explains the pause', false, NO_LOG, both({ throttledTo: 1000 })],
+    ['is not needed if the log end offsets could not be read', false, NO_LOG, both({ end: null })],
+  ])('%s', async (_, isNeeded, log, changes) => {
+    const now = await (await stallTwo(log)).observe(DIAGNOSIS_ASPECTS, null, never)
+    const check = createFollowerStallCheck(2)
+    const checkAt = (at: number) => check({ ...changeLagging(now, changes(at)), takenAt: seconds(at) })
+    expect([0, 5, 31].map(checkAt)).toEqual([false, false, isNeeded])
   })
 })

@@ -2,8 +2,10 @@
 // kdr discovers. Only a command that reads may use a discovered cluster; a command that changes something needs its
 // cluster named. `--bootstrap` and the client.properties of `--command-config` are checked against each other before
 // kdr connects to anything.
+
 import { type ClientProperties, readClientProperties, toKafkaAccess } from '../../config/client-properties.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
+import { viewLatest } from '../../config/renewed-files.ts'
 import { findProtocolConflict, KAFKA_USER_PATTERN, listenersNeedTls, requireBootstrap } from '../../config/schema.ts'
 import { isHostPort } from '../../config/value-schemas.ts'
 import { usageError } from '../../errors.ts'
@@ -270,7 +272,7 @@ const applyKafkaUser = (chosen: ChosenCluster, kafkaUser: string): ChosenCluster
     )
   return {
     ...chosen,
-    settings: { ...settings, kafkaUser, sasl: null, tls: tls && { ...tls, cert: null, key: null } },
+    settings: { ...settings, kafkaUser, sasl: null, tls: tls && viewLatest(() => ({ ...tls, cert: null, key: null })) },
     flags: [...(chosen.flags ?? ['--cluster', chosen.name]), '--kafka-user', kafkaUser],
   }
 }

@@ -26,7 +26,7 @@ const buildAdvice = (
   rule: DiagnosisTableRule,
   answer: RuleResult,
   survey: Survey,
-  { scenariosWithBrokerFlag }: DiagnosisTable,
+  { scenariosWithBrokerFlag, scenariosWithIfNeededFlag }: DiagnosisTable,
 ): DiagnosisAdvice => {
   if (answer.final === true)
     return { next: [], instead: usesKraft(survey) ? adviseOnForeignKraft() : adviseOnLostZooKeeper() }
@@ -41,8 +41,12 @@ const buildAdvice = (
     }
   const scenario = answer.scenario ?? rule.scenario
   if (scenario === null) return { next: [], instead: rule.instead ?? null }
-  const brokers = scenariosWithBrokerFlag.has(scenario) ? answer.brokers.slice(0, 1).flatMap(nameDiagnosedBroker) : []
-  return { next: ['recover', scenario, ...brokers, ...cluster], instead: answer.byHand ?? null }
+  // The failure may have ended when the operator types the command. The run then still undoes holds and verifies.
+  const ifNeeded = scenariosWithIfNeededFlag.has(scenario) ? ['--if-needed'] : []
+  const flags = scenariosWithBrokerFlag.has(scenario)
+    ? answer.brokers.slice(0, 1).flatMap(nameDiagnosedBroker)
+    : ifNeeded
+  return { next: ['recover', scenario, ...flags, ...cluster], instead: answer.byHand ?? null }
 }
 
 export interface EvaluatedRule {

@@ -33,6 +33,8 @@ export interface DiagnosisTable {
   readonly rows: readonly DiagnosisTableRule[]
   /** Scenarios with the flag `--broker`. */
   readonly scenariosWithBrokerFlag: ReadonlySet<string>
+  /** Scenarios with the flag `--if-needed`. */
+  readonly scenariosWithIfNeededFlag: ReadonlySet<string>
   /** By the scenario's id. */
   readonly decisions: ReadonlyMap<string, ScenarioDecision>
 }
@@ -52,5 +54,6 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
     rows: [...general, ...own, unfinishedRestoreRule].sort((one, other) => getRuleRank(one) - getRuleRank(other)),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),
     scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
+    scenariosWithIfNeededFlag: new Set(scenarios.flatMap(({ id, flags }) => ('ifNeeded' in flags ? [id] : []))),
   }
 }

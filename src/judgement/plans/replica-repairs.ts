@@ -3,6 +3,8 @@
 //
 // 1. kdr deletes a copy only for a cause within that copy: it is damaged, or the leader's records do not fit it.
 // 2. It deletes none while other replicas that the same broker fetches from the same leader lag without a cause.
+//    A throttle can hide a cut link. So kdr first lifts a leftover throttle, in a round of its own, and must see the link
+//    carry records under any other throttle.
 // 3. It deletes one copy first, and no other until that one receives records. That proves one link between a follower
 //    and a leader. Each further link is tried with one copy too.
 import { compact, groupBy, unique } from '../../collections.ts'
@@ -111,12 +113,16 @@ const hasReceivedRecords = (
     return stall !== undefined && stall.cause !== 'failed-fetcher' && (stall.end ?? 0) > 0
   })
 
+const listThrottledOnLink = (lagging: readonly ReplicaStall[], follower: number, leader: number) =>
+  lagging.filter(({ cause, broker, row }) => cause === 'throttle' && broker === follower && row.leader === leader)
+
 /** Chooses the copies that this round may delete, by rules 2 and 3 of the header. */
 const limitDeletions = (
   now: Survey,
   wanted: readonly ReplicaRefetch[],
   stalls: readonly ReplicaStall[],
   earlier: readonly ReplicaRefetch[],
+  lifted: ReadonlySet<string>,
 ): Pick<ReplicaRepairPlan, 'refetches' | 'postponed'> => {
   if (wanted.length === 0) return { refetches: [], postponed: 0 }
   const lagging = explainLaggingReplicas(now)
@@ -126,8 +132,16 @@ const limitDeletions = (
   // One survey cannot tell that a replica stands still while a reassignment fills it. The wait has seen that.
   const listStalledOnLink = indexStalledLinks(now, lagging)
   const standing = new Set(stalls.filter(mayBeCutOff).map(({ broker, row }) => `${[broker, row.leader]}`))
+  const leftovers = lagging.filter(
+    ({ cause, instead, row }) => cause === 'throttle' && instead === null && !lifted.has(row.topic),
+  )
   const possible = wanted.filter((refetch) =>
-    listLinks(now, refetch).every((link) => listStalledOnLink(...link).length === 0 && !standing.has(`${link}`)),
+    listLinks(now, refetch).every(
+      (link) =>
+        listStalledOnLink(...link).length === 0 &&
+        !standing.has(`${link}`) &&
+        listThrottledOnLink(leftovers, ...link).length === 0,
+    ),
   )
 
   const proven = new Set(earlier.flatMap((refetch) => listLinks(now, refetch)).map(String))
@@ -168,14 +182,21 @@ export const planReplicaRepairs = (
       repairs.filter((each) => 'brokers' in each),
       stalls,
       refetched,
+      lifted,
     ),
   }
 }
 
-/**
- * Returns a check of planned deletions against a newer survey. `hasCause`: the survey still shows the cause; damage that
- * only a follower could see cannot be seen again, and does not heal. `stalled`: the replicas that forbid it by rule 2.
- */
+interface DeletionCheck {
+  /** The survey still shows the cause. Damage that only a follower could see cannot be seen again, and does not heal. */
+  readonly hasCause: boolean
+  /** The replicas that forbid the deletion by rule 2. */
+  readonly stalled: readonly ReplicaStall[]
+  /** The replicas that forbid it until their link is seen to carry records. */
+  readonly throttled: readonly ReplicaStall[]
+}
+
+/** Returns a check of planned deletions against a newer survey. */
 export const createDeletionCheck = (now: Survey) => {
   const lagging = explainLaggingReplicas(now)
   const listStalledOnLink = indexStalledLinks(now, lagging)
@@ -184,14 +205,16 @@ export const createDeletionCheck = (now: Survey) => {
     uncleanable: new Set(listUncleanableReplicas(now).map(toReplicaKey)),
   }
 
-  return (refetch: ReplicaRefetch): { readonly hasCause: boolean; readonly stalled: readonly ReplicaStall[] } => {
+  return (refetch: ReplicaRefetch): DeletionCheck => {
     const { cause, brokers } = refetch
     const row = findRow(now, refetch)
     // A run that was killed after the removal has only to assign the replica again.
-    if (row === undefined || !brokers.some((id) => row.replicas.includes(id))) return { hasCause: true, stalled: [] }
+    if (row === undefined || !brokers.some((id) => row.replicas.includes(id)))
+      return { hasCause: true, stalled: [], throttled: [] }
     return {
       hasCause: cause === 'damaged' || brokers.every((broker) => shown[cause].has(toReplicaKey({ row, broker }))),
       stalled: listLinks(now, refetch).flatMap((link) => listStalledOnLink(...link)),
+      throttled: listLinks(now, refetch).flatMap((link) => listThrottledOnLink(lagging, ...link)),
     }
   }
 }

@@ -45,6 +45,8 @@ export interface ReplicaStall {
   readonly because: string
   /** What to do by hand; null: kdr has a repair. */
   readonly instead: string | null
+  /** The log says that the fetcher has given the partition up, for whatever reason. */
+  readonly hasFetcherFailed?: true
   /** Set by a wait that gives up on this replica: for how long it has copied nothing. */
   readonly timedOutAfter?: Millis
 }
@@ -111,11 +113,15 @@ interface ReplicaCircumstances {
   readonly isMoving: boolean
 }
 
+/** The broker then fetches the partition again, and the operator still has the old copy. */
+const adviseMovingCopyAside = (name: string, broker: number): string =>
+  `stop broker ${broker}, move the folder ${name} and cleaner-offset-checkpoint out of its log directory, then run ${kdr('diagnose')}`
+
 /** With ZooKeeper, a broker logs the reason once, often only in state-change.log, and does not try again. */
 const explainUnopened = (row: PartitionRow, broker: number, refusal: string, isLogged: boolean): ReplicaStall => {
   const [name, stall] = [formatPartition(row), { row, broker, end: null, isProven: isLogged }]
   const subject = `${name} on broker ${broker} has not begun to follow its leader`
-  const repair = `stop broker ${broker}, move the folder ${name} and cleaner-offset-checkpoint out of its log directory, then run ${kdr('diagnose')}`
+  const repair = adviseMovingCopyAside(name, broker)
   if (isLogged) {
     const because = `${subject}: its partition.metadata has another topic id than the cluster`
     const instead = `if broker ${row.leader} has the cluster's topic id: ${repair}`
@@ -147,10 +153,11 @@ const explainReplica = (
   }
   if (event?.kind === 'fetcher-failed') {
     const because = `${subject} cannot catch up: its fetcher has marked the partition as failed${quoteError(event)}`
+    const failed = { ...stall, because, hasFetcherFailed: true } as const
     if (event.offset !== null && OWN_COPY_ERROR_PATTERN.test(event.error ?? ''))
-      return { ...stall, cause: 'failed-fetcher', because, instead: adviseOnFollower(now, row, broker, isMoving) }
+      return { ...failed, cause: 'failed-fetcher', instead: adviseOnFollower(now, row, broker, isMoving) }
     const instead = `repair the cause that the log of broker ${broker} shows, then ${adviseFollowerRestart(broker)}`
-    return { ...stall, cause: 'fetch-error', because, instead }
+    return { ...failed, cause: 'fetch-error', instead }
   }
   if (throttledTo !== undefined) {
     const throttle = `${subject} is held back by a replication throttle of ${formatBytes(throttledTo)}/s`
@@ -210,12 +217,12 @@ const withholdDeletions = (now: Survey, lagging: readonly ReplicaStall[]): reado
     }
 
     // Kafka cannot remove one of them alone, and the leader's copy may be the only one that is left.
-    if (failed.get(formatPartition(row))?.length === 1) return stall
-    const several = `several followers of ${formatPartition(row)} have failed, so kdr deletes none of their copies`
-    return {
-      ...stall,
-      instead: `${several}. Read the log of broker ${row.leader}, then ${adviseFollowerRestart(broker)}`,
-    }
+    const name = formatPartition(row)
+    if (failed.get(name)?.length === 1) return stall
+    // A restart fails in the same way. Once only one failed follower is left, kdr repairs it.
+    const several = `several followers of ${name} have failed, so kdr deletes none of their copies`
+    const keep = 'Repair one by hand, and keep its old folder, which may have records that the leader lacks'
+    return { ...stall, instead: `${several}. ${keep}: ${adviseMovingCopyAside(name, broker)}` }
   })
 }
 

@@ -56,7 +56,7 @@ const severalBrokersDownRule: DiagnosisRule = {
         because: describeBrokersDown(down, facts),
         evidence: listBrokerEvidence(facts, 'multi-broker', down),
         brokers: down,
-        ...adviseBeforeRestart(facts, ['multi-broker']),
+        ...adviseBeforeRestart(facts, ['multi-broker', '--if-needed']),
       }
     if (diagnoseIdlessNode(facts) !== null) return RULE_NOT_APPLICABLE
     if (

@@ -202,7 +202,17 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
     title: `Check that the cluster stays healthy for ${formatDuration(interval)}`,
     why: 'A node that comes back and fails again has not recovered.',
     proves: 'stability',
-    aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...extraAspects],
+    // Only `signals` shows flapping. It reads a log only for a node that is down, or has lately been away.
+    aspects: [
+      'members',
+      'signals',
+      'brokers',
+      'coordination',
+      'partitions',
+      'log-dirs',
+      'reassigning',
+      ...extraAspects,
+    ],
     budget: { expected: interval, deadline: 2 * interval + minutes(2), scalesWithCluster: true },
     resolve: async (world) => {
       const listUnreadable = (now: Survey) =>

@@ -8,14 +8,20 @@ import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
+import { createLinkWatch } from '../../judgement/plans/link-progress.ts'
 import {
   createDeletionCheck,
   type LeaderMove,
   type ReplicaRefetch,
   type ReplicaRepairPlan,
 } from '../../judgement/plans/replica-repairs.ts'
-import { adviseOnStalledLinks } from '../../judgement/plans/stalled-links.ts'
-import { describeFindings, findRow, listDeadCleaners } from '../../judgement/plans/stalled-replicas.ts'
+import { adviseNetworkCheck, adviseOnStalledLinks } from '../../judgement/plans/stalled-links.ts'
+import {
+  describeFindings,
+  findRow,
+  listDeadCleaners,
+  type ReplicaStall,
+} from '../../judgement/plans/stalled-replicas.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -35,6 +41,7 @@ import {
 } from '../../survey/projection.ts'
 import { checkLeaderRecords } from '../../survey/stalls.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
 import { noReassignmentGuard } from './reassign.ts'
 import { readLeaderEpochEndOffsets } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
@@ -332,6 +339,26 @@ const toPlannedRefetch = (now: Survey, refetch: ReplicaRefetch): PlannedRefetch 
     : null
 }
 
+/** Watches throttled replicas for up to a minute, and returns those whose link has carried no records. */
+const listUnmoved = async (world: ReadWorld, first: Survey, throttled: readonly ReplicaStall[]) => {
+  if (throttled.length === 0) return []
+  const watchLinks = createLinkWatch()
+  const listLeft = (now: Survey) => {
+    const hasMoved = watchLinks(now)
+    return throttled.filter(({ broker, row }) => !hasMoved(broker, row.leader))
+  }
+
+  watchLinks(first)
+  const last = await surveyUntil(world, (now) => listLeft(now).length === 0, {
+    aspects: [...STANDARD_ASPECTS, 'lagging'],
+    every: seconds(2),
+    timeout: minutes(1),
+    onWait: () => world.reportProgress({ detail: 'watching whether throttled replicas make progress' }),
+  })
+  // A dry run has only one survey.
+  return last === first ? [] : listLeft(last)
+}
+
 const describeRefetch = (each: PlannedRefetch): string =>
   `${formatPartition(each)} on broker ${joinTruncated(each.brokers)}`
 
@@ -372,6 +399,18 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
       const checkDeletion = createDeletionCheck(now)
       const refetches = planned.filter((each) => checkDeletion(each).hasCause)
       if (refetches.length === 0) return { nothing: 'no log shows a cause within these replicas any more' }
+
+      const unmoved = await listUnmoved(
+        world,
+        now,
+        refetches.flatMap((each) => checkDeletion(each).throttled),
+      )
+      if (unmoved.length > 0)
+        return {
+          blocked: `kdr deletes no replica while throttled ones from the same leader copy nothing: ${describeFindings(unmoved)}`,
+          hint: `${adviseNetworkCheck(unmoved)}. If the network works, raise the throttle, or let these replicas catch up first`,
+        }
+
       for (const each of refetches) {
         const row = findRow(now, each)
         if (row?.replicas.length === each.kept.length) continue

@@ -125,6 +125,7 @@ describe('patterns', () => {
     ['a JAAS user within JSON', JSON.stringify({ line: 'user_admin="hunter22";' }), 'hunter22', 'user_admin='],
     ['a flag', 'tool --password hunter22 --verbose', 'hunter22', '--verbose'],
     ['a flag with quotes', "tool --ssl-key-password 'my hunter22' next", 'hunter22', ' next'],
+    ['a flag whose value begins with a dollar sign', 'tool --password $ecr3t --verbose', 'ecr3t', '--verbose'],
     ['a flag in a list', '["tool","--password","hunter22","next"]', 'hunter22', '"next"'],
     ['a flag of keytool', 'keytool -storepass hunter22 -alias kdr', 'hunter22', '-alias kdr'],
     ['the login of curl', 'curl -s -u kdr:hunter22 http://registry', 'hunter22', 'http://registry'],
@@ -158,12 +159,17 @@ describe('patterns', () => {
     },
   )
 
-  it.each(['--secret kdr-backup', '--no-ask-password start kafka', '--password-file /etc/pw', '--password --verbose'])(
-    'leaves a flag alone that is followed by no secret: %s',
-    (text) => {
-      expect(none(text)).toBe(text)
-    },
-  )
+  it.each([
+    '--secret kdr-backup',
+    '--no-ask-password start kafka',
+    '--password-file /etc/pw',
+    '--password --verbose',
+    '--password $PASSWORD',
+    `--password $\{KAFKA_PW}`,
+    '--password <password>',
+  ])('leaves a flag alone that is followed by no secret: %s', (text) => {
+    expect(none(text)).toBe(text)
+  })
 
   it('keeps the advice for a password that Kafka does not reveal', () => {
     const advice = 'Kafka does not reveal passwords: set the password again'

@@ -28,7 +28,7 @@ const mayStop = (now: Survey): boolean =>
 it('is repaired by the recovery of the quorum once it is known not to take part', () => {
   expect(diagnoseCluster(voting(true))).toMatchObject({
     verdict: 'at-risk',
-    next: ['recover', 'zookeeper', '--cluster', 'lab'],
+    next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'lab'],
   })
 })
 

@@ -121,7 +121,7 @@ it('leaves a broker that led last, after all replicas had crashed, to the recove
   expect(diagnoseCluster(survey)).toMatchObject({
     verdict: 'single-broker',
     brokers: [2],
-    next: ['recover', 'multi-broker', '--cluster', 'lab'],
+    next: ['recover', 'multi-broker', '--if-needed', '--cluster', 'lab'],
   })
 })
 
@@ -184,7 +184,7 @@ describe('a broker that no node runs any more', () => {
       verdict: 'multi-broker',
       brokers: [2],
       because: expect.stringMatching(/1 of 2 brokers is not up \(2\); no node runs broker 3/),
-      next: ['recover', 'multi-broker', '--cluster', 'lab'],
+      next: ['recover', 'multi-broker', '--if-needed', '--cluster', 'lab'],
     })
   })
 

@@ -172,7 +172,7 @@ const CASES: readonly Case[] = [
       survey: withDeadBroker(withDeadBroker(makeHealthySurvey(kind), 2), 3),
       verdict: 'multi-broker',
       brokers: [2, 3],
-      next: ['recover', 'multi-broker', '--cluster', 'lab'],
+      next: ['recover', 'multi-broker', '--if-needed', '--cluster', 'lab'],
     },
     {
       name: `${kind}: two just killed`,
@@ -243,7 +243,7 @@ const CASES: readonly Case[] = [
     survey: lostZooKeeper(makeHealthySurvey()),
     verdict: 'zookeeper',
     brokers: [],
-    next: ['recover', 'zookeeper', '--cluster', 'lab'],
+    next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'lab'],
   },
   {
     name: 'ZooKeeper quorum lost and two brokers dead',
@@ -280,7 +280,7 @@ const CASES: readonly Case[] = [
     survey: zkDown(makeHealthySurvey(), 'zk2'),
     verdict: 'at-risk',
     because: /zk2/,
-    next: ['recover', 'zookeeper', '--cluster', 'lab'],
+    next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'lab'],
   },
   {
     name: 'quorum held, one ZooKeeper and one broker down',
@@ -288,7 +288,7 @@ const CASES: readonly Case[] = [
     verdict: 'single-broker',
     compound: ['at-risk', 'single-broker'],
     // What the broker depends on comes first.
-    next: ['recover', 'zookeeper', '--cluster', 'lab'],
+    next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'lab'],
   },
   {
     name: 'every volume blank, and nothing left that says a broker id',

@@ -39,7 +39,7 @@ it('follows the run that has the lock, and resumes it when its process is gone',
   await lock.release()
   expect(JSON.parse((await kdr(['diagnose', '--output', 'json'])).out)).toMatchObject({
     run: { id: RUN, scenario: 'zookeeper', state: 'crashed', by: 'u@h', hasLock: false, next: ['runs', 'resume', RUN] },
-    next: ['recover', 'zookeeper', '--cluster', 'mine'],
-    incidents: [{ next: ['recover', 'zookeeper', '--cluster', 'mine'] }, { consequenceOf: 'zookeeper' }],
+    next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'mine'],
+    incidents: [{ next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'mine'] }, { consequenceOf: 'zookeeper' }],
   })
 })

@@ -1,12 +1,14 @@
 // Without a configuration, kdr uses the Kafka that this machine can reach, and never guesses among several.
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
 import { type LabLookup, withClusterOfRun } from '../../../../src/cli/wiring/cluster-names.ts'
 import { selectCluster } from '../../../../src/cli/wiring/select-cluster.ts'
 import { findClosedAddress } from '../../../helpers/closed-address.ts'
 import { createFakeMachine, type FakeMachine, renderKubeconfig } from '../../../helpers/fake-machine.ts'
+import { createKeyFiles } from '../../../helpers/key-files.ts'
 
 let around: FakeMachine
 let told: string[]
@@ -269,6 +271,20 @@ describe('--kafka-user', () => {
       flags: ['--context', 'production', '--namespace', 'events', '--kafka-user', 'kdr'],
       settings: { kafkaUser: 'kdr' },
     })
+  })
+
+  it('follows a configured CA that is renewed on disk', async () => {
+    const keys = createKeyFiles(around.home)
+    keys.sign('renewed', 'renewed', 'basicConstraints=CA:TRUE')
+    const ca = keys.write('ca.crt', keys.read('root.pem'))
+    const prod = { platform: { kubernetes: { namespace: 'events' } }, kafka: { tls: { ca } } }
+    mkdirSync(join(around.home, 'kdr'))
+    writeFileSync(join(around.home, 'kdr', 'config.yaml'), JSON.stringify({ clusters: { prod } }))
+    const { settings } = await find({ kafkaUser: 'kdr' }, { cluster: 'prod' })
+
+    keys.write('ca.crt', keys.read('renewed.pem'))
+    await setImmediate()
+    expect(String(settings.tls?.ca)).toContain(keys.read('renewed.pem').trim())
   })
 
   it.each([

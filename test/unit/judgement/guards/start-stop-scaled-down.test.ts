@@ -82,7 +82,7 @@ describe('the diagnosis of a cluster that was scaled to nothing', () => {
     (kind) => {
       expect(diagnoseCluster(scaled(kind))).toMatchObject({
         verdict: 'multi-broker',
-        next: ['recover', 'multi-broker', '--cluster', 'lab'],
+        next: ['recover', 'multi-broker', '--if-needed', '--cluster', 'lab'],
       })
     },
   )

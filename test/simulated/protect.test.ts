@@ -1,5 +1,5 @@
 // The rounds and the upkeep of kdr protect, one after the other on a simulated cluster. The process: test/long.
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { createProtectTasks } from '../../src/backup/protect/protector.ts'
 import {
   completeProtectSchedule,
@@ -140,6 +140,44 @@ it('backs up the topics that a restore has opened in a folder of their own, and 
   await write()
   expect(await countStored()).toEqual([362, 0])
   expect([await types(), protect.status.state]).toEqual([['full'], 'paused'])
+})
+
+it('keeps the opened topics of the first rebuild after a second loss, and names their folder', async () => {
+  const folders = new Map<string, MemoryStore>()
+  const withFolder: ProtectSetup['withFolder'] = (name, use) => {
+    const folder = folders.get(name) ?? Object.assign(createMemoryStore(), { location: `/store/${name}` })
+    folders.set(name, folder)
+    return use(folder)
+  }
+  const { simulation, store, protect, write } = await open({ withFolder })
+  const rebuild = async () => {
+    await recreateTopics(simulation, { orders: 3, people: 1 })
+    for (const partition of [0, 1, 2])
+      await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
+  }
+  const countLatest = async (folder: MemoryStore) => {
+    const chain = await openBackupChain(folder, (await findBackup(folder, 'latest', signal)).name, null, signal)
+    return sumBy(listStoredPartitions(chain, ['orders']), ({ records }) => records)
+  }
+  await rebuild()
+  await write()
+  expect(await protect.round()).toMatch(/^paused/)
+  await protect.backUpOpened()
+  expect(await Promise.all([...folders.values()].map(countLatest))).toEqual([362])
+
+  await rebuild()
+  // No round has seen the second loss yet.
+  await protect.backUpOpened()
+  const restarted = startProtect(simulation, store, { withFolder })
+  const log = vi.spyOn(restarted.status, 'log')
+  for (const each of [protect, restarted]) {
+    expect(await each.round()).toMatch(/^paused/)
+    await each.backUpOpened()
+  }
+
+  expect(await Promise.all([...folders.values()].map(countLatest))).toEqual([362, 360])
+  const [first] = folders.keys()
+  expect(log).toHaveBeenCalledWith('warning', expect.stringContaining(`--store /store/${first} --existing recreate`))
 })
 
 it('accepts an emptied cluster once the operator has backed it up', async () => {

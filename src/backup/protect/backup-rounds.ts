@@ -367,6 +367,6 @@ const findOpenedTopics = (pause: LossPause, plan: BackupPlan, cluster: ClusterEx
   ])
   const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !closed.has(topic))
   return topics.some((topic) => pause.restoredEnds.has(topic))
-    ? { after: getOriginal(pause.backup).name, topics }
+    ? { after: getOriginal(pause.backup).name, topics, cluster }
     : null
 }

@@ -40,6 +40,19 @@ export const measureCluster = (
 }
 
 /**
+ * Whether `now` still has every topic with records that `before` has. A rebuild may keep the cluster id, but gives the
+ * lost topics new ones. On a Kafka without topic ids, only a topic that has shrunk shows a rebuild.
+ */
+export const isSameRebuild = (before: ClusterExtent, now: ClusterExtent): boolean =>
+  before.clusterId === now.clusterId &&
+  [...before.topics].every(([name, { id, end }]) => {
+    if (end === 0) return true
+    const topic = now.topics.get(name)
+    if (topic === undefined || topic.id !== id) return false
+    return id !== null || topic.end === null || topic.end >= (end ?? 0)
+  })
+
+/**
  * What the cluster has lost; null if it has most of its data. Topics are deleted and recreated every day, so a single
  * one counts only if it was all that the cluster had, and `watched` is false: kdr has not seen the cluster throughout.
  */

@@ -3,15 +3,42 @@
 //
 // These backups go into a folder of their own in the store. Among the others, one of them would become `latest`, and a
 // restore that begins again would lack every other topic.
+//
+// Each rebuild has its own folder. After a second loss, kdr is still paused on the same backup, and the folder of the
+// first rebuild has the only copy of what clients wrote in between. Its `latest` must stay what it is.
 import { joinTruncated } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
 import { createBackup } from '../create/create-backup.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { type ClusterExtent, isSameRebuild, measureCluster } from './lost-cluster.ts'
 import type { ProtectSetup, ProtectStatus } from './status.ts'
 
 export interface OpenedTopics {
   /** The name of the last backup before the loss. */
   readonly after: string
   readonly topics: readonly string[]
+  /** The cluster in which these topics were found open. */
+  readonly cluster: ClusterExtent
+}
+
+/** `number` counts the rebuilds after this backup from 1. */
+const getFolderName = (after: string, number: number): string =>
+  `opened-after-${after}${number === 1 ? '' : `-rebuild-${number}`}`
+
+const formatRestoreCommand = (location: string): string =>
+  kdr('backup', 'restore', 'latest', 'all', '--store', location, '--existing', 'recreate')
+
+/** Whether the folder is empty, or has the backups of this rebuild. */
+const isFolderOf = async (cluster: ClusterExtent, folder: BackupStore, signal: AbortSignal): Promise<boolean> => {
+  const last = (await scanBackupStore(folder, signal)).backups.at(-1)
+  if (last === undefined) return true
+
+  const archive = await openArchive(folder, last.name, null, signal).catch(onCode(null, 'archive-corrupt'))
+  if (archive === null) return false
+  return isSameRebuild(measureCluster(archive.manifest.cluster_id, archive.manifest.partitions), cluster)
 }
 
 export class OpenedTopicsBackup {
@@ -30,18 +57,49 @@ export class OpenedTopicsBackup {
     const { options, ports, withFolder } = this.#setup
     if (opened === null || withFolder === undefined) return
     const { backup, kafka, clock } = ports
+    if (!(await this.#isStillOpen(opened, signal))) return
 
-    const location = await withFolder(`opened-after-${opened.after}`, async (store) => {
-      // The Schema Registry may not run yet, and the backup from before the loss has its schemas.
-      const source = { backup, kafka, clock, store, schemas: async () => null }
-      await createBackup({ ...options, type: 'auto', topics: opened.topics }, source, () => {}, signal)
-      return store.location
-    })
+    const earlier: string[] = []
+    for (;;) {
+      const { location, isOwn } = await withFolder(getFolderName(opened.after, earlier.length + 1), async (store) => {
+        if (!(await isFolderOf(opened.cluster, store, signal))) return { location: store.location, isOwn: false }
 
+        this.#announce(opened, store.location, earlier)
+        // The Schema Registry may not run yet, and the backup from before the loss has its schemas.
+        const source = { backup, kafka, clock, store, schemas: async () => null }
+        await createBackup({ ...options, type: 'auto', topics: opened.topics }, source, () => {}, signal)
+        return { location: store.location, isOwn: true }
+      })
+      if (isOwn) return
+      earlier.push(location)
+    }
+  }
+
+  /** False if the cluster was lost again since the round that has found these topics. */
+  async #isStillOpen({ topics, cluster }: OpenedTopics, signal: AbortSignal): Promise<boolean> {
+    const live = await this.#setup.ports.backup.topics(topics, signal)
+    return (
+      live.clusterId === cluster.clusterId &&
+      live.topics.length > 0 &&
+      live.topics.every(({ name, id }) => cluster.topics.get(name)?.id === id)
+    )
+  }
+
+  /** `earlier`: the folders of the earlier rebuilds, oldest first. */
+  #announce({ topics }: OpenedTopics, location: string, earlier: readonly string[]): void {
     const text =
-      `until the restore has ended, kdr backs up ${joinTruncated(opened.topics)} to ${location}. After a second loss, ` +
-      `rebuild the cluster, then run ${kdr('backup', 'restore', 'latest', 'all', '--store', location, '--existing', 'recreate')}`
-    if (text !== this.#announced) this.#status.log('info', text)
+      `until the restore has ended, kdr backs up ${joinTruncated(topics)} to ${location}. If the cluster is lost again, ` +
+      `rebuild it, then run ${formatRestoreCommand(location)}`
+    if (text === this.#announced) return
     this.#announced = text
+
+    this.#status.log('info', text)
+    for (const folder of earlier)
+      this.#status.log(
+        'warning',
+        `topics were lost or recreated again, and what clients wrote to them before is only in ${folder}. To bring it ` +
+          `back, stop their clients, then run ${formatRestoreCommand(folder)}. That deletes all newer records in the ` +
+          'topics of that folder',
+      )
   }
 }

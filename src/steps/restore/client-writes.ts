@@ -9,15 +9,14 @@ import { type Decision, decide } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, type Instant, MAX_INSTANT, minutes, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../polling.ts'
 import {
   type ClientWriteWatch,
   computeCompareConcurrency,
-  describeUnreadableOffsets,
   findTargetExtent,
   findTopicOverrides,
   getPlannedEndOffset,
@@ -29,6 +28,7 @@ import {
   VERIFY_STEP_ID,
 } from './context.ts'
 import { narrowPlan } from './plan-views.ts'
+import { waitForOffsets } from './readable-offsets.ts'
 import { describeTopicMismatches } from './topics.ts'
 
 type WatchWorld = Parameters<ClientWriteWatch['check']>[1]
@@ -149,18 +149,18 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
     title: 'Find the topics that clients have used too early',
     why: 'New records must come after the restored ones. kdr finishes the other topics first.',
     budget: { expected: seconds(2), deadline: hours(12) },
-    resolve: (world) =>
-      retryWhileUnknown<{ readonly topics: readonly string[] }>(
-        world,
-        async (now) => {
-          // An older kdr began the run, and the topics have been open since.
-          if (world.hasSettled(VERIFY_STEP_ID)) return { target: { topics: [] } }
-          await check(now, world, world.clock.deadline(hours(12)))
-          const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
-          return unreadable === null ? { target: { topics: [...held] } } : { unknown: unreadable }
-        },
-        { aspects: ['contents'] },
-      ),
+    resolve: async (world) => {
+      // An older kdr began the run, and the topics have been open since.
+      if (world.hasSettled(VERIFY_STEP_ID)) return { target: { topics: [] } }
+
+      const signal = world.clock.deadline(hours(12))
+      const listUnwritten = async (now: Survey) => {
+        await check(now, world, signal)
+        return restore.plan.value().partitions
+      }
+      const { unreadable } = await waitForOffsets(world, listUnwritten, signal)
+      return unreadable === null ? { target: { topics: [...held] } } : { unknown: unreadable }
+    },
     isRoutine: ({ topics }) => topics.length === 0,
     summary: ({ topics }) =>
       topics.length === 0

@@ -48,6 +48,7 @@ import {
   loadPlannedPartitions,
   waitForHighWatermarks,
 } from './loader.ts'
+import { waitForOffsets } from './readable-offsets.ts'
 
 const PARALLEL_FILLER_CHECKS = 8
 
@@ -131,8 +132,13 @@ const resolveWithOffsets =
   ) =>
   async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
     if (!restoresData(restore)) return { nothing: 'no data is restored' }
-    const now = await world.survey(['contents'])
-    await restore.watch?.check(now, world, world.clock.deadline(LOAD_STEP_TIMEOUT_MS))
+    const signal = world.clock.deadline(LOAD_STEP_TIMEOUT_MS)
+    const listUnwritten = async (now: Survey) => {
+      await restore.watch?.check(now, world, signal)
+      return restore.plan.value().partitions
+    }
+    // Any partition that becomes readable shows progress, and the guard of the step needs them all.
+    const { now } = await waitForOffsets(world, listUnwritten, signal)
     const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions.filter(isNeeded))
     return unreadable === null ? resolve(now) : { unknown: unreadable }
   }

@@ -1,5 +1,5 @@
 // Creates and deletes topics, many at once, and deletes the beginning of their logs.
-import { inChunks } from '../../../collections.ts'
+import { inChunks, sumBy } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
@@ -12,6 +12,7 @@ import {
   ADMIN_RETRIES,
   CONTROLLER_TIMEOUT_MS,
   type ControllerChannel,
+  getAdminRetryDelay,
   groupByRoute,
   listRefusedRows,
   openControllerChannel,
@@ -40,53 +41,73 @@ import {
 import { readCapabilities } from './capabilities.ts'
 import { listPartitionOffsets } from './offsets.ts'
 
+/** The part of a broker's Metadata answer that shows the leaders. */
+interface LeaderView {
+  readonly topics: readonly { readonly name: string; readonly partitions: readonly { readonly leader: number }[] }[]
+}
+
+/** For each topic in `counts`, how many of its partitions lack a leader on the broker that is furthest behind. */
+export const countMissingLeaders = (
+  views: readonly LeaderView[],
+  counts: ReadonlyMap<string, number>,
+): Map<string, number> => {
+  const missing = new Map(Array.from(counts.keys(), (name) => [name, 0]))
+  for (const { topics } of views) {
+    const found = new Map(topics.map(({ name, partitions }) => [name, partitions]))
+    for (const [name, count] of counts) {
+      const led = (found.get(name) ?? []).filter(({ leader }) => leader >= 0).length
+      missing.set(name, Math.max(missing.get(name) ?? 0, count - led))
+    }
+  }
+  return missing
+}
+
 /**
- * The topics that producers can write to: every broker that answers shows all leaders, and every leader has opened its
- * log.
+ * For each topic, how many things must still happen before producers can write to it. Each partition needs two: every
+ * broker that answers shows its leader, and that leader has opened its log.
  */
-const findWritableTopics = async (
+const measureWorkLeft = async (
   cluster: ClusterClient,
   counts: ReadonlyMap<string, number>,
   signal: AbortSignal,
-): Promise<ReadonlySet<string>> => {
-  const writable = new Set(counts.keys())
-  for (const { answer } of await cluster.metadataFromAll([...counts.keys()], signal)) {
-    const found = new Map(answer.topics.map(({ name, partitions }) => [name, partitions]))
-    for (const name of writable) {
-      const rows = found.get(name) ?? []
-      if (rows.length !== counts.get(name) || rows.some((row) => row.leader < 0)) writable.delete(name)
-    }
-  }
-  const rows = [...writable].flatMap((topic) =>
-    Array.from({ length: counts.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
+): Promise<ReadonlyMap<string, number>> => {
+  const views = (await cluster.metadataFromAll([...counts.keys()], signal)).map(({ answer }) => answer)
+  const missing = countMissingLeaders(views, counts)
+  const work = new Map(Array.from(counts, ([topic, count]) => [topic, count + (missing.get(topic) ?? 0)]))
+
+  const rows = [...counts].flatMap(([topic, length]) =>
+    missing.get(topic) === 0 ? Array.from({ length }, (_, partition) => ({ topic, partition })) : [],
   )
   for (const { topic, offset } of await listPartitionOffsets(cluster, { kind: 'high-watermark' }, rows, signal))
-    if (!offset.known) writable.delete(topic)
-  return writable
+    if (offset.known) work.set(topic, (work.get(topic) ?? 0) - 1)
+  return work
 }
 
-/** Waits until producers can write to these topics, as long as there is progress. Throws `topic-not-settled`. */
+/** Waits until producers can write to these topics, as long as partitions become ready. Throws `topic-not-settled`. */
 const waitUntilWritable = async (
   cluster: ClusterClient,
   topics: readonly CreatableTopic[],
   signal: AbortSignal,
 ): Promise<void> => {
   const left = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
+  let least = Number.POSITIVE_INFINITY
+  const hasProgressed = async (): Promise<boolean> => {
+    const work = await measureWorkLeft(cluster, left, signal)
+    for (const [name, amount] of work) if (amount === 0) left.delete(name)
+    const [before, total] = [least, sumBy([...work.values()], (amount) => amount)]
+    least = Math.min(least, total)
+    return total < before
+  }
   const waitForProgress = (): Promise<void> => {
-    const before = left.size
     const [first] = left.keys()
-    const hasProgressed = async (): Promise<boolean> => {
-      for (const name of await findWritableTopics(cluster, left, signal)) left.delete(name)
-      return left.size < before
-    }
     const what =
-      before === 1
+      left.size === 1
         ? `topic ${first} does not have all its leaders`
-        : `${before} new topics do not have all their leaders`
+        : `${left.size} new topics do not have all their leaders`
     return waitUntilSettled(what, hasProgressed, signal)
   }
   if (left.size > 0)
-    await poll(systemClock, waitForProgress, { until: () => left.size === 0, every: ADMIN_RETRIES.every, signal })
+    await poll(systemClock, waitForProgress, { until: () => left.size === 0, every: getAdminRetryDelay, signal })
 }
 
 const countNewPartitions = (topic: CreatableTopic): number =>

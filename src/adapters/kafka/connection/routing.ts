@@ -158,15 +158,21 @@ export const CONTROLLER_TIMEOUT_MS: Millis = 5000
 /** How kdr waits for a controller, for leaders, or for the end of a deleted topic. */
 export const ADMIN_RETRIES = { every: 200, timeout: seconds(30) }
 
+/** The pause after an attempt. The first ones are short, because brokers know a small change after some 10 ms. */
+export const getAdminRetryDelay = (attempt: number): Millis => Math.min(ADMIN_RETRIES.every, 10 * 2 ** attempt)
+
 /** Throws `topic-not-settled` with `what` at the timeout. */
 export const waitUntilSettled = async (
   what: string,
   isSettled: () => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<void> => {
-  // Brokers know a small change after some 10 ms.
-  const every = (attempt: number): Millis => Math.min(ADMIN_RETRIES.every, 10 * 2 ** attempt)
-  const settled = await poll(systemClock, isSettled, { ...ADMIN_RETRIES, every, until: Boolean, signal })
+  const settled = await poll(systemClock, isSettled, {
+    ...ADMIN_RETRIES,
+    every: getAdminRetryDelay,
+    until: Boolean,
+    signal,
+  })
   if (!settled) throw new KdrError(`${what} within ${ADMIN_RETRIES.timeout / 1000} s`, { code: 'topic-not-settled' })
 }
 

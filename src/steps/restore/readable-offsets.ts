@@ -1,0 +1,38 @@
+// Waits until the partitions of a restore answer. A busy cluster may need minutes to start hundreds of new partitions,
+// and moves their leaders meanwhile.
+
+import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { minutes } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
+import { describeUnreadableOffsets, findTargetExtent } from './context.ts'
+
+/** How long kdr waits for one more partition to become readable. */
+const STALL_TIMEOUT_MS = minutes(1)
+
+type Plans = readonly PartitionRestorePlan[]
+
+/**
+ * Takes surveys until the offsets of the listed partitions are known, as long as more of them become readable. Returns
+ * the last survey, and a sentence about the offsets that it lacks, or null.
+ */
+export const waitForOffsets = async (
+  world: Pick<ReadWorld, 'clock' | 'survey' | 'reportProgress'>,
+  listPlans: (now: Survey) => Plans | Promise<Plans>,
+  signal: AbortSignal,
+): Promise<{ readonly now: Survey; readonly unreadable: string | null }> => {
+  const { clock } = world
+  let missing: Plans = []
+  let best = { count: Number.POSITIVE_INFINITY, at: clock.monotonic() }
+  const isOver = async (now: Survey): Promise<boolean> => {
+    missing = (await listPlans(now)).filter((plan) => findTargetExtent(now, plan) === null)
+    if (missing.length < best.count) best = { count: missing.length, at: clock.monotonic() }
+    return missing.length === 0 || clock.monotonic() - best.at >= STALL_TIMEOUT_MS
+  }
+  const onWait = (now: Survey) =>
+    world.reportProgress({ detail: `looking again: ${describeUnreadableOffsets(now, missing)}` })
+
+  const now = await surveyUntil(world, isOver, { aspects: ['contents'], signal, onWait })
+  return { now, unreadable: describeUnreadableOffsets(now, missing) }
+}

@@ -397,8 +397,9 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
 
 /** See `needsConfirmation`. False: the step is left for a resume. */
 const askForConfirmation = async (context: RunContext, step: WriteStep<unknown> & Step, change: PlannedChange) => {
-  const { isResumed, passed } = context.past
-  const isConfirmedByResume = isResumed && (step.confirmedOnlyAfterAsking !== true || passed.has(change.key))
+  const { isResumed, stoppedAt } = context.past
+  const { confirmationRequestedBy: request } = step
+  const isConfirmedByResume = isResumed && (request === undefined || stoppedAt.has(request))
   const canConfirm = context.deps.approver.missingFlags === undefined || isConfirmedByResume
   if (canConfirm && (await askAtGate(context, { ...step, optional: true }, change))) return true
   const why = 'left for a resume: the operator has not confirmed it'

@@ -36,6 +36,8 @@ export interface RunState
   readonly findings: ReadonlyMap<string, StepFindings>
   readonly opened: readonly Opening[]
   readonly isResumed: boolean
+  /** The ids of the steps that have blocked the run, if it has then ended and shown their reason to the operator. */
+  readonly stoppedAt: ReadonlySet<string>
   readonly choices: ReadonlyMap<string, string>
   /** Whether the run may have changed the target. */
   readonly changed: boolean
@@ -76,6 +78,9 @@ const createRunStateDraft = () => ({
   lossAccepted: new Set<string>(),
   lossSeconds: undefined as RunState['lossSeconds'],
   asked: null as Gate | null,
+  /** The step that has blocked the current process. */
+  blockedAt: null as string | null,
+  stoppedAt: new Set<string>(),
   rtoMarks: new Set<number>(),
   proved: new Map<string, Instant>(),
   /** Proofs from before the last resume that kdr has not repeated yet. */
@@ -199,6 +204,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         if (line.kind !== 'unknown') draft.steps.set(line.key, { status: 'failed', target: null, effect: 'read' })
         return
       }
+      draft.blockedAt = line.kind === 'blocked' ? line.step : null
       draft.lastFailure = { key: line.key, kind: line.kind }
       if (past?.effect === 'probe') invalidateProofs(draft)
       // A failed act stays an open intent: only the live system can show whether it happened.
@@ -210,10 +216,12 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       draft.rtoMarks.add(line.percent)
       return
     case 'run.finished':
+      if (draft.blockedAt !== null) draft.stoppedAt.add(draft.blockedAt)
       draft.finished = { outcome: line.outcome, exitCode: line.exitCode }
       return
     case 'run.resumed':
       draft.finished = null
+      draft.blockedAt = null
       if (line.copy === 'incomplete') draft.gapAt = line.seq
       draft.unrepeated = new Set(draft.proved.keys())
       return

@@ -159,8 +159,8 @@ const createRunId = (deps: RunDeps<never>): string => {
 export const executeRun = <Options>(
   deps: RunDeps<Options>,
   resumed?: string,
-  relocate?: (options: Options) => Options,
-): Promise<RunResult> => (resumed === undefined ? startRun(deps) : resumeRun(deps, resumed, relocate))
+  amend?: (options: Options) => Options,
+): Promise<RunResult> => (resumed === undefined ? startRun(deps) : resumeRun(deps, resumed, amend))
 
 /** undefined: this kind of run belongs to no incident. */
 const findEarlierRuns = (deps: RunDeps<never>, target: TargetIdentity, resumed?: string) => {
@@ -211,18 +211,19 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
 
 /**
  * Continues a run after a crash or a stop, with new surveys and judgements. It uses the run's original options; `given`
- * supplies options that an older kdr did not have, and those that the journal must not have. `relocate` replaces
- * paths of another machine. If the run must not continue, it throws before any change.
+ * supplies options that an older kdr did not have, and those that the journal must not have. `amend` replaces
+ * paths of another machine, and adds what the operator confirms now. If the run must not continue, it throws before any
+ * change.
  */
 const resumeRun = async <Options>(
   given: RunDeps<Options>,
   run: string,
-  relocate = (options: Options) => options,
+  amend = (options: Options) => options,
 ): Promise<RunResult> => {
   const folder = given.store.find(run)
   const past = loadRunState(folder)
   const copy = folder.shared?.copy
-  const options = relocate(
+  const options = amend(
     restoreRedactedOptions(
       fillMissingOptions(decodeJournalValue(past.options), given.options),
       given.options,

@@ -242,8 +242,11 @@ export interface WriteStep<T> extends StepDefinition<T> {
    * command are older than the question. Without this approval, the run continues with the next step.
    */
   readonly needsConfirmation?: (target: T) => boolean
-  /** With `needsConfirmation`: a resume counts only if an earlier process has come to this step, and so has asked. */
-  readonly confirmedOnlyAfterAsking?: true
+  /**
+   * With `needsConfirmation`: the id of the later step that stops the run and asks for the confirmation. A resume counts
+   * only if the run has ended there before.
+   */
+  readonly confirmationRequestedBy?: string
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
   readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<ProbeResults | undefined>
 }

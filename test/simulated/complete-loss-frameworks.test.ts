@@ -6,12 +6,19 @@ import { encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
 import { isFenceMarker } from '../../src/model/fence-acls.ts'
-import { mapKnown } from '../../src/model/known.ts'
+import { mapKnown, unknown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { buildIncidentReport } from '../../src/report/report.ts'
 import { authorizeByAcls, parseAcl } from './authorizer.ts'
 import { onceAt, openLiveLoss } from './live-clients-setup.ts'
-import { backUpSimulation, dumpPartition, openSourceCluster, SOURCE_TOPICS, signal } from './restore-setup.ts'
+import {
+  backUpSimulation,
+  dumpPartition,
+  openSourceCluster,
+  produceSampleRecords,
+  SOURCE_TOPICS,
+  signal,
+} from './restore-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const ACLS = ['TOPIC', 'GROUP'].map((type) => parseAcl(`ALLOW User:app ALL ${type} *`))
@@ -136,8 +143,9 @@ describe('Kafka Connect outside the platform', () => {
   it('takes one command with --connect-stopped, and appends no position that came before it', async () => {
     const loss = await openLoss()
     const client = onceAt('check-target', () => storePosition(loss.simulation, 200))
-    const { exit, why } = await loss.run({ client, backup: { connectStopped: true } })
+    const { exit, why, gates } = await loss.run({ client, backup: { connectStopped: true } })
     expect([exit, await readPositions(loss)], why).toEqual(['ok', ['100']])
+    expect(gates.flatMap(({ text }) => text).join()).toContain(`arrives in ${TOPIC} during the deletion is lost`)
   })
 
   it('takes one command at a terminal', async () => {
@@ -152,6 +160,34 @@ describe('Kafka Connect outside the platform', () => {
     loss.simulation = loss.simulation.reboot()
     const resume = loss.simulation.store.list()[0] ?? ''
     expect([(await loss.run({ resume })).exit, (await loss.run({ resume })).exit]).toEqual(['stopped', 'ok'])
+  })
+
+  /** An unattended run that was killed after this line of its journal. */
+  const killAt = async (type: string, step: string) => {
+    const { lines } = await (await openLoss(FENCED)).run()
+    const loss = await openLoss(FENCED)
+    loss.simulation.crashAfterLine(
+      lines.findIndex((line) => line.type === type && 'step' in line && line.step === step) + 1,
+    )
+    await expect(loss.run()).rejects.toThrow('killed')
+    loss.simulation = loss.simulation.reboot()
+    return { loss, resume: loss.simulation.store.list()[0] ?? '' }
+  }
+
+  it.each([
+    ['step.nothing', 'confirm-connect-stopped'],
+    ['step.failed', 'require-topics-open'],
+  ])('takes no resume for a confirmation after a kill at %s of %s', async (type, step) => {
+    const { loss, resume } = await killAt(type, step)
+    const first = await loss.run({ resume })
+    expect([first.exit, first.why]).toEqual(['stopped', expect.stringContaining('By resuming, you confirm')])
+    expect((await loss.run({ resume })).exit).toBe('ok')
+  })
+
+  it('takes --connect-stopped of a resume for the confirmation', async () => {
+    const { loss, resume } = await killAt('step.nothing', 'confirm-connect-stopped')
+    const { exit, why } = await loss.run({ resume, resumeFlags: ['--connect-stopped'] })
+    expect([exit, await readPositions(loss)], why).toEqual(['ok', ['100']])
   })
 
   it('ends with the positions of the backup after a kill of the resume', { timeout: 3_600_000 }, async () => {
@@ -176,13 +212,36 @@ describe('Kafka Connect outside the platform', () => {
     }
   })
 
+  const asConnectWorkers = (now: Survey): Survey => ({
+    ...now,
+    applications: mapKnown(now.applications, (all) => all.map((each) => ({ ...each, role: 'connect' as const }))),
+  })
+  const COMPACTED = { 'cleanup.policy': 'compact' }
+
   it('needs no confirmation if kdr has stopped the workers itself', async () => {
     const loss = await openLoss({ applications: [{ name: 'worker', topic: 'bills' }] })
-    const amend = (now: Survey): Survey => ({
-      ...now,
-      applications: mapKnown(now.applications, (all) => all.map((each) => ({ ...each, role: 'connect' as const }))),
+    const { exit, why } = await loss.run({ amend: asConnectWorkers })
+    expect(exit, why).toBe('ok')
+  })
+
+  it('needs the confirmation for two offsets topics, although the platform has two workers', async () => {
+    const loss = await openLoss({
+      topics: [...topics, { name: 'connect-offsets', partitions: 1, configs: COMPACTED }],
+      applications: ['worker-1', 'worker-2'].map((name) => ({ name, topic: 'bills' })),
     })
-    const { exit, why } = await loss.run({ amend })
+    const ending = await loss.run({ amend: asConnectWorkers })
+    expect(ending.exit, ending.why).toBe('stopped')
+    expect(findNeed(ending, 'stop-connect')?.topics?.toSorted()).toEqual(['connect-offsets', TOPIC])
+  })
+
+  it.each([
+    ['interconnect.meter.offsets', 'has connect only inside a word', COMPACTED, 0],
+    ['connect-offsets', 'is not compacted', {}, 0],
+    ['connect.meter.offsets', 'has other keys', COMPACTED, 2],
+  ])('is not assumed for %s, which %s', async (name, _, configs, records) => {
+    const prepare = (source: Simulation) => records > 0 && produceSampleRecords(source, name, 0, 0, records, records)
+    const loss = await openLossAfter(prepare, { topics: [...SOURCE_TOPICS, { name, partitions: 1, configs }] })
+    const { exit, why } = await loss.run()
     expect(exit, why).toBe('ok')
   })
 
@@ -302,4 +361,37 @@ it('names every topic in the report, also those for which the screen has no room
 
   expect(restart?.match(/topic-\d+/g)).toHaveLength(105)
   expect(verdict.followUps?.find(({ kind }) => kind === 'restart-clients')?.topics).toHaveLength(108)
+})
+
+describe('partitions that start slowly', () => {
+  /** Hides the offsets of each partition of orders for `delay` longer than those of the one before it. */
+  const runWithDelay = async (delay: number) => {
+    const loss = await openLiveLoss()
+    const { clock } = loss.simulation
+    let createdAt: number | undefined
+    const amend = (now: Survey): Survey => ({
+      ...now,
+      contents: mapKnown(now.contents, (contents) => {
+        const orders = contents.topics.get('orders')
+        if (orders === undefined || !loss.simulation.state.topics.has('orders')) return contents
+        createdAt ??= clock.now()
+        const age = clock.now() - createdAt
+        const partitions = orders.partitions.map((each, at) =>
+          age < (at + 1) * delay ? unknown('no leader yet', 'test') : each,
+        )
+        return { ...contents, topics: new Map([...contents.topics, ['orders', { ...orders, partitions }]]) }
+      }),
+    })
+    return loss.run({ amend })
+  }
+
+  it('are awaited as long as more of them become ready', async () => {
+    const { exit, why } = await runWithDelay(45_000)
+    expect(exit, why).toBe('ok')
+  })
+
+  it('end the run once none becomes ready any more', async () => {
+    const { exit, why } = await runWithDelay(3_600_000)
+    expect([exit, why]).toEqual(['unknown', expect.stringContaining('could not be read')])
+  })
 })

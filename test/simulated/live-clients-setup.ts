@@ -1,6 +1,7 @@
 // A lost cluster whose clients come back during its recovery, at the steps that a test chooses.
 import { expect } from 'vitest'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
+import { addConfirmations, listRepeatableFlags } from '../../src/cli/commands/runs/repeated-flags.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver, RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
@@ -27,6 +28,8 @@ interface LiveRun {
   readonly amend?: (now: Survey) => Survey
   readonly approver?: Approver
   readonly resume?: string
+  /** The flags of `kdr runs resume`. */
+  readonly resumeFlags?: readonly string[]
   readonly takeOver?: string
   /** Replaces the run folders of the simulation. */
   readonly store?: RunStore
@@ -64,6 +67,7 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
       amend,
       approver = MANUAL_GRANTS,
       resume,
+      resumeFlags = [],
       takeOver = resume,
       store,
       interrupt,
@@ -90,6 +94,7 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
       const result: RunResult = await executeRun(
         { ...deps, observe, write: { ...deps.write, restore: { ...restore, produceRaw } } },
         resume,
+        (options) => addConfirmations(options, resumeFlags, listRepeatableFlags({})),
       )
       const { lines } = readJournal(deps.store.find(result.run))
       return {

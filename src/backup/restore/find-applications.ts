@@ -33,18 +33,24 @@ export const listStatefulGroups = (metadata: BackupMetadata): readonly string[] 
   return metadata.groups.flatMap((group) => (hasOwnTopic(group, changelogs) ? [group.group] : []))
 }
 
-const CONNECT_OFFSETS_NAME = /connect[-_.](?:.*[-_.])?offsets?(?![a-z])/i
+const CONNECT_OFFSETS_NAME = /(?:^|[-_.])(?:kafka)?connect[-_.](?:.*[-_.])?offsets?(?![a-z])/i
 /** The key of a source position: `["connector",{"file":"a.txt"}]`. An old worker puts an envelope around it. */
 const CONNECT_OFFSETS_KEY = /^(?:\{"schema":null,"payload":)?\["[^"]*",(?:\{.*\}|null)\]\}?$/s
 /** The default of `offset.storage.partitions`. */
 const CONNECT_OFFSETS_PARTITIONS = 25
 
-/** Reading a record costs a whole segment, so kdr reads only the topics that resemble Connect's. */
-const mayHoldSourcePositions = ({ name, partitions, configs }: TopicBackup): boolean =>
-  (configs === null || configs['cleanup.policy']?.includes('compact') === true) &&
-  (/offset|connect/i.test(name) || partitions === CONNECT_OFFSETS_PARTITIONS)
+/** Connect refuses to start on an offsets topic that is not compacted. */
+const isCompacted = ({ configs }: TopicBackup): boolean => configs?.['cleanup.policy']?.includes('compact') === true
 
-/** The topics among `restored` in which Kafka Connect stores the positions of its sources, by their name or their keys. */
+/** Reading a record costs a whole segment, so kdr reads only the topics that resemble Connect's. */
+const mayHoldSourcePositions = (topic: TopicBackup): boolean =>
+  (topic.configs === null || isCompacted(topic)) &&
+  (/offset|connect/i.test(topic.name) || topic.partitions === CONNECT_OFFSETS_PARTITIONS)
+
+/**
+ * The topics among `restored` in which Kafka Connect stores the positions of its sources. The first key decides, and the
+ * name only for a topic without records: kdr does not append what clients have written to such a topic too early.
+ */
 export const findConnectOffsetTopics = async (
   { archives }: RestoreChain,
   { topics }: BackupMetadata,
@@ -52,10 +58,11 @@ export const findConnectOffsetTopics = async (
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
   const holdsPositions = async (topic: TopicBackup): Promise<boolean> => {
-    if (CONNECT_OFFSETS_NAME.test(topic.name)) return true
     if (!mayHoldSourcePositions(topic)) return false
     const stored = listStoredPartitions(archives, [topic.name]).find(({ records }) => records > 0)
-    const first = stored && (await readBackupRecord(stored, 0, null, signal))
+    if (stored === undefined) return isCompacted(topic) && CONNECT_OFFSETS_NAME.test(topic.name)
+
+    const first = await readBackupRecord(stored, 0, null, signal)
     return CONNECT_OFFSETS_KEY.test(first?.key?.toString() ?? '')
   }
   const candidates = topics.filter(({ name }) => restored.has(name) && !isStreamsTopic(name))

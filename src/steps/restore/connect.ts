@@ -4,10 +4,10 @@
 import { joinTruncated, unique } from '../../collections.ts'
 import { perform, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import type { Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
-import { surveyUntil } from '../polling.ts'
-import { describeUnreadableOffsets, findTargetExtent, getPlannedEndOffset } from './context.ts'
+import { findTargetExtent, getPlannedEndOffset } from './context.ts'
+import { REQUIRE_TOPICS_OPEN_ID } from './opening.ts'
+import { waitForOffsets } from './readable-offsets.ts'
 import type { ProgressTracker } from './stages.ts'
 
 /** Asks for the confirmation. The receipt has the topics that got a record after the load. They take the side path, which drops those records. */
@@ -21,7 +21,7 @@ export const confirmConnectStopped = ({ order, result, next, connectStopped }: P
     guards: [],
     budget: { expected: seconds(2), deadline: minutes(5) },
     needsConfirmation: () => result.options.connectStopped !== true,
-    confirmedOnlyAfterAsking: true,
+    confirmationRequestedBy: REQUIRE_TOPICS_OPEN_ID,
     resolve: async () => {
       const topics = order.value().connect.closed
       return topics.length === 0 ? { nothing: 'no offsets topic of Connect waits for this' } : { target: { topics } }
@@ -39,9 +39,7 @@ export const confirmConnectStopped = ({ order, result, next, connectStopped }: P
       const plans = result.plan
         .value()
         .partitions.filter(({ target }) => unconfirmed.includes(target) && !unrestored.has(target))
-      const isReadable = (now: Survey) => describeUnreadableOffsets(now, plans) === null
-      const now = await surveyUntil(world, isReadable, { aspects: ['contents'], timeout: minutes(1), signal })
-      const unreadable = describeUnreadableOffsets(now, plans)
+      const { now, unreadable } = await waitForOffsets(world, () => plans, signal)
       if (unreadable !== null) throw new KdrError(unreadable, { code: 'not-seen', exit: 'unknown' })
       const grown = plans.filter((plan) => (findTargetExtent(now, plan)?.end ?? 0n) > getPlannedEndOffset(plan))
       return unique(grown.map(({ target }) => target))

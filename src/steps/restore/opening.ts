@@ -143,10 +143,12 @@ const describeClosedConnect = (topics: readonly string[]) => ({
     'By resuming, you confirm that the workers are stopped',
 })
 
+export const REQUIRE_TOPICS_OPEN_ID = 'require-topics-open'
+
 export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClients): Step =>
   stopUntilResumed(
     {
-      id: 'require-topics-open',
+      id: REQUIRE_TOPICS_OPEN_ID,
       title: 'Check that every topic is restored',
       why: 'Applications that start now would also write to the topics that still lack their old records.',
     },

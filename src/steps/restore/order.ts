@@ -37,7 +37,7 @@ export interface RestoreOrder extends TopicOrder {
 /** The topics in which Kafka Connect stores the positions of its sources. */
 interface ConnectTopics {
   readonly all: readonly string[]
-  /** The same topics if some workers run outside the platform, else none. */
+  /** The same topics if some workers may run outside the platform, else none. */
   readonly outside: readonly string[]
   /** The topics that stay closed until the operator confirms that those workers are stopped. */
   readonly closed: readonly string[]
@@ -140,10 +140,14 @@ const findSavedTopics = async (
   return [...copies].flatMap(([topic, all]) => (all.some(({ ends }) => ends.some((end) => end > 0n)) ? [topic] : []))
 }
 
-/** Whether some Connect workers are beyond kdr's reach. Each Connect cluster has an offsets topic of its own. */
-const hasOutsideWorkers = ({ applications }: Survey, offsetTopics: readonly string[]): boolean =>
-  valueOr(applications, []).filter(({ role, isUnscalable }) => role === 'connect' && !isUnscalable).length <
-  offsetTopics.length
+/**
+ * Whether some Connect workers may be beyond kdr's reach. Each Connect cluster has an offsets topic of its own, and the
+ * platform does not show to which cluster a worker belongs. So with several topics, kdr cannot rule it out.
+ */
+const mayHaveOutsideWorkers = ({ applications }: Survey, offsetTopics: readonly string[]): boolean => {
+  const workers = valueOr(applications, []).filter(({ role }) => role === 'connect')
+  return offsetTopics.length > 1 || workers.length === 0 || workers.some(({ isUnscalable }) => isUnscalable)
+}
 
 const findConnectTopics = async (
   restore: RestoreContext,
@@ -155,7 +159,7 @@ const findConnectTopics = async (
     await readChosenMetadata(restore, world, signal),
   ]
   const all = await findConnectOffsetTopics(chain, metadata, new Set(listPlannedTopics(restore)), signal)
-  const outside = all.length > 0 && hasOutsideWorkers(await world.survey(['applications']), all) ? all : []
+  const outside = all.length > 0 && mayHaveOutsideWorkers(await world.survey(['applications']), all) ? all : []
   return { all, outside, closed: restore.options.connectStopped ? [] : outside }
 }
 

@@ -277,6 +277,8 @@ export const replaceWrittenTopics = ({
         !topics.every(isConnect) && 'kdr loads the records of the backup, then the saved ones',
         topics.some(isConnect) &&
           `${joinTruncated(topics.filter(isConnect))} gets only the positions of the backup; the newer ones stay in the store`,
+        topics.some(isConnect) &&
+          `kdr takes the Connect workers for stopped: a record that arrives in ${joinTruncated(topics.filter(isConnect))} during the deletion is lost`,
         unfenced.length > 0 &&
           `you confirm that the producers of ${joinTruncated(unfenced, 10)} are stopped: a record that arrives during the deletion is lost`,
       ]),

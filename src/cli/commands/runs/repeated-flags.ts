@@ -1,6 +1,6 @@
 // The flags that `kdr runs resume` takes over from the commands that begin a run, so that the operator can paste the
 // flags of the first command. They change nothing: a run keeps the options with which it was approved. Each must
-// therefore have the value that it had then.
+// therefore have the value that it had then. Only --connect-stopped may be new: it confirms a fact about today.
 import { isDeepStrictEqual, parseArgs } from 'node:util'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import type { RunStarted } from '../../../engine/events.ts'
@@ -89,7 +89,7 @@ const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<st
     'retained-only': data?.retainedOnly ?? restore.retainedOnly,
     'restore-retention': restore.restoreRetention,
     'no-fence': restore.fence === false,
-    // The resume of a run that has asked for this confirmation gives it anyway.
+    // Every rebuild takes it: see `addConfirmations`.
     'connect-stopped': rebuild !== undefined,
     topic: restore.topics,
     'topic-prefix': restore.topicPrefix,
@@ -140,4 +140,15 @@ export const requireSameFlags = (
       `leave out --${name} to continue the run as it began; to change it, repeat the first command with ${text}`,
     )
   }
+}
+
+/** The options of a resumed run, with what the words of the resume confirm. */
+export const addConfirmations = (
+  options: RecoveryOptions,
+  words: readonly string[],
+  flags: Readonly<Record<string, Flag>>,
+): RecoveryOptions => {
+  const { rebuild } = options
+  if (!rebuild?.backup || !readTypedFlags(words, flags).has('connect-stopped')) return options
+  return { ...options, rebuild: { ...rebuild, backup: { ...rebuild.backup, connectStopped: true } } }
 }

@@ -47,7 +47,7 @@ import { openLocalState, openWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 import { runRetentionRestore } from '../backup/restore/retention.ts'
-import { listRepeatableFlags, requireSameFlags } from './repeated-flags.ts'
+import { addConfirmations, listRepeatableFlags, requireSameFlags } from './repeated-flags.ts'
 
 const OWN_FLAGS = { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...DEPLOYMENT_FLAG, ...CLUSTER_FLAGS }
 const REPEATABLE_FLAGS = listRepeatableFlags(OWN_FLAGS)
@@ -183,11 +183,12 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     if (given.rebuild)
       await (await import('../recover/rebuild-options.ts')).useSavedServices(runInvocation, world, given.rebuild)
     const need = entry.need(given)
+    const relocate = isFromColleague(past) ? relocateDeployment(world) : (options: RecoveryOptions) => options
     return await session.run(given, async (scenario, runWorld) =>
       executeRun(
         await buildRunDeps(runInvocation, runWorld, session, { scenario, options: given, need, resumed }),
         past.run,
-        isFromColleague(past) ? relocateDeployment(world) : undefined,
+        (options) => addConfirmations(relocate(options), invocation.argv ?? [], REPEATABLE_FLAGS),
       ),
     )
   } finally {

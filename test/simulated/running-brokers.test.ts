@@ -207,7 +207,7 @@ it('speaks of controllers and the quorum on KRaft', async () => {
   await inject(simulation, 'kill-broker', 3)
   const kill = atStep('canary', () => void inject(simulation, 'stop-controllers'))
   const { hint, why } = await run(simulation, 'recover single-broker', kill)
-  expect(hint, why).toBe('kdr recover quorum --cluster simulated')
+  expect(hint, why).toBe('kdr recover quorum --if-needed --cluster simulated')
 })
 
 it('ends the verification when the controllers come back empty', async () => {
@@ -216,7 +216,7 @@ it('ends the verification when the controllers come back empty', async () => {
   const reformat = atStep('verify-recovery', () => void inject(simulation, 'reformat-controllers'))
   expect(await run(simulation, 'recover partitions', reformat)).toMatchObject({
     why: expect.stringContaining('a second failure: the controllers have lost the metadata'),
-    hint: 'kdr recover quorum --cluster simulated',
+    hint: 'kdr recover quorum --if-needed --cluster simulated',
   })
 })
 

@@ -46,7 +46,7 @@ describe('docs/configuration.md', () => {
   )
   /** `env` and `file` are how any secret is named. */
   const listed = all.filter(
-    (key) => !/\.(?:env|file)$/.test(key) && !/^clusters\.\*\.(?:backup|escalation)\./.test(key),
+    (key) => !/\.(?:env|file)$/.test(key) && !/^clusters\.\*\.(?:backup|restore|escalation)\./.test(key),
   )
 
   it.each(listed)('has %s', (key) => {

@@ -19,10 +19,10 @@ const STALE_CREDENTIALS_ERRORS = new Set([
   'SignatureDoesNotMatch',
 ])
 
-type AwsCredentials = Awaited<ReturnType<S3Client['config']['credentials']>>
+type S3Credentials = Awaited<ReturnType<S3Client['config']['credentials']>>
 
 /** Whether the server may have refused a request because its credentials are no longer valid. */
-const mayBeStale = (error: unknown, { expiration }: AwsCredentials): boolean => {
+const mayBeStale = (error: unknown, { expiration }: S3Credentials): boolean => {
   const { name = '', $metadata } = error as { readonly name?: string; readonly $metadata?: { httpStatusCode?: number } }
   if (STALE_CREDENTIALS_ERRORS.has(name)) return true
 

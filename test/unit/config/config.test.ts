@@ -8,6 +8,7 @@ import { parseConfig } from '../../../src/config/parse.ts'
 import { resolveClusterSettings } from '../../../src/config/resolve-cluster.ts'
 import { KNOWN_CONFIG_KEYS } from '../../../src/config/schema.ts'
 import { EXAMPLE_CONFIG } from '../../../src/config/templates.ts'
+import { createRedactor } from '../../../src/engine/redact.ts'
 import { KdrError } from '../../../src/errors.ts'
 
 let folder = ''
@@ -317,7 +318,8 @@ describe('the backup settings', () => {
     writeFileSync(join(folder, 'key'), '# created\nAGE-SECRET-KEY-1ABC\n')
     const { secrets } = settings('backup: { encryption: { identity: { file: key }, passphrase: { env: PASS } } }', null)
     expect(secrets({ PASS: 'horse' })).toEqual({ identity: '# created\nAGE-SECRET-KEY-1ABC', passphrase: 'horse' })
-    expect(learned).toEqual(expect.arrayContaining(['horse', 'AGE-SECRET-KEY-1ABC']))
+    expect(learned).toContain('horse')
+    expect(createRedactor(learned)('cannot use AGE-SECRET-KEY-1ABC')).toBe('cannot use ‹redacted›')
     expect(thrown(() => secrets({})).message).toContain(
       'backup.encryption.passphrase refers to $PASS, which is not set',
     )

@@ -199,6 +199,7 @@ describe('a resumed run', () => {
       checkStability({ ...proof, before: () => null, priorProblems: resumed, interval: 5000 }).done(now, {
         since: 0,
         brokers: [],
+        nodes: [],
       }).state,
     ).toBe('done')
   })

@@ -39,7 +39,9 @@ const from = {
   disks: createReplicaDisks(() => [decided]),
 }
 
-const resolve = (step: Step, survey: Survey) => step.resolve({ survey: async () => survey } as unknown as ReadWorld)
+const stoppedClock = { monotonic: () => 0 }
+const resolve = (step: Step, survey: Survey) =>
+  step.resolve({ survey: async () => survey, clock: stoppedClock } as unknown as ReadWorld)
 const paused = (survey: Survey): Survey => changeNode(survey, 'kafka2', { state: asKnown('paused') })
 
 describe('the broker that was found hung', () => {

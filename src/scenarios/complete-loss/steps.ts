@@ -29,7 +29,7 @@ import {
   checkBackupCoverage,
   checkCompleteLoss,
   createPriorRestoreCheck,
-  requireStillLost,
+  createStillLostCheck,
 } from '../../steps/rebuild/complete-loss.ts'
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
@@ -141,6 +141,7 @@ export const buildCompleteLossSteps = ({
       createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null),
       oldDisks,
     )
+    const checkStillLost = createStillLostCheck(lost, declared)
     const chosen = chooseBackupChain(options, open)
     const coverage = checkBackupCoverage(options, open)
     const applications = discoverApplications(order.map(({ name }) => name))
@@ -205,17 +206,13 @@ export const buildCompleteLossSteps = ({
         lost.step,
         chosen.step,
         coverage.step,
-        requireStillLost(acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime }), lost, declared),
+        acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime, checkStillLost }),
       ),
       phase(
         'infrastructure',
         'Rebuild the cluster',
         applications.step,
-        requireStillLost(
-          stopApplications(applications, () => coverage.value().whole),
-          lost,
-          declared,
-        ),
+        stopApplications(applications, () => coverage.value().whole, checkStillLost),
         ...(oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lost.value().how === 'old')]),
         applyDeployment(rebuild?.deployment ?? [], declared),
         waitForNewQuorum(),

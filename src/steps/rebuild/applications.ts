@@ -199,10 +199,22 @@ const checkApplicationsStopped = (now: Survey, { applications }: StopApplication
     : { state: 'under-way', detail: `${joinTruncated(running.map(({ name }) => name))} is still stopping` }
 }
 
-/** `isRestored`: every record is back, so the applications may run. */
-export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value'>, isRestored: () => boolean): Step =>
+/** Says why a step must not run because the cluster is no longer lost, or returns null. */
+export type StillLostCheck = (
+  world: ReadWorld,
+  stepId: string,
+) => Promise<{ readonly blocked: string; readonly hint: string } | null>
+
+const STOP_APPLICATIONS_ID = 'hold-applications'
+
+/** Stops the applications. `isRestored`: every record is back, so the applications may run. */
+export const stopApplications = (
+  found: Pick<Decision<FoundApplications>, 'value'>,
+  isRestored: () => boolean,
+  checkStillLost?: StillLostCheck,
+): Step =>
   act<StopApplicationsTarget>({
-    id: 'hold-applications',
+    id: STOP_APPLICATIONS_ID,
     title: 'Stop the applications until Kafka has its data again',
     why:
       'Applications that find an empty cluster create its topics with the wrong settings, ' +
@@ -221,6 +233,9 @@ export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value
       // Producers stop first, and the applications that others need stop last.
       const running = applications.value.filter(({ name, replicas }) => names.has(name) && replicas > 0).reverse()
       if (running.length === 0) return { nothing: 'no application runs' }
+
+      const refusal = await checkStillLost?.(world, STOP_APPLICATIONS_ID)
+      if (refusal) return refusal
       return {
         target: {
           applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })),

@@ -28,6 +28,7 @@ import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
+import type { StillLostCheck } from './applications.ts'
 import { type OldDiskInputs, resolveOldDisks, resolveServingCluster } from './old-disks.ts'
 
 interface CompleteLoss {
@@ -168,23 +169,18 @@ export const checkCompleteLoss = (
 const BUILDING_STEPS = ['apply-deployment', 'note-brokers']
 
 /**
- * The same step, but it refuses if data of the lost cluster has come back since the check of the loss, for example
- * with its machines. For the steps before the new cluster is built.
+ * Returns a check for the steps before the new cluster is built. The check blocks a step if data of the lost cluster
+ * has come back since kdr proved the loss, for example with its machines.
  */
-export const requireStillLost = (step: Step, lost: Decision<CompleteLoss>, declared: DeclaredLosses): Step => ({
-  ...step,
-  resolve: async (world) => {
-    const resolution = await step.resolve(world)
-    const mayBeRebuilt =
-      lost.value().how !== 'lost' || [step.id, ...BUILDING_STEPS].some((id) => world.hasSettled?.(id))
-    if (mayBeRebuilt || !('target' in resolution)) return resolution
+export const createStillLostCheck =
+  (lost: Decision<CompleteLoss>, declared: DeclaredLosses): StillLostCheck =>
+  async (world, stepId) => {
+    const mayBeRebuilt = lost.value().how !== 'lost' || [stepId, ...BUILDING_STEPS].some((id) => world.hasSettled?.(id))
+    if (mayBeRebuilt) return null
 
     const { state, because } = classifyCompleteLoss(await world.survey(), declared)
-    return state === 'kept'
-      ? { blocked: `not everything is lost any more: ${because}`, hint: kdr('diagnose') }
-      : resolution
-  },
-})
+    return state === 'kept' ? { blocked: `not everything is lost any more: ${because}`, hint: kdr('diagnose') } : null
+  }
 
 // Whether an earlier run has already restored the backup into this cluster and stopped before its end. Such a cluster
 // has the records of the backup and no others, and it is not the cluster that was backed up.
@@ -351,11 +347,14 @@ interface AcceptLossInputs {
   readonly chosen: Decision<ChosenBackup>
   readonly coverage: Decision<RebuildCoverage>
   readonly toTime: number | null
+  readonly checkStillLost: StillLostCheck
 }
 
-export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: AcceptLossInputs): Step =>
+const ACCEPT_LOSS_ID = 'accept-loss'
+
+export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime, checkStillLost }: AcceptLossInputs): Step =>
   act<AcceptedLossWindow>({
-    id: 'accept-loss',
+    id: ACCEPT_LOSS_ID,
     title: 'Accept the loss of records written after the backup',
     why: 'No copy of these records is left. Applications that need them must send them again.',
     effect: 'lose-data',
@@ -367,7 +366,10 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
       statement: describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
       challenge: formatWindowLength(target),
     }),
-    resolve: async () => {
+    resolve: async (world) => {
+      const refusal = await checkStillLost(world, ACCEPT_LOSS_ID)
+      if (refusal !== null) return refusal
+
       const saved = parseInstant(chosen.value().date)
       const from = formatInstant(toTime === null ? saved : Math.min(saved, toTime))
       const { topics, leftOut } = coverage.value()

@@ -168,7 +168,7 @@ export interface OpenTransaction {
 }
 
 /** What a restore sets in the cluster while it works, and takes back at its end. Names are sorted. */
-export interface RestoreSigns {
+interface RestoreSigns {
   /** The topics with the load marker, among those whose settings kdr could read. */
   readonly loading: readonly string[]
   /** The topics and groups that the fence closes to clients. */

@@ -8,7 +8,7 @@ import { openSimulation } from '../simulated/harness.ts'
 import { signal } from '../simulated/restore-setup.ts'
 import type { Simulation, SimulationOptions } from '../simulated/simulation.ts'
 
-export const APPLICATION_ACLS = [parseAcl('ALLOW User:app ALL TOPIC *')]
+const APPLICATION_ACLS = [parseAcl('ALLOW User:app ALL TOPIC *')]
 
 interface CompleteLossCase {
   readonly id: string

@@ -64,7 +64,7 @@ export const diskFullScenario: Scenario = {
     broker: 'the broker whose disk is full, if kdr cannot tell',
     ifNeeded: 'with --broker: if that broker runs and has room again, verify the cluster instead of refusing',
   },
-  usages: ['--cluster prod --dry-run', '--cluster prod --broker 2'],
+  usages: ['--cluster prod --dry-run', '--cluster prod --broker 2', '--cluster prod --broker 2 --if-needed'],
   diagnosis: {
     rules: [diskFullRule, diskNearlyFullRule],
     applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),

@@ -85,7 +85,7 @@ export const multiBrokerScenario: Scenario = {
     gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers',
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
   },
-  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --gone 3,4'],
+  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed', '--cluster prod --gone 3,4'],
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   need: () => 'recreate',

@@ -41,7 +41,7 @@ export const partitionsScenario: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { ifNeeded: 'if no partition is stuck any more, verify the cluster instead of refusing' },
-  usages: ['--cluster prod --dry-run', '--cluster prod'],
+  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed'],
   diagnosis: { rules: [stoppedCleanerRule], applies: (now) => resolveStuckPartitions(now) },
   example: projectThrottleLeft,
   need: () => 'look',

@@ -37,6 +37,7 @@ export const schemaRegistryScenario: Scenario = {
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod',
+    '--cluster prod --if-needed',
     '--cluster prod --schemas schemas.json',
     '--cluster prod --backup latest',
   ],

@@ -100,6 +100,7 @@ export const singleBrokerScenario: Scenario = {
     '--cluster prod --dry-run',
     '--cluster prod --broker 2',
     '--cluster prod --broker 2 --if-needed',
+    '--cluster prod --broker 2 --if-stalled',
     '--cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
   ],
   diagnosis: {

@@ -319,7 +319,12 @@ export const zookeeperScenario: Scenario = {
       'folders or .tar.gz files, separated by commas',
     ifNeeded: 'if every node of the quorum serves again, verify the cluster instead of refusing',
   },
-  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --snapshot ./zk1-data.tar.gz'],
+  usages: [
+    '--cluster prod --dry-run',
+    '--cluster prod',
+    '--cluster prod --if-needed',
+    '--cluster prod --snapshot ./zk1-data.tar.gz',
+  ],
   diagnosis: {
     rules: [
       clusterIdChangedRule,

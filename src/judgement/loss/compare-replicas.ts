@@ -216,6 +216,8 @@ export interface ReplicaFacts {
   readonly gone: readonly number[]
   /** Brokers that the run starts. */
   readonly starting?: readonly number[]
+  /** Brokers whose disks lack records of other partitions, as a snapshot does. See `listOlderDisks`. */
+  readonly olderDisks?: readonly number[]
   /** By partition. */
   readonly copyFailures?: ReadonlyMap<string, readonly FailedReplicaCopy[]>
   /** By partition: the missing records whose loss the operator has accepted. */
@@ -233,7 +235,7 @@ export interface IncompleteReplica {
   readonly lost: boolean
   /** False: the records may have been in transit when the brokers died, and nothing speaks against that. */
   readonly harmful: boolean
-  /** Its segment or another one on its disk was cut, or its machine has started again since the records were written. */
+  /** Its segment was cut, its disk has lost other writes, or its machine has started again since the records' time. */
   readonly mayBeCut: boolean
   /** False: it leaves the ELR when it starts. */
   readonly mayLead: boolean
@@ -309,7 +311,7 @@ const leavesElrAtStart = (
 
 const compareCopies = (
   now: Survey,
-  { disks, gone, uncleanTopics, copyFailures }: ReplicaFacts,
+  { disks, gone, uncleanTopics, copyFailures, olderDisks = [] }: ReplicaFacts,
   subject: ComparedPartition,
 ): ReplicaComparison => {
   const { replicas, eligible, clean } = subject
@@ -317,7 +319,10 @@ const compareCopies = (
   const failures = copyFailures?.get(formatPartition(subject)) ?? []
   const copies = replicas.flatMap((broker) => {
     const listing = disks.get(broker)
-    return listing?.known === true ? [getReplicaCopy(broker, listing.value, subject, kraft)] : []
+    if (listing?.known !== true) return []
+    // An older disk has lost writes too, although it agrees with its own checkpoints.
+    const hasLostWrites = listing.value.hasLostWrites || olderDisks.includes(broker)
+    return [getReplicaCopy(broker, { ...listing.value, hasLostWrites }, subject, kraft)]
   })
   const mayBeElected = ({ broker }: ReplicaCopy): boolean => eligible?.includes(broker) ?? true
   // The checkpoint has no topic ids. Its line for a stale replica without a fitting folder may be of an older topic of

@@ -292,6 +292,7 @@ export const createReplicaDisks = (
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
+  const olderDisks: number[] = []
   const decisions: Decision<RecordedBaseline>[] = []
   /** From listings after the journalled baselines: of a broker that died again, or in a resumed run. */
   const later: RecordLossBaseline[] = []
@@ -301,6 +302,7 @@ export const createReplicaDisks = (
     leaderEnds,
     gone,
     starting: failed().map(({ broker }) => broker),
+    olderDisks,
     copyFailures,
     accepted,
     uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)),
@@ -371,8 +373,7 @@ export const createReplicaDisks = (
     await listDisks(world, now, unique(silent), [])
   }
 
-  const olderDisks: number[] = []
-  /** Returns whether it has found another one. */
+  /** Returns whether it has found another one. `offline` is then out of date: it has trusted that disk. */
   const findOlderDisks = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
     if (offline.length === 0 || isProjected(now)) return false
     const led = listLedEpochs(now, facts(), offline)
@@ -397,16 +398,18 @@ export const createReplicaDisks = (
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
     const table = valueOr(now.partitions, null)
     const uncleanTopics = listUncleanElectionTopics(now)
-    const currentFacts = { ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) }
+    const currentFacts = () => ({ ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) })
     const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
-    const compared = selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts, notYetStarted)
+    const compare = () => (selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts(), notYetStarted))
+    const offline = compare()
+    const compared = (await findOlderDisks(world, now, offline)) ? compare() : offline
+    const comparedFacts = currentFacts()
     const inSync = buildRunningIsrLookup(now, restarting)
     const singleReplica = listPartitionRows(now)
       .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
-      .map((row) => compareReplicas(now, currentFacts, row))
+      .map((row) => compareReplicas(now, comparedFacts, row))
     const isFit = ({ copy }: ReplicaComparison['behind'][number]) =>
       getDiskFitness(findBrokerNode(now, copy.broker)).fit
-    await findOlderDisks(world, now, compared)
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
     const baseline: RecordedBaseline = {
       takenAt: now.takenAt,
@@ -422,7 +425,7 @@ export const createReplicaDisks = (
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
       isUneven: compared.some(({ behind }) => behind.some(isFit)),
       uncleanTopics,
-      ...summarizeComparison(compared, currentFacts, table?.size ?? null),
+      ...summarizeComparison(compared, comparedFacts, table?.size ?? null),
     }
     if (compared.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later, baseline], true)
     return baseline
@@ -460,7 +463,9 @@ export const createReplicaDisks = (
       const isDue = now.partitions.known && (listed > 0 || (compared && brokers.length > 0))
       const offline = isDue ? compareOfflinePartitions(now, facts(), brokers) : []
       // Right after a crash, no new leader could show an older disk yet.
-      const exposed = (await findOlderDisks(world, now, offline)) || listed > 0 ? offline : []
+      const hasFoundOlder = await findOlderDisks(world, now, offline)
+      const newlyListed = listed > 0 ? offline : []
+      const exposed = hasFoundOlder ? compareOfflinePartitions(now, facts(), brokers) : newlyListed
       if (exposed.length > 0)
         later.push({
           takenAt: now.takenAt,

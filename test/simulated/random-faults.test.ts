@@ -17,6 +17,7 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [486, 'reassign powercut:all wait:1 wipe:b2 wait:11 @0:start'],
   [600, 'reassign blackout:all wait:1 rollback:b2 wait:11 kill:b3 wait:1'],
   [723, 'reassign wipe:q3 wait:1 @5:killkdr'],
+  [761, 'transact reassign kill:b3 wait:1 isolate:b2 wait:11 readonly:b1 wait:11 @diagnosed:restart:b3'],
   [788, 'powercut:b1 wait:1 rollback:b3 wait:11'],
   [825, 'hang:q2 wait:1 wipe:q3 wait:1 @5:kill:b2'],
   [1432, 'reassign readonly:b1 wait:11 readonly:b3 wait:1 @6:killkdr'],

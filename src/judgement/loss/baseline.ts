@@ -168,7 +168,10 @@ export const buildCommittedBaseline = (
   longestEnd: 0,
   marks: copies.flatMap((copy) => {
     const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0
-    return toLogMark(copy, committed, committed).map((mark) => ({ ...mark, start: null }))
+    // If the last epoch has no committed record, the leader need not know it. Its start says so.
+    return toLogMark(copy, committed, committed).map((mark) =>
+      mark.start !== null && mark.start >= committed ? mark : { ...mark, start: null },
+    )
   }),
   missing: 0,
   damaged: null,

@@ -6,11 +6,12 @@ import type { RunEvent } from '../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
+import { listWaitingBrokers } from '../judgement/plans/start-order.ts'
 import { omitBrokerFlags, omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
 import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../model/node.ts'
-import type { Diagnosis, Survey } from '../model/survey.ts'
+import { type Diagnosis, findBrokerNode, type Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
 import { SCENARIOS } from './index.ts'
@@ -206,16 +207,22 @@ const listStruckAgain = ({ members }: Survey, attempts: readonly RecoveryAttempt
 
 const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) => event.type === 'step.failed')
 
-/** A resumed run has planned for an earlier failure: it knows only the nodes that it has tried to start. */
+/**
+ * A resumed run has planned for an earlier failure: it knows only the nodes that it has tried to start. It has not
+ * missed a broker that a new run would hold back too.
+ */
 const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
   const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
   // A new run would stop at the same node of the quorum, before it comes to any broker.
   const requiredNode = findFailedStep(attempt)?.requiredNode
   const isBehindStop = ({ name, roles }: ClusterNode) =>
     requiredNode !== undefined && (name === requiredNode || roles.join() === 'broker')
+  const waiting = listWaitingBrokers(survey).map((broker) => findBrokerNode(survey, broker))
+  const isHandled = (node: ClusterNode) =>
+    started.includes(node.name) || (node.roles.join() === 'broker' && waiting.some((each) => each?.name === node.name))
   return valueOr(survey.members, [])
     .filter((node) => !running.includes(node.name) && !isBehindStop(node))
-    .some(({ name }) => (attempt.request.resume === null ? attempt.running.includes(name) : !started.includes(name)))
+    .some((node) => (attempt.request.resume === null ? attempt.running.includes(node.name) : !isHandled(node)))
 }
 
 /** The run has named a repair by hand, and no other node has failed. The same recovery would only name it again. */

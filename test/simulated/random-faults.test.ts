@@ -15,6 +15,7 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [370, 'readonly:b2 wait:1 wipe:b3 wait:11 @5:kill:b1'],
   [479, 'readonly:b3 wait:1 @0:kill:q2'],
   [486, 'reassign powercut:all wait:1 wipe:b2 wait:11 @0:start'],
+  [505, 'readonly:b1 wait:11 wipe:b2 wait:1 @5:killkdr'],
   [600, 'reassign blackout:all wait:1 rollback:b2 wait:11 kill:b3 wait:1'],
   [723, 'reassign wipe:q3 wait:1 @5:killkdr'],
   [761, 'transact reassign kill:b3 wait:1 isolate:b2 wait:11 readonly:b1 wait:11 @diagnosed:restart:b3'],

@@ -248,6 +248,16 @@ export const planStartOrder = (
   return { order, held, atRisk }
 }
 
+/** The brokers that a new recovery could neither start nor replace as a leader, because no other replica is up. */
+export const listWaitingBrokers = (survey: Survey): readonly number[] => {
+  const down = listSurveyedBrokerIds(survey).filter((id) => !isBrokerUp(survey, id))
+  const leaderless = listPartitionRows(survey).filter(({ leader }) => leader < 0)
+  return planStartOrder(survey, down, 'too').held.flatMap(({ broker }) => {
+    const own = leaderless.filter(({ replicas }) => replicas.includes(broker))
+    return own.length > 0 && own.every(({ replicas }) => replicas.every((id) => down.includes(id))) ? [broker] : []
+  })
+}
+
 /** Yields the best broker to start next, given the brokers that are live at that moment. */
 function* pickBestBrokers(
   state: StartOrderState,

@@ -108,7 +108,10 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
       if (elections.length === 0)
         return { sentence: stuck.length === 0 ? 'every partition has a leader' : 'no broker may be elected', changes }
       const names = joinTruncatedBy(elections, ({ name }) => name)
-      return { sentence: `${elections.length} partitions can get a leader only by losing records: ${names}`, changes }
+      return {
+        sentence: `${plural(elections.length, 'partition')} can get a leader only by losing records: ${names}`,
+        changes,
+      }
     },
     isRoutine: ({ elections, stuck }) => elections.length + stuck.length === 0,
     summary: ({ elections, stuck }) => {
@@ -202,7 +205,7 @@ export const requirePartitionLeaders = (
       const expected = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
       if (stuck.length > 0)
         return {
-          blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`,
+          blocked: `${plural(stuck.length, 'partition has', 'partitions have')} no leader: ${joinTruncated(stuck, 3)}`,
           hint:
             adviseManualRepair(now, expected) ?? adviseOnFailedBroker(now, expected) ?? REQUIRE_LEADER_TEXTS[id].hint,
         }

@@ -13,6 +13,7 @@ const EPISODES = chooseEpisodes([
   [193566, 'reassign rollback:b3 wait:1 wipe:b1 wait:1'],
   [50303, 'transact compact kill:q2,q3 wait:13 powercut:all wait:11'],
   [770008, 'compact isolate:b2 wait:1 @0:killkdr'],
+  [881202, 'transact powercut:all wait:1 isolate:b3 wait:11 @5:kill:q3'],
   [770011, 'transact compact kill:q2,q3 wait:1 kill:b2 wait:11 @diagnosed:restart:b2'],
 ])
 

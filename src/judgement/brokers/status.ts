@@ -129,7 +129,7 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
       return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
     const because =
       `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: ` +
-      'it needs a restart'
+      'it needs a restart. If that does not help, check the network between the controller and this broker'
     return { status: 'hung', because }
   }
   if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork')

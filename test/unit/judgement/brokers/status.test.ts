@@ -134,3 +134,9 @@ describe('brokerStatus', () => {
     expect(getBrokerStatus({ ...makeHealthySurvey(), brokers: UNKNOWN_VALUE }, 1).status).toBe('unknown')
   })
 })
+
+it('points to the network if no controller reaches a broker', () => {
+  expect(getBrokerStatus(running(uninformed(), LONG), 2).because).toContain(
+    'If that does not help, check the network between the controller and this broker',
+  )
+})

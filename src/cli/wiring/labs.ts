@@ -7,6 +7,7 @@ import type { ClusterSettings } from '../../config/load.ts'
 import { errorMessage } from '../../errors.ts'
 import type { NamespacePairOptions } from '../../lab/kubernetes/standby.ts'
 import type { NamespaceLab, NamespaceLabOptions } from '../../lab/kubernetes/up.ts'
+import { KAFKA_RELEASES } from '../../lab/versions.ts'
 import type { LabVersion } from '../../model/lab.ts'
 import type { FaultInjector } from '../../ports/faults.ts'
 import type { Instant } from '../../units.ts'
@@ -99,10 +100,7 @@ export const readLabEnvironment = async (
   env: Invocation['env'],
   kafka: LabVersion,
 ): Promise<Readonly<Record<string, string>>> => {
-  const [{ requireJava, requireMaven, resolveKafkaHomeJars }, { KAFKA_RELEASES }] = await Promise.all([
-    import('../../lab/kafka-runtime.ts'),
-    import('../../lab/versions.ts'),
-  ])
+  const { requireJava, requireMaven, resolveKafkaHomeJars } = await import('../../lab/kafka-runtime.ts')
   const { kafkaHome } = getLabPaths(env)
   if (kafkaHome !== null) resolveKafkaHomeJars(kafkaHome, KAFKA_RELEASES[kafka])
 

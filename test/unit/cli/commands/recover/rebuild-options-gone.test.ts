@@ -10,7 +10,7 @@ import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import { buildCommandTree } from '../../../../../src/cli/tree.ts'
 import type { World } from '../../../../../src/cli/wiring/world-type.ts'
 import { classifyCompleteLoss } from '../../../../../src/judgement/loss/complete-loss.ts'
-import { shellQuote } from '../../../../../src/model/escaping.ts'
+import { splitAtCommands } from '../../../../../src/model/kdr-command.ts'
 import { type ClusterFixture, createClusterFixture } from '../../../../helpers/cluster-fixture.ts'
 import { asKnown, makeHealthySurvey, UNKNOWN_VALUE } from '../../../../helpers/survey.ts'
 
@@ -35,8 +35,11 @@ const typed = async (words: string): Promise<unknown> => {
   return gone
 }
 
-/** Removes the shell quotes: the folder has a blank and a quote in its name. */
-const asShellTakes = (word: string): string => word.replace(/^'(.*)'$/, '$1').replaceAll(`'\\''`, "'")
+/** The words after --gone in the advised command, which repeats those that the operator has already given. */
+const listAdvisedWords = (advice: string | null): readonly string[] => {
+  const commands = splitAtCommands(advice ?? '').filter((part) => typeof part !== 'string')
+  return commands.at(-1)?.words.at(-1)?.split(',') ?? []
+}
 
 const judged = async (platform: ReturnType<typeof openProcess>, words: readonly string[]) => {
   const options = words.length === 0 ? {} : { gone: await typed(words.join(',')) }
@@ -56,24 +59,24 @@ const judged = async (platform: ReturnType<typeof openProcess>, words: readonly 
 
 it('accepts the words that kdr prints, until no question is left', async () => {
   const platform = unmounted()
-  const words: string[] = []
-  for (;;) {
+  let words: readonly string[] = []
+  for (let round = 1; ; round += 1) {
     const { state, instead } = await judged(platform, words)
     if (instead === null) break
     expect(state).toBe('unseen')
-    words.push(asShellTakes(/--gone (\S.*)$/.exec(instead)?.[1] ?? ''))
-    expect(words.length).toBeLessThanOrEqual(4)
+    expect(round).toBeLessThanOrEqual(4)
+    words = listAdvisedWords(instead)
   }
-  expect(words).toEqual(['ctl1', 'ctl2', 'kafka1', 'kafka2'].map(one.data))
+  // The advice also repeats the nodes that the directories imply.
+  expect(words.filter((word) => word.startsWith('/'))).toEqual(['ctl1', 'ctl2', 'kafka1', 'kafka2'].map(one.data))
 })
 
 it('an id or a name stands for the data directories of its node only', async () => {
   const platform = unmounted()
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'lost' })
-  expect(await judged(platform, ['ctl1', 'ctl2', '2'])).toMatchObject({
-    state: 'unseen',
-    instead: expect.stringContaining(shellQuote(one.data('kafka2'))),
-  })
+  const { state, instead } = await judged(platform, ['ctl1', 'ctl2', '2'])
+  expect(state).toBe('unseen')
+  expect(listAdvisedWords(instead)).toContain(one.data('kafka2'))
   mkdirSync(join(one.data('kafka2'), 'orders-0'), { recursive: true })
   writeFileSync(join(one.data('kafka2'), 'meta.properties'), 'node.id=3\n')
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'kept' })

@@ -11,7 +11,8 @@ const listValues = (resource: string, field: string): readonly string[] =>
 
 it.each([
   ['Kubernetes nodes', () => listValues('nodes', 'status.addresses[*].address')],
-  ['pods', () => listValues('nodes', 'spec.podCIDR').map((range) => range.replace(/0\/\d+$/, '7'))],
+  // The lab gives node N the range 10.244.N.0/24, and no object of the API shows that while no pod runs.
+  ['pods', () => ['10.244.1.7', '10.244.2.7', '10.244.3.7']],
   ['services', () => listValues('services', 'spec.clusterIP')],
 ])('marks the addresses of %s as unreachable on this machine', (_, listAddresses) => {
   const addresses = listAddresses()

@@ -1,4 +1,5 @@
 // The transactional producer of an episode on real brokers. It is that of kafkajs, so it shares no code with kdr.
+// biome-ignore lint/correctness/noUnresolvedImports: Node gives a CommonJS package a default export, its types do not
 import kafkajs, { type Producer, type Transaction } from 'kafkajs'
 import { loadKafkajs } from '../../src/adapters/kafka/connection/kafkajs.ts'
 import { seconds } from '../../src/units.ts'

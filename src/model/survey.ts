@@ -207,7 +207,7 @@ export interface Survey {
   readonly schemas: Known<RegistryProbeResult>
   readonly contents: Known<ClusterContents>
   readonly rights: Known<AccessAndGroups>
-  /** Only in a dry run: the folders that earlier steps would have copied from one broker to another, in that order. */
+  /** The folders that earlier steps of a dry run would have copied from one broker to another, in that order. */
   readonly projectedCopies?: readonly {
     readonly from: number
     readonly to: number

@@ -23,7 +23,7 @@ import {
 } from './stalled-replicas.ts'
 
 interface PartitionRepair extends TopicPartition {
-  /** Its replicas before any repair. */
+  /** The partition's replicas before any repair. */
   readonly replicas: readonly number[]
   readonly because: string
 }

@@ -7,19 +7,17 @@ import type { ClusterCapabilities } from '../../../model/capabilities.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
-  EPOCH_COLUMN,
   findLeaderRow,
   LEADER_COLUMN,
-  LEADER_ROW_LENGTH,
   Metadata,
   type MetadataBroker,
   type MetadataResponse,
-  type MetadataTopic,
 } from '../messages/metadata.ts'
 import { DescribeQuorum } from '../messages/quorum.ts'
 import { getKafkaErrorName, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
 import type { WireMessage } from '../protocol/message.ts'
 import { requestFromAll } from './failures.ts'
+import { isFresher, type MetadataCandidate } from './freshness.ts'
 import { BrokerLink, type LinkSettings } from './link.ts'
 import { clientClosedError, type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
 import { isPendingAfter } from './timeouts.ts'
@@ -31,34 +29,13 @@ export interface SourcedMetadata {
   readonly by: string
 }
 
+interface BrokerMetadata extends SourcedMetadata, MetadataCandidate {
+  /** The endpoint of the controller. It is null with KRaft, where Metadata names a random broker as the controller. */
+  readonly controller: string | null
+}
+
 export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host' | 'port'>): string =>
   `${host.includes(':') ? `[${host}]` : host}:${port}`
-
-/**
- * Counts the topics that exist. A missing topic that was requested by name is in the response too, but without
- * partitions.
- */
-const countExistingTopics = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => (count > 0 ? 1 : 0))
-
-const NO_LEADER_ROWS = new Int32Array()
-
-/**
- * Compares two Metadata responses, and returns a positive number if `a` is newer. It sums the differences of the leader
- * epochs of the partitions that both have. If the sum is 0, the response with more topics is newer.
- */
-export const compareFreshness = (a: MetadataResponse, b: MetadataResponse): number => {
-  const keyOf = ({ id, name }: MetadataTopic) => id ?? name
-  const others = new Map(b.topics.map((topic) => [keyOf(topic), topic]))
-  let difference = 0
-  for (const topic of a.topics) {
-    const [leaderRows, other] = [topic.leaderRows, others.get(keyOf(topic))?.leaderRows ?? NO_LEADER_ROWS]
-    for (let at = 0; at < leaderRows.length; at += LEADER_ROW_LENGTH) {
-      const same = findLeaderRow(other, leaderRows[at] as number)
-      if (same >= 0) difference += (leaderRows[at + EPOCH_COLUMN] as number) - (other[same + EPOCH_COLUMN] as number)
-    }
-  }
-  return difference === 0 ? countExistingTopics(a) - countExistingTopics(b) : difference
-}
 
 export const countMetadataPartitions = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => count)
 
@@ -101,6 +78,8 @@ export const PING_LANE: RequestLane = 'disk'
 
 /** How long kdr waits for a fresher response after the first one. */
 const METADATA_GRACE_MS = 250
+/** How much longer than the other brokers a controller may take for Metadata, before kdr does without its response. */
+const CONTROLLER_GRACE_MS = 500
 /**
  * Each partition of the cluster adds this much to a request's timeout, because brokers of a large cluster need longer.
  */
@@ -215,6 +194,18 @@ export class ClusterClient {
     return answer
   }
 
+  /** Reads one broker's Metadata, and throws if it is empty or belongs to another cluster. */
+  async #readMetadata(by: string, topics: readonly string[] | null, signal: AbortSignal): Promise<BrokerMetadata> {
+    const usesZooKeeper = (await this.link(by, 'read').newest(LEADER_AND_ISR_KEY, signal)) >= 0
+    const answer = await this.#requestMetadata(by, topics, signal)
+    if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
+    if (answer.clusterId !== null) await this.#settings.checkClusterId?.(answer.clusterId, by, signal)
+
+    const broker = usesZooKeeper ? answer.brokers.find(({ id }) => id === answer.controllerId) : undefined
+    const controller = broker === undefined ? null : formatBrokerEndpoint(broker)
+    return { answer, by, controller, isFromController: controller === by }
+  }
+
   /**
    * Returns the current bootstrap addresses. If they have changed, kdr forgets all endpoints that it has learnt,
    * because brokers advertise different ones on each listener.
@@ -273,7 +264,7 @@ export class ClusterClient {
    */
   async #mapMetadata<T>(
     topics: readonly string[] | null,
-    map: (from: SourcedMetadata) => T,
+    map: (from: BrokerMetadata) => T,
     signal: AbortSignal,
   ): Promise<readonly T[]> {
     signal.throwIfAborted()
@@ -281,14 +272,12 @@ export class ClusterClient {
     const declared = listener?.current()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
-      const answer = await this.#requestMetadata(by, topics, signal)
-      if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
-      if (answer.clusterId !== null) await this.#settings.checkClusterId?.(answer.clusterId, by, signal)
+      const metadata = await this.#readMetadata(by, topics, signal)
       return {
         by,
-        partitions: countMetadataPartitions(answer),
-        brokers: answer.brokers.map(formatBrokerEndpoint),
-        value: map({ answer, by }),
+        partitions: countMetadataPartitions(metadata.answer),
+        brokers: metadata.answer.brokers.map(formatBrokerEndpoint),
+        value: map(metadata),
       }
     }
     const [bootstrap, startedAt] = [this.#followRoute(), performance.now()]
@@ -317,12 +306,24 @@ export class ClusterClient {
 
   /** The freshest Metadata of these topics (null: all). Throws `no-broker-answered`. */
   async metadata(topics: readonly string[] | null, signal: AbortSignal): Promise<SourcedMetadata> {
-    const best: SourcedMetadata[] = []
-    const keepBest = (next: SourcedMetadata): void => {
-      if (best[0] === undefined || compareFreshness(next.answer, best[0].answer) > 0) best[0] = next
+    const startedAt = performance.now()
+    const best: BrokerMetadata[] = []
+    const keepBest = (next: BrokerMetadata): string => {
+      if (best[0] === undefined || isFresher(next, best[0])) best[0] = next
+      return next.by
     }
-    await this.#mapMetadata(topics, keepBest, signal)
-    const [metadata] = best as [SourcedMetadata]
+    const answered = await this.#mapMetadata(topics, keepBest, signal)
+
+    // With ZooKeeper, a controller that is cut off from the other brokers is the only one that knows of shrunken ISRs.
+    // So the table of all partitions waits for it, even if it was not among the endpoints that were asked.
+    const { controller } = best[0] as BrokerMetadata
+    if (topics === null && controller !== null && !answered.includes(controller)) {
+      const waitMs = performance.now() - startedAt + CONTROLLER_GRACE_MS
+      await isPendingAfter(this.#readMetadata(controller, topics, signal).then(keepBest), waitMs)
+      signal.throwIfAborted()
+    }
+
+    const [metadata] = best as [BrokerMetadata]
     if (topics === null) this.#cacheMetadata(metadata)
     return metadata
   }

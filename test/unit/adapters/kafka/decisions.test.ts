@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { toQuorumVoters } from '../../../../src/adapters/kafka/admin/controller.ts'
 import { buildAclSampleNames } from '../../../../src/adapters/kafka/admin/metadata.ts'
 import { assertCanaryTopic } from '../../../../src/adapters/kafka/admin/topics.ts'
-import { compareFreshness } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import { compareFreshness, isFresher } from '../../../../src/adapters/kafka/connection/freshness.ts'
 import { parseBrokerEndpoint } from '../../../../src/adapters/kafka/connection/socket.ts'
 import { awaitResponse, collectResponses } from '../../../../src/adapters/kafka/connection/timeouts.ts'
 import type { MetadataResponse } from '../../../../src/adapters/kafka/messages/metadata.ts'
@@ -46,6 +46,14 @@ describe('choosing the fresher of two Metadata responses', () => {
 
   test('does not prefer the empty response of a broker that has just started', () => {
     expect(compareFreshness(answer({}), answer({ a: [0] }))).toBeLessThan(0)
+  })
+
+  test("prefers the controller's response only if the leader epochs are equal", () => {
+    const broker = { answer: answer({ a: [4] }), isFromController: false }
+    const controller = { answer: answer({ a: [4] }), isFromController: true }
+    const formerController = { answer: answer({ a: [3] }), isFromController: true }
+    expect([isFresher(controller, broker), isFresher(broker, controller)]).toEqual([true, false])
+    expect([isFresher(formerController, broker), isFresher(broker, formerController)]).toEqual([false, true])
   })
 
   test('gives a consistent result whichever response is passed first', () => {

@@ -109,33 +109,32 @@ describe.skipIf(explainNoFirewall() !== null)('a network partition between one b
   })
 })
 
-describe.skipIf(explainNoFirewall() !== null)(
-  'a network partition between the controller and the other brokers',
-  () => {
-    it('is named, although the other brokers still report complete ISRs', async () => {
-      lab = await startChaosLab('3.5')
-      onTestFinished(() => stopProcessLab(lab))
-      await prepareForPartitions(lab)
-      await createTopic()
-      const { controllerId } = await lab.clients.kafka.metadata(newDeadline())
-      const firewall = openFirewall(listBrokers())
-      onTestFinished(firewall.remove)
-      await firewall.isolate(getBroker(controllerId))
-      await writeRecords()
+describe.skipIf(explainNoFirewall() !== null)('a network partition that cuts the controller off', () => {
+  it('is named, although the other brokers still report complete ISRs', async () => {
+    lab = await startChaosLab('3.5')
+    onTestFinished(() => stopProcessLab(lab))
+    await prepareForPartitions(lab)
+    await createTopic()
+    const { controllerId } = await lab.clients.kafka.metadata(newDeadline())
+    const firewall = openFirewall(listBrokers())
+    onTestFinished(firewall.remove)
+    await firewall.isolate(getBroker(controllerId))
+    await writeRecords()
 
-      const diagnosis = await waitForDiagnosis(/The likely cause is the network/)
-      expect(diagnosis.instead).toContain(`check the network between broker ${controllerId} and`)
+    const diagnosis = await waitForDiagnosis(/The likely cause is the network/)
+    expect(diagnosis.instead).toContain(`check the network between broker ${controllerId} and`)
 
-      // kdr must ask the controller even if it was only given the address of another broker.
-      const [other = ''] = getBroker((controllerId % 3) + 1).listeners
-      const throughOther = (await lab.sandbox.json(['diagnose', '--bootstrap', other])) as DiagnosisJson
-      expect(throughOther.verdict).toBe('at-risk')
-
-      await firewall.remove()
-      await waitForDiagnosis(/every ISR is complete/)
+    // kdr must ask the controller even if it was only given the address of another broker. Without the address of
+    // ZooKeeper it has no verdict, but it reports the impact.
+    const [other = ''] = getBroker((controllerId % 3) + 1).listeners
+    expect(await lab.sandbox.json(['diagnose', '--bootstrap', other, '--timeout', '30s'])).toMatchObject({
+      impact: { level: 'affected', topics: expect.arrayContaining(['pay']) },
     })
-  },
-)
+
+    await firewall.remove()
+    await waitForDiagnosis(/every ISR is complete/)
+  })
+})
 
 describe('a broker whose version or configuration was changed', () => {
   beforeAll(async () => {

@@ -109,8 +109,7 @@ it('rebuilds a removed Compose project, reports a service that cannot start, and
   removeExternals()
   const plan = await run(0, 'recover', 'complete-loss', '--dry-run')
   for (const line of [
-    `create external network ${NETWORK}`,
-    'create service setup',
+    `external network ${NETWORK} (default driver), service setup, which starts before the nodes`,
     `first create external volume ${VOLUME}`,
     'first start cache',
     'proxy',

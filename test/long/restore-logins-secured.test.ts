@@ -113,7 +113,7 @@ describe.concurrent('a restore with expiring credentials', { timeout: 600_000 },
   })
 })
 
-it("creates a SCRAM user whose password is not ASCII, for Kafka's tools and for kdr", async () => {
+it("sets a non-ASCII SCRAM password with which both Kafka's tools and kdr can log in", async () => {
   const password = 'm²µ´e\u0301'
   // Java reads the file as Latin-1.
   const escaped = password.replaceAll(/[^ -~]/g, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, '0')}`)

@@ -6,7 +6,7 @@ import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 
 const { kdr } = useHostsCluster()
 
-it('recovers a frozen broker under systemd, and kills it without letting it run again first', async () => {
+it('recovers a frozen broker under systemd by killing its process with SIGKILL and starting a new one', async () => {
   const before = await runOnHost(
     'kafka-3',
     'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)',

@@ -224,7 +224,7 @@ it('skips a topic while a restore loads it, backs up the others, and backs up th
   expect([await protect.round(), protect.health(), await countStored()]).toEqual([null, 'healthy', [15, 324]])
 })
 
-it('postpones a backup that would be incomplete for a minute, and never counts it as a restore point', async () => {
+it('waits a minute before it writes an incomplete backup, and is unhealthy until a backup is complete again', async () => {
   const { simulation, store, types } = await open()
   const { backup, kafka } = simulation.ports
   let denied = true

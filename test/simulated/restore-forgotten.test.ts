@@ -40,7 +40,7 @@ const die = async (simulation: Simulation): Promise<void> => {
 
 const once = { replicationFactor: 1 }
 
-describe('a restore whose brokers crash within a minute, so that the deleted filler records that preserve offsets come back', () => {
+describe('a restore that deletes its empty filler records, but whose brokers crash and forget that deletion', () => {
   it('deletes the filler records again when it is repeated, and loads no record', async () => {
     const store = createMemoryStore()
     const first = await emptied()
@@ -83,7 +83,7 @@ describe('a restore whose brokers crash within a minute, so that the deleted fil
     expect(await dumpAllPartitions(second)).toEqual(wanted)
   })
 
-  it("does not mistake records of other clients before the backup's first offset for the restore's filler records", async () => {
+  it("refuses a partition that has real records, and not filler records, below the backup's first offset", async () => {
     const store = createMemoryStore()
     const first = await emptied()
     const name = await backUpSimulation(first, store)

@@ -3,6 +3,9 @@
 //
 // A failed copy does not end the run. Instead, kdr later refuses to start the broker that lacks the records and names
 // the cause, and the operator can force that start.
+//
+// A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
+// brokers' disks (see replica-disks.ts).
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
@@ -42,6 +45,7 @@ interface CopyTarget {
 
 type CopyPlanner = (world: ReadWorld, now: Survey) => Promise<readonly PlannedReplicaCopy[]>
 
+/** Describes the source's folder, and the last valid batch of the target's folder that it replaces. */
 const toFolder = ({ name, from, to }: PlannedReplicaCopy): ReplicaFolder => ({
   name,
   end: from.end,
@@ -53,17 +57,18 @@ const groupIntoRoutes = (now: Survey, copies: readonly PlannedReplicaCopy[]): re
   const locate = (broker: number) => ({ broker, member: findBrokerNode(now, broker)?.name ?? '' })
   const sorted = copies.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
   return [...groupBy(sorted, ({ to }) => to.broker)].flatMap(([target, incoming]) =>
-    [...groupBy(incoming, ({ from }) => from.broker)].map(([source, own]) => ({
+    [...groupBy(incoming, ({ from }) => from.broker)].map(([source, routeCopies]) => ({
       from: locate(source),
       to: locate(target),
-      folders: own.map(toFolder),
-      records: sumBy(own, ({ from, to }) => from.end - findCommonEndOffset(from, to)),
+      folders: routeCopies.map(toFolder),
+      records: sumBy(routeCopies, ({ from, to }) => from.end - findCommonEndOffset(from, to)),
     })),
   )
 }
 
 const countFolders = (routes: readonly CopyRoute[]): number => sumBy(routes, ({ folders }) => folders.length)
 
+/** Refuses the copy unless both the source and the target broker are sure to stay stopped. */
 const brokersStoppedGuard: Guard<CopyTarget> = {
   name: 'RUNNING',
   check: (now, { routes }) => {
@@ -76,6 +81,7 @@ const brokersStoppedGuard: Guard<CopyTarget> = {
   },
 }
 
+/** Refuses the copy if another tool manages the node of a target broker. */
 const targetsUnmanagedGuard: Guard<CopyTarget> = {
   name: 'OWNER',
   check: (now, { routes }) => compact(routes.map(({ to }) => noToolManagesNodeGuard().check(now, to)))[0] ?? null,
@@ -84,23 +90,24 @@ const targetsUnmanagedGuard: Guard<CopyTarget> = {
 /** Copies the folders, records the failures in `disks`, and returns a sentence about the result. */
 const copyFolders = async (world: WriteWorld, disks: ReplicaDisks, { routes }: CopyTarget, signal: AbortSignal) => {
   const total = countFolders(routes)
-  const kept: string[] = []
+  const replaced: string[] = []
   const failures: FailedReplicaCopy[] = []
-  for (const [at, { from, to, folders }] of routes.entries()) {
+  for (const [index, { from, to, folders }] of routes.entries()) {
     const onProgress: ReplicaCopyRequest['onProgress'] = ({ folders: done, bytesLeft }) =>
       world.reportProgress({
         detail: `copying from broker ${from.broker} to broker ${to.broker}: ${formatBytes(bytesLeft)} left`,
-        measure: { done: countFolders(routes.slice(0, at)) + done, total, unit: 'folders' },
-        activity: `${at} ${bytesLeft}`,
+        measure: { done: countFolders(routes.slice(0, index)) + done, total, unit: 'folders' },
+        activity: `${index} ${bytesLeft}`,
       })
 
+    // The copy changes the target's disk, so kdr must read that disk again afterwards.
     disks.expire([to.broker])
     const request = { from: { name: from.member, uid: null }, to: { name: to.member, uid: null }, folders, onProgress }
     const result = await world.change.platform.copyReplicas(request, signal).catch((error: unknown) => {
       if (signal.aborted || !(error instanceof KdrError)) throw error
       return { kept: [], failures: folders.map(({ name }) => ({ name, why: errorMessage(error), diverged: false })) }
     })
-    kept.push(...result.kept.map((path) => `${path} on ${to.member}`))
+    replaced.push(...result.kept.map((path) => `${path} on ${to.member}`))
     failures.push(...result.failures.map((failure) => ({ ...failure, from: from.broker, to: to.broker })))
   }
 
@@ -108,9 +115,9 @@ const copyFolders = async (world: WriteWorld, disks: ReplicaDisks, { routes }: C
   const causes = [...groupBy(failures, ({ why }) => why)]
   return compact([
     failures.length < total &&
-      `copied ${plural(total - failures.length, 'folder')}; the replaced ones are in ${joinTruncated(kept, 3)}`,
+      `copied ${plural(total - failures.length, 'folder')}; the replaced ones are in ${joinTruncated(replaced, 3)}`,
     failures.length > 0 &&
-      `NOT COPIED: ${joinTruncatedBy(causes, ([why, own]) => `${joinTruncatedNames(own)} (${why})`, 3)}`,
+      `NOT COPIED: ${joinTruncatedBy(causes, ([why, failed]) => `${joinTruncatedNames(failed)} (${why})`, 3)}`,
   ]).join('; ')
 }
 
@@ -186,6 +193,7 @@ export const copyBeforeBrokerStart = (
 ): readonly RunbookPart[] =>
   buildCopySteps(disks, async (world, now) => {
     if (!now.partitions.known) return []
+    // A StatefulSet may start other brokers together with this one.
     const starting = listCoStartedBrokers(now, broker)
     await disks.refresh(world, now, starting)
     const copies = planCopiesForOrder(now, compareOfflinePartitions(now, disks.facts(), []), [broker, ...later])
@@ -200,6 +208,7 @@ export const copyBeforeQuorumStart = (disks: ReplicaDisks, applies: () => boolea
   const parts = buildCopySteps(disks, async (world, now) => {
     if (now.partitions.known) return []
     await disks.refresh(world, now, [])
+    // The "late" nodes are those that lack records, and so should start last.
     return planCopiesBeforeQuorum(now, compareOfflinePartitions(now, disks.facts(), []), disks.lateNodes())
   })
   return forEach({
@@ -207,6 +216,7 @@ export const copyBeforeQuorumStart = (disks: ReplicaDisks, applies: () => boolea
     title: 'if a broker that starts with the quorum lacks records: copy them to its disk',
     isRare: true,
     sample: () => parts,
+    // The disks are "uneven" if some replica lacks records that another disk has.
     items: () => (applies() && disks.isUneven() ? [{ key: 'replicas', title: 'the replicas', parts }] : []),
   })
 }

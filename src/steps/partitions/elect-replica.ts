@@ -4,6 +4,9 @@
 // 2. puts the chosen replica first in the replica order;
 // 3. requests the election, while the topic's unclean.leader.election.enable stays off;
 // 4. restores the old order.
+//
+// A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
+// brokers' disks (see replica-disks.ts). A partition is "endangered" if a broker would lead it without all its records.
 
 import { compact, sumBy } from '../../collections.ts'
 import { act, forEach, type Guard, type RunbookPart, type Step } from '../../engine/step.ts'
@@ -89,6 +92,7 @@ export const electChosenLeaders = async (
     throw new KdrError(`Kafka elected no leader for ${describeKafkaRefusals(refused)}`, { code: 'not-elected' })
 }
 
+/** Returns the commands of Kafka's own tools that do the same as `electChosenLeaders`. */
 export const formatElectionCommands = (
   commands: PlatformCommands,
   choices: readonly ChosenLeader[],
@@ -178,6 +182,7 @@ interface ProtectiveElection extends ChosenLeader {
   readonly leader: number
   /** The leader epoch when the election was planned. A later epoch means that a leader has been elected since. */
   readonly leaderEpoch: number
+  /** Says which broker lacks which records, and so makes the election necessary. */
   readonly because: string
   /**
    * How many acknowledged records the new leader lacks. It is null if kdr cannot tell, because more records may be on a
@@ -224,23 +229,33 @@ const planProtectiveElections = (
   const rows = new Map(disks.endangered().map((at) => [formatPartition(at), findPartitionRow(now, at)]))
   return [...rows.values()].flatMap((row): ProtectiveElection[] => {
     if (row === undefined || (row.leader >= 0 && !isOutOfService(now, row.leader))) return []
+
     const compared = compareReplicas(now, facts, row)
+    // A "copy" is one broker's log of the partition. The `whole` copies have every record of any disk. Those that are
+    // `behind` lack records although Kafka may elect them: their brokers are among the `eligible` ones. `crashed` means
+    // that all replicas crashed, so that Kafka waits for the last leader. `unread` lists the brokers whose disks kdr
+    // could not read.
     const { name, copies, behind, whole, eligible, crashed, unread } = compared
     const live = listLiveReplicas(now, row)
+    // A copy of a tiered topic must not lead if it lacks its leader epochs, because it would delete the remote
+    // segments.
     const leader = live.find((id) => whole.some((copy) => copy.broker === id && !lacksTieredEpochs(now, copy)))
     const harmful = behind.filter((each) => each.harmful)
 
     // If a broker that Kafka may elect has every record, Kafka elects it by itself when it is back.
-    const waits = !crashed && whole.some((copy) => eligible?.includes(copy.broker))
+    const kafkaCanElectWhole = !crashed && whole.some((copy) => eligible?.includes(copy.broker))
+    // The `cause` is the incomplete copy that makes the election necessary. The first choice is a harmful copy on a
+    // broker that starts now, then a harmful one on another broker, and last any copy that starts now and may lead.
     const cause =
       harmful.find(({ copy }) => starting.includes(copy.broker)) ??
-      (waits ? undefined : harmful[0]) ??
+      (kafkaCanElectWhole ? undefined : harmful[0]) ??
       behind.find(({ copy, mayLead }) => mayLead && starting.includes(copy.broker))
-    if (leader === undefined || cause === undefined || (waits && eligible?.includes(leader))) return []
+    if (leader === undefined || cause === undefined || (kafkaCanElectWhole && eligible?.includes(leader))) return []
 
     const reordered = live[0] === leader ? null : [leader, ...row.replicas.filter((id) => id !== leader)]
     const { topic, partition, leaderEpoch } = row
-    // A folder without the right topic id may still belong to this topic.
+    // A folder without the right topic id may still belong to this topic. If it has more records (`foreignRecords`)
+    // than the whole copies, kdr cannot tell how many are lost.
     const furthestEnd = Math.max(...whole.map(({ end }) => end))
     const isLossUnknown =
       unread.length > 0 ||
@@ -311,6 +326,7 @@ const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
   logEnds: Object.fromEntries(elections.map(({ name, logEnd }) => [name, logEnd])),
 })
 
+/** Builds one of the three election steps. Each makes the elections that `chooseElectionStep` assigns to its id. */
 const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionStepId): Step =>
   act<ProtectiveElectionsTarget>({
     id,
@@ -392,14 +408,14 @@ export const electBeforeBrokerStart = (disks: ReplicaDisks, broker: number): rea
 }
 
 /** Returns the steps of a single-broker run that read the stopped broker's disk and make the protective elections. */
-export const compareReplicasAndElect = ({ from, disks }: BrokerStartInputs): readonly RunbookPart[] => [
+export const compareReplicasAndElect = ({ from: failedBroker, disks }: BrokerStartInputs): readonly RunbookPart[] => [
   disks.record('compare-replicas').step,
   forEach({
     id: 'endangered',
     title: 'If the broker would lead without records of other replicas',
     sample: () => buildElections(disks, 0, []),
     items: () => {
-      const broker = from.valueOrNull()?.broker
+      const broker = failedBroker.valueOrNull()?.broker
       const parts = broker === undefined ? [] : electBeforeBrokerStart(disks, broker)
       return parts.length === 0 ? [] : [{ key: `${broker}`, title: `broker ${broker}`, parts }]
     },

@@ -5,7 +5,8 @@
 // 3. `requirePartitionLeaders` stops the run if a partition is left without a leader.
 // 4. `checkHangingTransactions` looks for transactions that the loss has left open.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. The brokers in
+// `gone` are those that the operator has given up.
 
 import { compact } from '../../collections.ts'
 import {
@@ -56,7 +57,9 @@ import { electPreferredLeaders } from './preferred-leaders.ts'
 import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
 
+/** The partitions that have no leader, sorted by what kdr can do for them. */
 export interface LeaderlessVerdicts {
+  /** The partitions that can get a leader only by losing records. */
   readonly elections: readonly UncleanElection[]
   /** Partitions for which no broker may be elected, each with the reason. */
   readonly stuck: readonly string[]
@@ -71,6 +74,10 @@ interface LeaderlessInputs {
 
 const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
 
+/**
+ * Returns a verdict for each leaderless partition. Its field `can` says what is possible: to `wait` for a broker, an
+ * `unclean` election, or no election for now (`nobody`).
+ */
 const judgePartitions = (now: Survey, { snapshot, outage, disks }: LeaderlessInputs): readonly LeaderlessVerdict[] =>
   assessLeaderless(applyDiskEpochs(now, disks.facts()), (name) => snapshot.value().ends[name], outage.value().gone)
 
@@ -103,11 +110,11 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
       const now = await surveyUntilLogsKnown(world, inputs)
       if (!now.partitions.known && isProjected(now)) return { target: { elections: [], stuck: [] } }
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
-      const all = judgePartitions(now, inputs)
+      const verdicts = judgePartitions(now, inputs)
       return {
         target: {
-          elections: all.flatMap((each) => (each.can === 'unclean' ? [each.election] : [])),
-          stuck: describeUnelectable(all),
+          elections: verdicts.flatMap((each) => (each.can === 'unclean' ? [each.election] : [])),
+          stuck: describeUnelectable(verdicts),
         },
       }
     },
@@ -128,8 +135,8 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
     },
   })
 
-const describeUnelectable = (all: readonly LeaderlessVerdict[]): readonly string[] =>
-  all.flatMap((each) => (each.can === 'unclean' ? [] : [`${each.name}: ${each.because}`]))
+const describeUnelectable = (verdicts: readonly LeaderlessVerdict[]): readonly string[] =>
+  verdicts.flatMap((each) => (each.can === 'unclean' ? [] : [`${each.name}: ${each.because}`]))
 
 const describeCandidateEnd = ({ candidate }: UncleanElection): string =>
   candidate.end === null ? 'its log end offset is read once it is back' : `log end offset ${candidate.end}`
@@ -154,12 +161,12 @@ const REQUIRE_LEADER_TEXTS = {
 } as const
 
 /** Returns the leaderless partitions whose replicas were all on brokers that will not come back. */
-const findPartitionsLostWith = (now: Survey, { gone, unrun }: BrokerOutage): ReadonlySet<string> => {
+const findPartitionsLostWith = (now: Survey, { gone, unrun: withoutNode }: BrokerOutage): ReadonlySet<string> => {
   // Brokers without a node cannot come back in this run either.
-  const absent = gone.length === 0 ? [] : [...gone, ...unrun]
+  const lostBrokers = gone.length === 0 ? [] : [...gone, ...withoutNode]
   return new Set(
     listPartitionRows(now).flatMap((row) =>
-      row.leader < 0 && row.replicas.every((each) => absent.includes(each)) ? [formatPartition(row)] : [],
+      row.leader < 0 && row.replicas.every((each) => lostBrokers.includes(each)) ? [formatPartition(row)] : [],
     ),
   )
 }
@@ -188,7 +195,10 @@ const adviseOnFailedBroker = (now: Survey, brokers: readonly number[]): string |
     return exits ? `repair what ends broker ${broker}, then resume: ${because}` : []
   })[0]
 
-/** Builds the step that stops the run while a partition has no leader. It runs after all possible brokers are back. */
+/**
+ * Builds a step that stops the run while a partition has no leader. It runs after all possible brokers are back. The
+ * step `demand-lost` checks the partitions whose replicas were all on lost brokers, and `demand-led` the others.
+ */
 export const requirePartitionLeaders = (
   judged: Decision<LeaderlessVerdicts>,
   inputs: LeaderlessInputs,
@@ -207,23 +217,27 @@ export const requirePartitionLeaders = (
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
 
       const lost = findPartitionsLostWith(now, inputs.outage.value())
-      const all = judgePartitions(now, inputs).filter(
+      const verdicts = judgePartitions(now, inputs).filter(
         (each) => lost.has(getVerdictName(each)) === (id === 'demand-lost'),
       )
-      if (all.length === 0) return { nothing: 'all of them have a leader now' }
+      if (verdicts.length === 0) return { nothing: 'all of them have a leader now' }
 
-      const stuck = describeUnelectable(all)
+      const stuck = describeUnelectable(verdicts)
+      // A dry run must not refuse because of a prediction, so it only shows these partitions.
       if (isProjected(now)) return { target: { stuck } }
+
       const { dead, gone } = inputs.outage.value()
-      const expected = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
+      const awaitedBrokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
       if (stuck.length > 0)
         return {
           blocked: `${plural(stuck.length, 'partition has', 'partitions have')} no leader: ${joinTruncated(stuck, 3)}`,
           hint:
-            adviseManualRepair(now, expected) ?? adviseOnFailedBroker(now, expected) ?? REQUIRE_LEADER_TEXTS[id].hint,
+            adviseManualRepair(now, awaitedBrokers) ??
+            adviseOnFailedBroker(now, awaitedBrokers) ??
+            REQUIRE_LEADER_TEXTS[id].hint,
         }
 
-      const names = joinTruncatedBy(all, getVerdictName)
+      const names = joinTruncatedBy(verdicts, getVerdictName)
       return {
         blocked: `${names} can get a leader only by losing records: decide that in a separate run`,
         hint: advise`start a new run: ${kdrNext('recover', 'multi-broker')}`,
@@ -263,6 +277,7 @@ const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
       )
 
     const live = listLiveReplicas(now, row)
+    // The controller elects the first live replica. If kdr reorders the replicas, the candidate only has to be live.
     const [first] = target.reordered === null ? live : live.filter((id) => id === target.candidate.broker)
     if (first === target.candidate.broker) return null
 
@@ -304,11 +319,11 @@ const summarizeElectionLoss = ({ name, acknowledged: { atLeast, atMost } }: Uncl
 }
 
 const describeElectionLoss = (election: UncleanElection): readonly string[] => {
-  const { name, acknowledged, unacknowledged, candidate, record, others, longer } = election
+  const { name, acknowledged, unacknowledged, candidate, record: lastKnownIsr, others, longer } = election
   return compact([
     `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
     acknowledged.atMost === null &&
-      `${name}: records that were only on the lost disks of ${nameBrokers(record)} cannot be counted`,
+      `${name}: records that were only on the lost disks of ${nameBrokers(lastKnownIsr)} cannot be counted`,
     others.length > 0 && describeEpochRisk(name, candidate.broker, longer),
     `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
     describeCountingBasis(election),
@@ -337,6 +352,10 @@ const previewUncleanElection = (election: UncleanElection, commands: PlatformCom
   }
 }
 
+/**
+ * Builds the step that makes one unclean election. It judges the partition again, and uses only the name and the topic
+ * of `planned`. In its target, `remoteLoss` says what the election means for the topic's tiered storage.
+ */
 const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step =>
   act<UncleanElection & { readonly remoteLoss: string | null }>({
     id: 'elect-unclean',
@@ -364,11 +383,11 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       const now = await world.survey(LEADERLESS_ASPECTS)
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       await inputs.disks.refresh(world, now, [])
-      const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === planned.name)
-      if (found === undefined) return { nothing: `${planned.name} has a leader` }
-      if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: kdr('diagnose') }
+      const verdict = judgePartitions(now, inputs).find((each) => getVerdictName(each) === planned.name)
+      if (verdict === undefined) return { nothing: `${planned.name} has a leader` }
+      if (verdict.can !== 'unclean') return { blocked: `${verdict.name}: ${verdict.because}`, hint: kdr('diagnose') }
       const remote = describeRemoteLoss(now, planned.topic)
-      return { target: { ...found.election, remoteLoss: remote && `${planned.name}: ${remote}` } }
+      return { target: { ...verdict.election, remoteLoss: remote && `${planned.name}: ${remote}` } }
     },
     preview: previewUncleanElection,
     act: (world, target, signal) => electChosenLeaders(world, [target], signal),
@@ -385,15 +404,16 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
     },
   })
 
+/** Builds the step that cancels the partition's reassignment, if that would prevent its election. */
 const cancelMoveOf = ({ name }: UncleanElection, inputs: LeaderlessInputs): Step =>
   cancelMovesBeforeElection(async (world) => {
     const now = await world.survey(LEADERLESS_ASPECTS)
     await inputs.disks.refresh(world, now, [])
-    const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === name)
+    const verdict = judgePartitions(now, inputs).find((each) => getVerdictName(each) === name)
     // Cancel nothing if another replica has a longer log. Cancelling a reassignment deletes the added replicas, and
     // could delete that log before the operator has accepted its loss.
-    return found?.can === 'unclean' && found.election.longer.length === 0
-      ? [{ ...found.election, leader: found.election.candidate.broker }]
+    return verdict?.can === 'unclean' && verdict.election.longer.length === 0
+      ? [{ ...verdict.election, leader: verdict.election.candidate.broker }]
       : []
   })
 
@@ -401,6 +421,7 @@ export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs
   forEach({
     id: 'lost',
     title: 'For each partition that no broker can lead without loss',
+    // These steps never run. kdr reads only their ids, so they need no real election.
     sample: () => [
       cancelMoveOf({} as UncleanElection, inputs),
       electWithLoss({} as UncleanElection, inputs),
@@ -430,6 +451,7 @@ const surveyTransactions = (world: ReadWorld): Promise<Survey> => world.survey([
 const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string =>
   `${partition} since offset ${openSince} (producer ${producerId})`
 
+/** Describes the transactions that are proven to hang in this survey. */
 const listHanging = (now: Survey): readonly string[] => listProvenHanging(now).map(describeTransaction)
 
 /**
@@ -464,8 +486,8 @@ export const checkHangingTransactions = (): Step => {
       const again = await surveyTransactions(world)
       if (!again.transactions.known) return { target: { hanging: [], blind: again.transactions.why } }
 
-      const still = new Set(listHanging(again))
-      const hanging = suspects.filter((each) => still.has(each))
+      const stillHanging = new Set(listHanging(again))
+      const hanging = suspects.filter((each) => stillHanging.has(each))
       return { target: { hanging, blind: hanging.length > 0 ? null : describeUnclearTransactions(again) } }
     },
     preview: (_, commands) => ({

@@ -1,6 +1,8 @@
 // Elects the preferred leaders, in batches. A broker writes a file for each partition that it begins to lead, one after
 // the other, and clients have to wait for that. If thousands of partitions were elected at once, they would be
 // unavailable for half a minute.
+//
+// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { compact, unique } from '../../collections.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -179,11 +181,14 @@ export const electPreferredLeaders = ({
 
       const table = now.partitions.value
       const unreachable = listUnreachableBrokers(now)
-      const skewed = listNonPreferredLeaders(now, broker ?? undefined)
-      const partitions = skewed.filter((each) => !unreachable.some(({ id }) => id === table.find(each)?.replicas[0]))
+      const ledByOthers = listNonPreferredLeaders(now, broker ?? undefined)
+      // Leave out the partitions whose preferred leader clients could not reach.
+      const partitions = ledByOthers.filter(
+        (each) => !unreachable.some(({ id }) => id === table.find(each)?.replicas[0]),
+      )
       if (partitions.length > 0) return { target: { broker, partitions } }
 
-      const [first] = skewed.length === 0 ? [] : unreachable
+      const [first] = ledByOthers.length === 0 ? [] : unreachable
       if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }
       return {
         nothing:

@@ -3,6 +3,8 @@
 // cancels those that can never end.
 //
 // A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
+// A survey is "projected" if a dry run has only predicted it. `gone` lists the brokers that the operator has given up,
+// which the texts also call lost.
 import { unique } from '../../collections.ts'
 import {
   act,
@@ -134,6 +136,7 @@ const MOVE_WAIT_ASPECTS = ['members', 'brokers', 'partitions', 'reassigning', 'l
 
 /** Returns a function that adds the new replicas which do not catch up, and their causes, to a step's progress. */
 const createMoveStallReporter = () => {
+  // `false` means that the run was not started for stuck replicas, so a replica gets more time to make progress.
   const detectStalls = createStallDetector(false)
   return (now: Survey, moves: readonly ReplicaMove[], progress: StepProgress): StepProgress => {
     const names = new Set(moves.map(formatPartition))
@@ -149,7 +152,7 @@ const createMoveStallReporter = () => {
 export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
   /** The partitions that the controller has refused to move in this process, with its errors. */
   let refused: ReadonlyMap<string, string> = new Map()
-  const nameStalls = createMoveStallReporter()
+  const addStalls = createMoveStallReporter()
   return act<ReplicaMovePlan>({
     id: 'move-replicas',
     title: 'Move the replicas',
@@ -185,6 +188,8 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
       if (progress.done === target.moves.length)
         return { state: 'done', detail: `${progress.done} partitions moved`, measure }
 
+      // If no move runs although some are not made, the state is `not-started`, so that a retry requests them again. If
+      // the controller has refused all of those, waiting cannot help.
       const isStalled = progress.moving === 0 && progress.untouched.length > 0
       const moved = `${progress.done} of ${target.moves.length} partitions moved`
       const detail = isStalled ? `${moved}, ${progress.untouched.length} are not moving` : moved
@@ -192,10 +197,11 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
         isStalled && progress.untouched.every((name) => refused.has(name))
           ? { fatalReason: `${detail}; ${describeRefusedMoves(refused)}` }
           : {}
+
       const names = new Set(target.moves.map(formatPartition))
-      const left = countRecordsToCopy(now, ({ partition }) => names.has(partition))
+      const recordsLeft = countRecordsToCopy(now, ({ partition }) => names.has(partition))
       const state = isStalled ? 'not-started' : 'under-way'
-      return nameStalls(now, target.moves, { state, detail, measure, ...left, ...failure })
+      return addStalls(now, target.moves, { state, detail, measure, ...recordsLeft, ...failure })
     },
   })
 }
@@ -213,7 +219,7 @@ export const excludeGoneBrokers =
     // Also remove the nodes whose broker id is unknown. Once their replicas have moved, kdr can no longer match them to
     // a broker.
     const idless = new Set(listIdlessStoppedNodes(now).map(({ name }) => name))
-    const names = new Set([
+    const goneNodes = new Set([
       ...brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])),
       ...outage
         .value()
@@ -223,13 +229,17 @@ export const excludeGoneBrokers =
     return {
       ...now,
       brokers: mapKnown(now.brokers, (all) => all.filter(({ id }) => !gone.includes(id))),
-      members: mapKnown(now.members, (all) => all.filter(({ name }) => !names.has(name))),
+      members: mapKnown(now.members, (all) => all.filter(({ name }) => !goneNodes.has(name))),
     }
   }
 
 // The next step waits for reassignments that were already moving replicas off a lost broker. They restore the lost
 // replicas, so kdr does not replace them.
 
+/**
+ * Returns the progress of these reassignments. One that has ended with a replica still on a lost broker was cancelled,
+ * and fails the step.
+ */
 const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): StepProgress => {
   if (!now.reassigning.known || !now.partitions.known)
     return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
@@ -250,8 +260,9 @@ const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: reado
   return { state: 'not-started', detail: text, fatalReason: `${text}; start a new run with --gone ${gone.join(',')}` }
 }
 
+/** Builds the step that waits for the reassignments which were already moving replicas off the brokers in `gone`. */
 export const waitForRunningMoves = (gone: readonly number[]): Step => {
-  const nameStalls = createMoveStallReporter()
+  const addStalls = createMoveStallReporter()
   return waitFor<Pick<ReplicaMovePlan, 'moves'>>({
     id: 'await-moves',
     title: 'Wait for reassignments that were already under way',
@@ -267,7 +278,7 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
       commands: [commands.kafka('kafka-reassign-partitions', ['--list'])],
     }),
     expect: (now, { moves }) => projectReassigned(now, moves),
-    done: (now, { moves }) => nameStalls(now, moves, checkMovesEnded(now, moves, gone)),
+    done: (now, { moves }) => addStalls(now, moves, checkMovesEnded(now, moves, gone)),
   })
 }
 
@@ -302,6 +313,7 @@ const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' 
       }
     },
     act: async (world, { partitions }, signal) => {
+      // A reassignment without replicas cancels the one that is running.
       const cancellations = partitions.map((each) => ({ ...each, replicas: null }))
       const errors = [...(await world.change.kafka.reassign(cancellations, signal))].filter(
         ([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS',
@@ -356,6 +368,7 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
 interface PlannedLeader {
   readonly name: string
   readonly leader: number
+  /** The replica order that the election needs, or null if it needs no change, and so no reassignment is in its way. */
   readonly reordered: readonly number[] | null
 }
 

@@ -3,7 +3,8 @@
 // - `restartDeadCleaners` makes a broker start its log cleaner again.
 // - `fetchReplicasAgain` removes a replica from a partition and adds it back, so that the broker copies it again.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A "copy" is the
+// log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
 
 import { compact } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
@@ -95,6 +96,7 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
       if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
       const moves = plan.value().moves.flatMap((move) => {
         const { replicas = [], leader } = findRow(now, move) ?? {}
+        // `move.from` has the damaged copy. The move is needed while that broker leads or is the preferred leader.
         if (leader !== move.from && replicas[0] !== move.from) return []
         const order = [move.to, ...without(replicas, [move.to, move.from]), move.from]
         return replicas.includes(move.to) ? [{ ...move, order }] : []
@@ -154,17 +156,20 @@ const restartLogCleaner = async (world: WriteWorld, broker: number, signal: Abor
     return configs.value.get(key) ?? defaultValue
   }
 
-  const dynamic = await world.backup.brokerSettings(signal)
-  if (!dynamic.known) throw new Error(`the settings of broker ${broker} could not be read: ${dynamic.why}`)
-  const own = dynamic.value.find((each) => each.broker === broker)?.configs[key] ?? null
+  const dynamicSettings = await world.backup.brokerSettings(signal)
+  if (!dynamicSettings.known)
+    throw new Error(`the settings of broker ${broker} could not be read: ${dynamicSettings.why}`)
+  const brokerOverride = dynamicSettings.value.find((each) => each.broker === broker)?.configs[key] ?? null
   const before = await readValue()
   const changed = String(Number(before) + 1)
+  // Each pair has the value to set, and the value that the broker should then report. Setting null removes the
+  // override, if the broker had none before.
   for (const [value, effective] of [
     [changed, changed],
-    [own, before],
+    [brokerOverride, before],
   ] as const) {
     await world.change.kafka.alterConfigs(resource, { [key]: value }, signal)
-    await poll(world.clock, readValue, { ...PROPAGATION, until: (seen) => seen === effective, signal })
+    await poll(world.clock, readValue, { ...PROPAGATION, until: (current) => current === effective, signal })
   }
 }
 
@@ -179,6 +184,7 @@ export const restartDeadCleaners = (): Step =>
     budget: { expected: seconds(5), deadline: minutes(2) },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
+      // `instead` is the advice for a cleaner that a restart cannot repair. It is null if a restart may help.
       const dead = listDeadCleaners(await world.survey()).filter(({ instead }) => instead === null)
       if (dead.length === 0) return { nothing: 'no log shows a cleaner that a new start could help' }
       return { target: { brokers: dead.map(({ broker }) => broker), because: describeFindings(dead) } }
@@ -252,6 +258,8 @@ const keptCopiesGuard: Guard<RefetchTarget> = {
       const down = brokers.filter((id) => row.replicas.includes(id) && !isBrokerUp(now, id))
       if (down.length > 0)
         return buildUnknownRefusal(MIN_ISR_GUARD, `${nameBrokers(down)} must be up to fetch ${name} again`, [name])
+
+      // Deleting replicas that are not in sync does not shrink the ISR.
       if (!brokers.some((id) => row.isr.includes(id))) continue
 
       const minIsr = getEffectiveMinIsr(partitions.value, row)
@@ -316,9 +324,10 @@ const findRecordsLeaderLacks = async (
     if (end?.known !== true) return `kdr cannot compare it: ${end?.why}`
 
     const ends = await readLeaderEpochEndOffsets(world, [{ ...at, epoch }], 3)
-    const shared = ends.get(toEpochKey(formatPartition(at), epoch))?.end ?? -1
-    if (shared < 0) return `it does not say where leader epoch ${epoch} ends`
-    if (shared < end.value) return `it may lack offsets ${shared} to ${end.value - 1n} of leader epoch ${epoch}`
+    const leaderEpochEnd = ends.get(toEpochKey(formatPartition(at), epoch))?.end ?? -1
+    if (leaderEpochEnd < 0) return `it does not say where leader epoch ${epoch} ends`
+    if (leaderEpochEnd < end.value)
+      return `it may lack offsets ${leaderEpochEnd} to ${end.value - 1n} of leader epoch ${epoch}`
   }
   return null
 }
@@ -328,20 +337,26 @@ const findRecordsLeaderLacks = async (
  * learn of both changes at once, and would keep the old folder.
  */
 const waitUntilRemoved = async (world: WriteWorld, refetches: readonly PlannedRefetch[], signal: AbortSignal) => {
-  const listKept = async () => {
+  const listNotRemoved = async () => {
     const now = await world.survey(['partitions', 'reassigning'])
     const moving = new Set(valueOr(now.reassigning, []).map(formatPartition))
-    const kept: string[] = []
+    const notRemoved: string[] = []
     for (const broker of new Set(refetches.flatMap(({ brokers }) => brokers))) {
-      const own = refetches.filter(({ brokers }) => brokers.includes(broker))
-      for (const { offset, ...at } of await world.kafka.offsets({ kind: 'local-end', broker }, own, signal))
+      const ofBroker = refetches.filter(({ brokers }) => brokers.includes(broker))
+      // A broker that still reports a log end offset still has the replica.
+      for (const { offset, ...at } of await world.kafka.offsets({ kind: 'local-end', broker }, ofBroker, signal))
         if (offset.known || moving.has(formatPartition(at)) || findRow(now, at)?.replicas.includes(broker) !== false)
-          kept.push(`${formatPartition(at)} on broker ${broker}`)
+          notRemoved.push(`${formatPartition(at)} on broker ${broker}`)
     }
-    return kept
+    return notRemoved
   }
-  const kept = await poll(world.clock, listKept, { ...PROPAGATION, until: (left) => left.length === 0, signal })
-  if (kept.length > 0) throw new KdrError(`${joinTruncated(kept)} was not removed`, { code: 'replica-not-removed' })
+  const notRemoved = await poll(world.clock, listNotRemoved, {
+    ...PROPAGATION,
+    until: (left) => left.length === 0,
+    signal,
+  })
+  if (notRemoved.length > 0)
+    throw new KdrError(`${joinTruncated(notRemoved)} was not removed`, { code: 'replica-not-removed' })
 }
 
 /**
@@ -353,6 +368,7 @@ const toPlannedRefetch = (now: Survey, refetch: ReplicaRefetch): PlannedRefetch 
   if (refetch.cause === 'behind' && without(refetch.brokers, isr).length === 0) return null
   const kept = without(current, refetch.brokers)
   const planned = without(refetch.replicas, refetch.brokers)
+  // The other replicas must still be exactly those of the plan.
   return kept.length > 0 && kept.length === planned.length && without(kept, planned).length === 0
     ? { ...refetch, kept }
     : null
@@ -364,14 +380,16 @@ const toPlannedRefetch = (now: Survey, refetch: ReplicaRefetch): PlannedRefetch 
  */
 const listUnmoved = async (world: ReadWorld, first: Survey, throttled: readonly ReplicaStall[]) => {
   if (throttled.length === 0) return []
+  // A "link" is the connection over which one broker copies from one leader.
   const watchLinks = createLinkWatch()
-  const listLeft = (now: Survey) => {
+  const listStillUnmoved = (now: Survey) => {
     const hasMoved = watchLinks(now)
     return throttled.filter(({ broker, row }) => !hasMoved(broker, row.leader))
   }
 
+  // The first survey is the starting point against which the later ones show progress.
   watchLinks(first)
-  const last = await surveyUntil(world, (now) => listLeft(now).length === 0, {
+  const last = await surveyUntil(world, (now) => listStillUnmoved(now).length === 0, {
     aspects: [...STANDARD_ASPECTS, 'lagging'],
     every: seconds(2),
     timeout: minutes(1),
@@ -379,7 +397,7 @@ const listUnmoved = async (world: ReadWorld, first: Survey, throttled: readonly 
   })
 
   // A dry run gets the same survey each time, so it cannot see progress, and must not report a stall.
-  return last === first ? [] : listLeft(last)
+  return last === first ? [] : listStillUnmoved(last)
 }
 
 const describeRefetch = (each: PlannedRefetch): string => `${formatPartition(each)} on ${nameBrokers(each.brokers)}`
@@ -398,7 +416,8 @@ const describePostponed = (count: number): readonly string[] =>
  * step again for the replicas that still need it.
  */
 export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
-  const checked = new Set<string>()
+  /** The partitions, each with its leader, that have passed the checks. kdr does not read their records again. */
+  const checkedLeaders = new Set<string>()
   let hasActed = false
   return act<RefetchTarget>({
     id: 'fetch-again',
@@ -415,11 +434,12 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
       const now = await world.survey([...STANDARD_ASPECTS, 'lagging', 'stalls', 'all-signals'])
       if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
 
-      const returning = new Set(
+      // Leave out the refetches whose replicas a running reassignment is already adding back.
+      const beingAdded = new Set(
         valueOr(now.reassigning, []).flatMap((each) => each.adding.map((id) => `${formatPartition(each)} ${id}`)),
       )
       const planned = compact(plan.value().refetches.map((each) => toPlannedRefetch(now, each))).filter(
-        (each) => !each.brokers.every((id) => returning.has(`${formatPartition(each)} ${id}`)),
+        (each) => !each.brokers.every((id) => beingAdded.has(`${formatPartition(each)} ${id}`)),
       )
       if (planned.length === 0) return { nothing: 'these replicas have caught up, or were reassigned' }
       // A dry run cannot predict logs and offsets.
@@ -443,6 +463,7 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
 
       for (const each of refetches) {
         const row = findRow(now, each)
+        // An interrupted run has already removed this replica, so there is nothing left to protect.
         if (row?.replicas.length === each.kept.length) continue
         const { stalled } = checkDeletion(each)
         if (stalled.length > 0)
@@ -452,16 +473,16 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
           }
 
         const key = `${formatPartition(each)} ${row?.leader}`
-        const isOnlyCopy = without(each.kept, each.damaged).length <= 1 && !checked.has(key)
-        const doubt =
+        const isOnlyCopy = without(each.kept, each.damaged).length <= 1 && !checkedLeaders.has(key)
+        const leaderProblem =
           (each.cause === 'behind' ? await findRecordsLeaderLacks(world, each, row?.leaderEpoch ?? -1) : null) ??
           (isOnlyCopy ? await findDoubtAboutLeader(world, each) : null)
-        if (doubt !== null)
+        if (leaderProblem !== null)
           return {
-            blocked: `${describeRefetch(each)} may have the last intact records; the leader's copy: ${doubt}`,
+            blocked: `${describeRefetch(each)} may have the last intact records; the leader's copy: ${leaderProblem}`,
             hint: `copy its folder to a safe place, then restart ${nameBrokers(each.brokers)}`,
           }
-        checked.add(key)
+        checkedLeaders.add(key)
       }
       return { target: { refetches } }
     },
@@ -497,6 +518,7 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
         ))
           await restartLogCleaner(world, broker, signal)
       } finally {
+        // Assign the full list again even after an error, so that no partition stays without these replicas.
         await assign('replicas')
       }
       hasActed = true

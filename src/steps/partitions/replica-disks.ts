@@ -8,7 +8,9 @@
 //
 // Listings are cached, but not journalled. A resumed run lists again, because the operator may have repaired a disk.
 //
-// A guard is a safety check that can refuse a step just before it acts.
+// A guard is a safety check that can refuse a step just before it acts. A survey is one reading of the cluster's state,
+// and is "projected" if a dry run has only predicted it. A "copy" is one broker's log of a partition. An "incarnation"
+// is one life of a node's process, container or pod.
 import { compact, pushToGroup, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -91,8 +93,10 @@ interface RecordedBaseline extends RecordLossBaseline {
   readonly lateNodes: readonly string[]
   /** Whether some replica lacks records that another disk has. Older journals do not have this field. */
   readonly isUneven: boolean
+  /** The topics that had unclean election on. */
   readonly uncleanTopics: readonly string[]
   readonly summary: string
+  /** Whether the summary names a replica that lacks records, or a disk that could not be read. */
   readonly hasFindings: boolean
 }
 
@@ -109,10 +113,14 @@ export interface ReplicaDisks {
   readonly refresh: (world: ReadWorld, now: Survey, brokers: readonly number[]) => Promise<void>
   /** Notes that these brokers are starting, so that their disks are listed again if they stop again. */
   readonly expire: (brokers: readonly number[]) => void
+  /** Returns all that the run has read of the replicas so far. */
   readonly facts: () => ReplicaFacts
   readonly baselines: () => readonly RecordLossBaseline[]
+  /** Returns the partitions that a broker would lead without all their records. */
   readonly endangered: () => readonly EndangeredPartition[]
+  /** Returns the nodes that should start last if there is no quorum, because they lack records. */
   readonly lateNodes: () => readonly string[]
+  /** Whether some replica lacks records that another disk has. */
   readonly isUneven: () => boolean
   readonly recordCopyFailures: (failures: readonly FailedReplicaCopy[]) => void
   /** Returns the partitions for which a copy has failed in this process. */
@@ -131,10 +139,10 @@ export const listEarlierBaselines = ({ incident }: ReadWorld): readonly EarlierB
  */
 const journalDiskLoss = (world: ReadWorld, baselines: readonly RecordLossBaseline[], isDecision: boolean): void => {
   const { incident } = world
-  const found = findDiskLoss(listAllBaselines({ earlier: listEarlierBaselines(world), baselines }), isCanaryTopic)
-  const showsLoss = Object.keys(found.partitions).length > 0 || found.doubts.length > 0
+  const loss = findDiskLoss(listAllBaselines({ earlier: listEarlierBaselines(world), baselines }), isCanaryTopic)
+  const showsLoss = Object.keys(loss.partitions).length > 0 || loss.doubts.length > 0
   incident.keepBaseline(baselines.at(-1), { isDecision, showsLoss })
-  incident.recordLoss(found)
+  incident.recordLoss(loss)
 }
 
 type EpochEndQuery = TopicPartition & { readonly epoch: number }
@@ -148,12 +156,12 @@ export const readLeaderEpochEndOffsets = async (
   queries: readonly EpochEndQuery[],
   attempts: number,
 ): Promise<LeaderEpochEnds> => {
-  const found = new Map<string, LeaderEpochEnd>()
+  const ends = new Map<string, LeaderEpochEnd>()
   const keyOf = (query: EpochEndQuery): string => toEpochKey(formatPartition(query), query.epoch)
   let left = queries
 
   const askUntilUnanswered = async (): Promise<void> => {
-    for (let answered = true; answered && left.length > 0; ) {
+    for (let isRoundAnswered = true; isRoundAnswered && left.length > 0; ) {
       // A request can ask about only one epoch per partition, so further epochs need further rounds.
       const round = new Map(left.map((query) => [formatPartition(query), query]))
       const request = (signal: AbortSignal) => kafka.endOfEpoch([...round.values()], signal)
@@ -161,16 +169,16 @@ export const readLeaderEpochEndOffsets = async (
       for (const answer of answers) {
         const query = round.get(formatPartition(answer))
         if (query !== undefined && answer.endOffset.known)
-          found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
+          ends.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
       }
 
-      answered = [...round.values()].every((query) => found.has(keyOf(query)))
-      left = left.filter((query) => !found.has(keyOf(query)))
+      isRoundAnswered = [...round.values()].every((query) => ends.has(keyOf(query)))
+      left = left.filter((query) => !ends.has(keyOf(query)))
     }
   }
 
   await poll(clock, askUntilUnanswered, { until: () => left.length === 0, every: seconds(1), attempts })
-  return found
+  return ends
 }
 
 /**
@@ -218,9 +226,9 @@ export const selectDisksToList = (now: Survey, restarting: readonly number[], al
  * Marks the partitions as unknown if the quorum has lost its metadata. Its empty list of partitions would otherwise
  * become the baseline.
  */
-const dropForgottenTable = (now: Survey): Survey => {
-  const proof = valueOr(now.partitions, null)?.size === 0 ? findMetadataLossProof(now) : null
-  return proof === null ? now : { ...now, partitions: unknown(proof, now.partitions.by) }
+const distrustEmptyMetadata = (now: Survey): Survey => {
+  const lossProof = valueOr(now.partitions, null)?.size === 0 ? findMetadataLossProof(now) : null
+  return lossProof === null ? now : { ...now, partitions: unknown(lossProof, now.partitions.by) }
 }
 
 /** Returns a key that changes whenever the node starts. */
@@ -230,6 +238,7 @@ const getIncarnationKey = ({ uid, restarts }: ClusterNode): string =>
 const isEmptyDisk = ({ volumes }: ClusterNode): boolean =>
   volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
 
+/** Reads the replicas on one node's disks. The result is unknown if the read fails or proves nothing. */
 const listDisk = async (
   { platform, clock }: ReadWorld,
   now: Survey,
@@ -267,16 +276,16 @@ const summarizeComparison = (
           : `every partition has a running replica in sync (${partitions} checked)`,
     }
 
-  const behind = compared.flatMap(({ name, behind: all }) =>
-    all.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)),
+  const behind = compared.flatMap(({ name, behind: incomplete }) =>
+    incomplete.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)),
   )
   const missing = compared.flatMap(({ name, missing: records }) =>
     records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : [],
   )
   const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
-  const read = compared.filter((one) => one.unread.length === 0).length
+  const complete = compared.filter((one) => one.unread.length === 0).length
   const parts = compact([
-    `read ${plural(disks.size - unread.length, 'disk')}, and compared the replicas of ${plural(read, 'partition')}`,
+    `read ${plural(disks.size - unread.length, 'disk')}, and compared the replicas of ${plural(complete, 'partition')}`,
     ...[...behind, ...missing].slice(0, MAX_DETAILS),
     unread.length > 0 && `NOT READ: ${joinTruncated(unread, 3)}`,
   ])
@@ -311,10 +320,13 @@ export const createReplicaDisks = (
   gone: readonly number[] = [],
 ): ReplicaDisks => {
   const disks = new Map<number, Known<DiskListing>>()
-  const listedAt = new Map<number, string>()
+  /** By broker id, the incarnation in which its disk was listed. The entry is removed when the broker starts. */
+  const listedIncarnations = new Map<number, string>()
   /** In a dry run: the replica copies that earlier steps would have made. They are applied to the listings. */
   let projectedCopies: Survey['projectedCopies']
+  /** In a dry run: the losses that the operator would have accepted at earlier starts. */
   let projectedLosses: NonNullable<Survey['projectedLosses']> = []
+  // The next four values are explained at the fields of the same name in `ReplicaFacts`.
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
@@ -322,7 +334,7 @@ export const createReplicaDisks = (
   const decisions: Decision<RecordedBaseline>[] = []
 
   /** The baselines from later listings, such as of a broker that died again, or in a resumed run. */
-  const later: RecordLossBaseline[] = []
+  const laterBaselines: RecordLossBaseline[] = []
   const recorded = (): readonly RecordedBaseline[] => decisions.flatMap((decision) => decision.valueOrNull() ?? [])
 
   const facts = (): ReplicaFacts => ({
@@ -356,11 +368,13 @@ export const createReplicaDisks = (
         node !== undefined &&
         getNodeState(node) === 'stopped' &&
         !isProjected(now) &&
-        listedAt.get(broker) !== getIncarnationKey(node)
+        listedIncarnations.get(broker) !== getIncarnationKey(node)
       )
     }
 
-    for (const broker of listedAt.keys()) if (!isOutOfService(now, broker) && !isProjected(now)) listedAt.delete(broker)
+    // A broker that may be serving changes its disk, so its listing is outdated once it stops again.
+    for (const broker of listedIncarnations.keys())
+      if (!isOutOfService(now, broker) && !isProjected(now)) listedIncarnations.delete(broker)
     const selected = brokers.filter(isStale)
     let done = 0
     await mapConcurrently(selected, PARALLEL_LISTINGS, async (broker) => {
@@ -370,7 +384,7 @@ export const createReplicaDisks = (
         measure: { done, total: selected.length, unit: 'disks' },
       })
       disks.set(broker, await listDisk(world, now, node))
-      if (node !== undefined) listedAt.set(broker, getIncarnationKey(node))
+      if (node !== undefined) listedIncarnations.set(broker, getIncarnationKey(node))
       done += 1
     })
     return done
@@ -386,13 +400,13 @@ export const createReplicaDisks = (
 
     const table = now.partitions.value
     const queries = listHostedPartitions(table, broker).flatMap(({ topic, partition, leader }) => {
-      const own = getReplicaCopy(
+      const copy = getReplicaCopy(
         broker,
         listing.value,
         { topic, partition, topicId: table.topic(topic)?.id ?? null },
         false,
       )
-      const epoch = getLastRecordEpoch(own)
+      const epoch = getLastRecordEpoch(copy)
       return leader < 0 || isOutOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
     })
     const ends = await readLeaderEpochEndOffsets(world, queries, MAX_EPOCH_ATTEMPTS)
@@ -403,10 +417,10 @@ export const createReplicaDisks = (
     leaderEnds.set(broker, new Map(answers))
 
     // If a leader does not answer, list its disk instead, which also shows where its epochs end.
-    const silent = queries
+    const silentLeaders = queries
       .filter((query) => !ends.has(toEpochKey(formatPartition(query), query.epoch)))
       .flatMap((at) => table.find(at)?.leader ?? [])
-    await listDisks(world, now, unique(silent), [])
+    await listDisks(world, now, unique(silentLeaders), [])
   }
 
   /**
@@ -415,16 +429,19 @@ export const createReplicaDisks = (
    */
   const findOlderDisks = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
     if (offline.length === 0 || isProjected(now)) return false
-    const led = listLedEpochs(now, facts(), offline)
-    const older = listOlderDisks(offline, led, await readLeaderEpochEndOffsets(world, led, 1))
-    const found = older.filter((broker) => !olderDisks.includes(broker))
-    olderDisks.push(...found)
-    return found.length > 0
+    // kdr asks the current leaders about the epochs that the stopped brokers have led, and compares with their disks.
+    const ledEpochs = listLedEpochs(now, facts(), offline)
+    const older = listOlderDisks(offline, ledEpochs, await readLeaderEpochEndOffsets(world, ledEpochs, 1))
+    const newlyFound = older.filter((broker) => !olderDisks.includes(broker))
+    olderDisks.push(...newlyFound)
+    return newlyFound.length > 0
   }
 
+  /** Lists the disks that matter now, compares the replicas on them, and returns the result as a baseline. */
   const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
-    const now = dropForgottenTable(await surveyWithPartitions(world))
+    const now = distrustEmptyMetadata(await surveyWithPartitions(world))
     const restarting = failed().map(({ broker }) => broker)
+
     // Find the failed brokers that have already restarted. Such a broker may have led and made others delete records,
     // so its disk no longer shows the state at the failure.
     const restarted = failed().flatMap(({ broker, uid }) => {
@@ -433,48 +450,57 @@ export const createReplicaDisks = (
         ? [broker]
         : []
     })
+
+    // In `compare-stopped-replicas`, kdr lists all disks if it cannot read the partitions, and repeats every listing
+    // that has failed.
     const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
+
     const table = valueOr(now.partitions, null)
     const uncleanTopics = listUncleanElectionTopics(now)
     const currentFacts = () => ({ ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) })
     const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
     const compare = () => (selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts(), notYetStarted))
     const offline = compare()
+    // The discovery of an older disk changes the facts, so the comparison is repeated.
     const compared = (await findOlderDisks(world, now, offline)) ? compare() : offline
     const comparedFacts = currentFacts()
+
     const inSync = buildRunningIsrLookup(now, restarting)
     const singleReplica = listPartitionRows(now)
       .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
       .map((row) => compareReplicas(now, comparedFacts, row))
-    const isFit = ({ copy }: ReplicaComparison['behind'][number]) =>
+
+    const isOnIntactDisk = ({ copy }: ReplicaComparison['behind'][number]) =>
       getDiskFitness(findBrokerNode(now, copy.broker)).fit
-    const hasTable = recorded().some((earlier) => earlier.inSync !== null)
+    // Only the first baseline that can read the partitions stores the ISRs.
+    const hasIsrBaseline = recorded().some((earlier) => earlier.inSync !== null)
     const baseline: RecordedBaseline = {
       takenAt: now.takenAt,
       processes: listRunningProcesses(now, restarted),
-      inSync: table === null || hasTable ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
+      inSync: table === null || hasIsrBaseline ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
       ends: Object.fromEntries([
         ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
         ...compared.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)]),
       ]),
       endangered: compared
-        .filter(({ behind, eligible }) => eligible !== null && behind.some(isFit))
+        .filter(({ behind, eligible }) => eligible !== null && behind.some(isOnIntactDisk))
         .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
-      isUneven: compared.some(({ behind }) => behind.some(isFit)),
+      isUneven: compared.some(({ behind }) => behind.some(isOnIntactDisk)),
       uncleanTopics,
       ...summarizeComparison(compared, comparedFacts, table?.size ?? null),
     }
-    if (compared.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later, baseline], true)
+    if (compared.length > 0 && !isProjected(now))
+      journalDiskLoss(world, [...recorded(), ...laterBaselines, baseline], true)
     return baseline
   }
 
   return {
     facts,
-    baselines: () => [...recorded(), ...later],
+    baselines: () => [...recorded(), ...laterBaselines],
     expire: (brokers) => {
-      for (const broker of brokers) listedAt.delete(broker)
+      for (const broker of brokers) listedIncarnations.delete(broker)
     },
     endangered: () => recorded().flatMap(({ endangered }) => endangered),
     lateNodes: () => recorded()[0]?.lateNodes ?? [],
@@ -493,29 +519,32 @@ export const createReplicaDisks = (
     refresh: async (world, now, brokers) => {
       // If some partition had no replica in sync, its new leader may lack records that a broker which starts later has.
       // So list the disks of the starting brokers too.
-      const compared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
-      const listed = await listDisks(
+      const hasCompared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
+      const listedCount = await listDisks(
         world,
         now,
-        unique([...selectDisksToList(now, brokers), ...(compared ? brokers : [])]),
+        unique([...selectDisksToList(now, brokers), ...(hasCompared ? brokers : [])]),
         brokers,
       )
-      const isDue = now.partitions.known && (listed > 0 || (compared && brokers.length > 0))
-      const offline = isDue ? compareOfflinePartitions(now, facts(), brokers) : []
+      const needsComparison = now.partitions.known && (listedCount > 0 || (hasCompared && brokers.length > 0))
+      const offline = needsComparison ? compareOfflinePartitions(now, facts(), brokers) : []
 
-      // Look again for outdated disks. Only a new leader can reveal one, and right after the crash there may have been
+      // Look again for older disks. Only a new leader can reveal one, and right after the crash there may have been
       // none.
       const hasFoundOlder = await findOlderDisks(world, now, offline)
-      const newlyListed = listed > 0 ? offline : []
-      const exposed = hasFoundOlder ? compareOfflinePartitions(now, facts(), brokers) : newlyListed
-      if (exposed.length > 0)
-        later.push({
+
+      // Add a baseline only if kdr has learnt something: it has listed a disk, or has found an older one.
+      const newlyListed = listedCount > 0 ? offline : []
+      const toRecord = hasFoundOlder ? compareOfflinePartitions(now, facts(), brokers) : newlyListed
+      if (toRecord.length > 0)
+        laterBaselines.push({
           takenAt: now.takenAt,
           processes: [],
           inSync: null,
-          ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)])),
+          ends: Object.fromEntries(toRecord.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)])),
         })
-      if (exposed.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...later], false)
+      if (toRecord.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...laterBaselines], false)
+
       for (const broker of brokers) await queryLeaders(world, now, broker)
     },
     record: (id) => {

@@ -27,6 +27,7 @@ type ThrottleValues = ReplicationThrottle['values']
 
 type ThrottledResource = Pick<ReplicationThrottle, 'type' | 'name'>
 
+/** A broker or topic that kdr throttles. */
 export interface PlannedThrottle extends ThrottledResource {
   /** The values that an operator or another tool had set before. */
   readonly before: ThrottleValues
@@ -66,7 +67,7 @@ const findAbandonedThrottles = (all: readonly ReplicationThrottle[]): readonly P
 /** Plans a throttle for every live broker and for these topics. The survey's `throttles` must be known. */
 export const planThrottles = (now: Survey, topics: readonly string[]): readonly PlannedThrottle[] => {
   const all = valueOr(now.throttles, [])
-  const old = findAbandonedThrottles(all)
+  const abandoned = findAbandonedThrottles(all)
   const brokers = valueOr(now.brokers, []).filter(({ registered }) => isKnownTrue(registered))
   const resources = [
     ...brokers.map(({ id }) => ({ type: 'broker' as const, name: String(id) })),
@@ -74,9 +75,11 @@ export const planThrottles = (now: Survey, topics: readonly string[]): readonly 
   ]
 
   return resources.map(({ type, name }) => {
-    const left = old.find((each) => each.type === type && each.name === name)
+    // The values that an unfinished run has left must not count as the operator's, or kdr would restore them at the
+    // end.
+    const leftover = abandoned.find((each) => each.type === type && each.name === name)
     const values = Object.entries(getThrottleValues(all, { type, name })).filter(
-      ([key, value]) => left === undefined || !isSetByKdr(left, key, value),
+      ([key, value]) => leftover === undefined || !isSetByKdr(leftover, key, value),
     )
     return { type, name, before: Object.fromEntries(values) }
   })
@@ -96,6 +99,8 @@ const computeMissingConfigs = (
       getThrottleValues(all, each)[key] === getDesiredValue(each, key) ? [] : [[key, getDesiredValue(each, key)]],
     ),
   )
+
+/** Returns the changes that undo kdr's settings, by key: the old value, or null to delete the key. */
 const computeRevertConfigs = (
   all: readonly ReplicationThrottle[],
   each: PlannedThrottle,
@@ -155,14 +160,16 @@ export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step 
         ? { nothing: 'no replicas move' }
         : { target: { throttled: plan.value().throttled } },
     preview: ({ throttled }, commands) => {
-      const own = throttled.filter(({ type, before }) => type === 'broker' && hasEntries(before))
+      const withOwnRate = throttled.filter(({ type, before }) => type === 'broker' && hasEntries(before))
       return {
         sentence:
           `throttle replication to ${formatBytes(Number(THROTTLE_BYTES_PER_SECOND))}/s on ` +
           `${throttled.filter(({ type }) => type === 'broker').length} brokers`,
         changes: [
           `on ${joinTruncated(throttled.map(formatResource))}, until every replica has moved`,
-          ...own.map((each) => `${formatResource(each)} keeps its own rate (${Object.values(each.before).join(', ')})`),
+          ...withOwnRate.map(
+            (each) => `${formatResource(each)} keeps its own rate (${Object.values(each.before).join(', ')})`,
+          ),
         ],
         commands: throttled
           .map((each) => ({ each, changes: computeMissingConfigs([{ ...each, values: each.before }], each) }))
@@ -180,10 +187,10 @@ export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step 
   })
 
 /** Says why there is no throttle to remove, and names the throttles that kdr keeps because it did not set them. */
-const describeNothingToRemove = (all: readonly ReplicationThrottle[], own: boolean): string => {
+const describeNothingToRemove = (all: readonly ReplicationThrottle[], hasSetThrottle: boolean): string => {
   const others =
     all.length === 0 ? '' : `; ${joinTruncated(all.map(formatResource))}: kdr keeps throttles that it did not set`
-  return `${own ? 'no throttle of this run is left' : 'this run set no throttle'}${others}`
+  return `${hasSetThrottle ? 'no throttle of this run is left' : 'this run set no throttle'}${others}`
 }
 
 /**
@@ -196,10 +203,10 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
     title: 'Remove the throttle',
     why: 'With the throttle on, followers fall out of sync under normal load.',
     resolve: async (world) => {
-      const own = plan.valueOrNull()?.throttled ?? []
+      const ofThisRun = plan.valueOrNull()?.throttled ?? []
       const now = await world.survey(['brokers', 'partitions', 'throttles'])
       if (!now.throttles.known) {
-        if (own.length === 0)
+        if (ofThisRun.length === 0)
           return {
             nothing: `this run set no throttle; kdr cannot tell whether an earlier run left one: ${now.throttles.why}`,
           }
@@ -207,12 +214,12 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
       }
 
       const all = now.throttles.value
-      const old = findAbandonedThrottles(all).filter(
-        (each) => !own.some(({ type, name }) => type === each.type && name === each.name),
+      const abandoned = findAbandonedThrottles(all).filter(
+        (each) => !ofThisRun.some(({ type, name }) => type === each.type && name === each.name),
       )
-      const throttled = [...own, ...old].filter((each) => hasEntries(computeRevertConfigs(all, each)))
+      const throttled = [...ofThisRun, ...abandoned].filter((each) => hasEntries(computeRevertConfigs(all, each)))
       return throttled.length === 0
-        ? { nothing: describeNothingToRemove(all, own.length > 0) }
+        ? { nothing: describeNothingToRemove(all, ofThisRun.length > 0) }
         : { target: { throttled: sortBrokersLast(throttled) } }
     },
     preview: ({ throttled }, commands) => ({

@@ -1,7 +1,7 @@
 // Switches unclean election off before brokers start. While it is on, a stale replica that starts first may be elected,
 // and records that only other replicas have are deleted (KIP-106).
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
@@ -55,6 +55,8 @@ export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =
       sentence: 'check which topics have unclean election on',
       commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'topics'])],
     }),
+    // A dry run cannot read the settings from a broker that it has only predicted to be up. It assumes that they are
+    // off, because a real run switches them off as soon as the first broker is back.
     expect: (now) => (isProjected(now) && isAnyBrokerUp(now) ? projectUnknownUncleanOff(now) : now),
     isRoutine: ({ on }) => on.length === 0,
     summary: ({ on }) => (on.length === 0 ? 'off for every topic that kdr can read' : `on for ${joinTruncated(on)}`),

@@ -3,7 +3,8 @@
 // 2. If a stalled replica has a known cause, end the wait and journal a repair plan.
 // 3. Repair the cause (lift a throttle, move leadership, or fetch the replica again), and begin the next round.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. A "refetch" is the deletion of a replica, so that its broker fetches
+// it again. A `fatalReason` in a step's progress ends the wait with a failure.
 
 import { compact, unique } from '../../collections.ts'
 import {
@@ -109,8 +110,9 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
   const { isSuspected } = wait
   const plans: Decision<ReplicaRepairPlan>[] = []
   const buildRound = (round: number): readonly Step[] => {
-    const earlier = () => compact(plans.slice(0, round).map((each) => each.valueOrNull()))
-    const refetched = () => earlier().flatMap(({ refetches }) => refetches)
+    /** Returns the repair plans of the rounds before this one. */
+    const earlierPlans = () => compact(plans.slice(0, round).map((each) => each.valueOrNull()))
+    const refetched = () => earlierPlans().flatMap(({ refetches }) => refetches)
     const createDetector = () => createStallDetector(isSuspected && round === 0)
 
     /**
@@ -118,28 +120,34 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
      * it compares each survey with the earlier ones that it was given.
      */
     const judge = (now: Survey, detectStalls = createDetector()): ReplicaWaitResult => {
-      const fetching = new PartitionMap(refetched().map((each) => [each, each.brokers]))
-      const isFetching = (row: PartitionRow, broker: number) => fetching.get(row)?.includes(broker) === true
+      const refetchingBrokers = new PartitionMap(refetched().map((each) => [each, each.brokers]))
+      const isFetching = (row: PartitionRow, broker: number) => refetchingBrokers.get(row)?.includes(broker) === true
       const isAwaited = (stall: ReplicaStall) => wait.isAwaited(stall) || isFetching(stall.row, stall.broker)
       const progress = includeRefetched(now, wait.check(now), refetched())
       if (progress.state === 'unknown' || progress.fatalReason !== undefined) return { progress, repairs: null }
 
       const stalls = progress.state === 'done' ? [] : detectStalls(now).filter(isAwaited)
+      // A replica that the log cleaner has given up does not lag. kdr repairs it only in a run for stuck replicas.
       const repairable = isSuspected ? [...stalls, ...listUncleanableReplicas(now)] : stalls
-      const plan = planReplicaRepairs(now, repairable, earlier())
+      const plan = planReplicaRepairs(now, repairable, earlierPlans())
       const repairs = hasRepairs(plan) && round < MAX_REPAIR_ROUNDS ? plan : null
       if (repairs === null || progress.state === 'done')
         return { progress: reportStalls(now, progress, stalls, isAwaited), repairs }
 
+      // Report the wait as done although the replicas are not in sync, so that the run goes on to the repairs.
       const detail = advise`NOT IN SYNC YET: ${stalls.length > 0 ? describeFindings(stalls) : progress.detail}`
       return { progress: { state: 'done', detail }, repairs }
     }
 
     const detectStalls = createDetector()
-    let last: ReplicaWaitResult | null = null
+    let lastResult: ReplicaWaitResult | null = null
+
     /** Returns the repairs that ended the wait. If the wait ended unfinished, it plans them from a new survey. */
     const findRepairs = async (world: ReadWorld): Promise<ReplicaRepairPlan | null> =>
-      last === null || last.progress.state === 'done' ? (last?.repairs ?? null) : judge(await world.survey()).repairs
+      lastResult === null || lastResult.progress.state === 'done'
+        ? (lastResult?.repairs ?? null)
+        : judge(await world.survey()).repairs
+
     const step = waitFor<null>({
       id: round === 0 ? wait.id : 'await-repaired',
       title: round === 0 ? wait.title : 'Wait until the repaired replicas are in sync',
@@ -159,19 +167,22 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       waitsFor: round === 0 ? wait.waitsFor : undefined,
       budget: { expected: minutes(5), deadline: minutes(60) },
       resolve: async () => {
+        // This call throws if the earlier step has no result yet.
         wait.needs.value()
         return { target: null }
       },
       preview: (_, commands) => ({ sentence: wait.sentence(), commands: [formatUnderReplicatedCommand(commands)] }),
       expect: (now) => {
+        // Waiting alone does not bring these replicas in sync, so a dry run goes on to show the repairs.
         if (judge(now).repairs !== null) return now
         return round === 0 ? wait.expect(now) : projectAllInSync(now)
       },
       done: (now) => {
-        last = judge(now, detectStalls)
-        return last.progress
+        lastResult = judge(now, detectStalls)
+        return lastResult.progress
       },
     })
+
     const plan = decide<ReplicaRepairPlan>({
       id: round === 0 ? wait.id.replace('await-', 'plan-repair-') : 'plan-repair',
       title: 'Plan the repair of replicas that are stuck',
@@ -197,6 +208,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     ...buildRound(round),
   ]
 
+  /** Returns the repair rounds so far, and adds one if the newest wait has ended with a plan. */
   const listRounds = () => {
     const plan = plans[rounds.length]
     if (plan !== undefined && plan.valueOrNull() !== null) {
@@ -294,17 +306,17 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
     }
 
   const rows = [...now.partitions.value.rows()]
-  const waited = rows
+  const awaitedByPartition = rows
     .map((row) => (wasBrokenBefore(row) || unconnectable.includes(row.leader) ? [] : listAwaitedBrokers(now, row)))
     .map((ids) => ids.filter((id) => !unconnectable.includes(id)))
     .filter((ids) => ids.length > 0)
-  const waiting = waited.length
+  const waitingPartitions = awaitedByPartition.length
   const leaderless = rows.filter(({ leader }) => leader < 0).length
-  const measure = { done: rows.length - waiting, total: rows.length, unit: 'partitions' }
+  const measure = { done: rows.length - waitingPartitions, total: rows.length, unit: 'partitions' }
   const caughtUp = `${measure.done} of ${rows.length} partitions have their leader and every live replica in sync`
   const detail = leaderless > 0 ? `${caughtUp}, ${leaderless} without a leader` : caughtUp
-  if (waiting === 0) return { state: 'done', detail, measure, routine: leaderless === 0 }
-  return checkCopying(now, unique(waited.flat()), { detail, measure }, () => true)
+  if (waitingPartitions === 0) return { state: 'done', detail, measure, routine: leaderless === 0 }
+  return checkCopying(now, unique(awaitedByPartition.flat()), { detail, measure }, () => true)
 }
 
 /**
@@ -340,6 +352,8 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
         fatalReason: advise`${because}${instead === null ? '' : advise`; ${instead}`}`,
       }
   }
+
+  // Also stop waiting if the broker has gone down again, and its platform will not restart it.
   const registered = findBrokerById(now, broker)?.registered
   if (
     state !== null &&
@@ -356,22 +370,24 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
   if (!now.partitions.known)
     return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
 
-  const all = Array.from(now.partitions.value.rows()).filter(({ replicas }) => replicas.includes(broker))
-  const hosted = all.filter((row) => !waitsForOtherBrokers(row, [broker]))
-  const waiting =
-    all.length > hosted.length
-      ? `; ${all.length - hosted.length} more wait for another broker, which was the last one in sync`
+  const assigned = Array.from(now.partitions.value.rows()).filter(({ replicas }) => replicas.includes(broker))
+  // Leave out the leaderless partitions that this broker may not lead: no replica joins an ISR without a leader.
+  const awaited = assigned.filter((row) => !waitsForOtherBrokers(row, [broker]))
+  const blockedNote =
+    assigned.length > awaited.length
+      ? `; ${assigned.length - awaited.length} more wait for another broker, which was the last one in sync`
       : ''
-  const back = hosted.filter(({ isr, leader }) => isr.includes(broker) && leader >= 0).length
-  const measure = { done: back, total: hosted.length, unit: 'partitions in ISR' }
-  const detail = `${back} of ${hosted.length} partitions have broker ${broker} in their ISR${waiting}`
-  if (back === hosted.length) return { state: 'done', detail, measure, routine: hosted.length === all.length }
+  const inSyncCount = awaited.filter(({ isr, leader }) => isr.includes(broker) && leader >= 0).length
+  const measure = { done: inSyncCount, total: awaited.length, unit: 'partitions in ISR' }
+  const detail = `${inSyncCount} of ${awaited.length} partitions have broker ${broker} in their ISR${blockedNote}`
+  if (inSyncCount === awaited.length)
+    return { state: 'done', detail, measure, routine: awaited.length === assigned.length }
   return checkCopying(now, [broker], { detail, measure }, (one) => one.broker === broker)
 }
 
 /** Returns the wait for one broker's replicas. `findFatalReason` can name another reason why waiting cannot help. */
 export const waitForIsr = (
-  { from }: FailedBrokerInputs,
+  { from: failedBroker }: FailedBrokerInputs,
   findFatalReason: (now: Survey) => string | null = () => null,
 ): readonly RunbookPart[] =>
   waitAndRepair({
@@ -379,14 +395,14 @@ export const waitForIsr = (
     waitsFor: 'own-replicas',
     title: 'Wait until the replicas of the broker are back in the ISR',
     why: 'Until then every partition on this broker is missing one replica.',
-    needs: from,
-    sentence: () => `wait until broker ${from.value().broker} is in the ISR of all its partitions`,
-    expect: (now) => projectBrokerBack(now, from.value().broker),
+    needs: failedBroker,
+    sentence: () => `wait until broker ${failedBroker.value().broker} is in the ISR of all its partitions`,
+    expect: (now) => projectBrokerBack(now, failedBroker.value().broker),
     check: (now) => {
-      const progress = checkBrokerInSync(now, from.value())
+      const progress = checkBrokerInSync(now, failedBroker.value())
       const fatalReason = progress.state === 'done' ? null : findFatalReason(now)
       return fatalReason === null ? progress : { ...progress, fatalReason }
     },
-    isAwaited: ({ broker }) => broker === from.value().broker,
+    isAwaited: ({ broker }) => broker === failedBroker.value().broker,
     isSuspected: false,
   })

@@ -2,7 +2,8 @@
 // the quorum belongs to the brokers' cluster, wait until the running brokers have registered again, and start the
 // brokers that are down.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. `disks` has
+// what the run has read of the replicas on the brokers' disks (see partitions/replica-disks.ts).
 
 import { unique } from '../../collections.ts'
 import {
@@ -83,10 +84,10 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
 
       // After a power cut or a hang, no broker may be able to report the cluster id. The check can still pass then,
       // because a controller would have refused to start on the disk of another cluster.
-      const silent =
+      const noBrokerCanAnswer =
         now.brokers.known &&
         now.brokers.value.every(({ id }) => staysDown(now, id) || getBrokerStatus(now, id).status === 'hung')
-      return silent
+      return noBrokerCanAnswer
         ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' }
         : { state: 'under-way', detail: now.clusterId.why }
     },
@@ -106,6 +107,10 @@ interface ReregistrationTarget {
   readonly brokers: readonly number[]
 }
 
+/**
+ * Returns the progress of the wait. Once `session` has passed, the wait is done even if brokers are missing, because a
+ * later step starts them. Only a broker whose status kdr cannot read keeps it open.
+ */
 const checkReregistered = (now: Survey, { since, session, brokers }: ReregistrationTarget): StepProgress => {
   // Being registered is not enough: after a broker dies, its registration lasts until its session ends.
   const notUp = brokers.filter((id) => !isBrokerUp(now, id))
@@ -113,12 +118,12 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   if (notUp.length === 0)
     return { state: 'done', detail: `all ${brokers.length} brokers are registered and answer`, measure }
 
-  const expected = notUp.filter((id) => !staysDown(now, id))
-  if (expected.length === 0)
+  const mayReturn = notUp.filter((id) => !staysDown(now, id))
+  if (mayReturn.length === 0)
     return { state: 'done', detail: `broker ${joinTruncated(notUp)} does not run: a later step handles it`, measure }
 
-  const text = `${nameBrokers(expected, 'is', 'are')} not back`
-  const unreadable = expected.filter((id) => getBrokerStatus(now, id).status === 'unknown')
+  const text = `${nameBrokers(mayReturn, 'is', 'are')} not back`
+  const unreadable = mayReturn.filter((id) => getBrokerStatus(now, id).status === 'unknown')
   if (now.takenAt - since < session) return { state: 'under-way', detail: `${text} yet`, measure }
 
   const [first] = unreadable
@@ -218,6 +223,7 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
       if (node.state.value !== 'stopped') return { nothing: `${node.name} is ${node.state.value}` }
       if (isAutoRestarting(node)) return { nothing: `the platform is starting ${node.name}` }
       await disks.refresh(world, now, listCoStartedBrokers(now, broker))
+      // `missing` lists the acknowledged records that are on no disk, and whose loss this start makes permanent.
       const missing = listMissingRecordsAtStart(now, disks.facts(), listCoStartedBrokers(now, broker))
       return { target: { broker, member: node.name, missing } }
     },
@@ -281,6 +287,7 @@ const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
   const dead = toFailedBrokers(now, down)
   if (!('target' in dead)) return dead
 
+  // The `unrun` brokers still have replicas assigned, but no node that runs them.
   const unrun = listSurveyedBrokerIds(now).filter((id) => isBrokerWithoutNode(now, id))
   const survivors = listSurveyedBrokerIds(now).filter((id) => !down.includes(id) && !unrun.includes(id))
   return { target: { dead: dead.target, survivors, gone: [], unrun } }
@@ -341,6 +348,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
       const blocked = advise`the quorum is back, but not every broker: ${joinAdvice(left, '; ')}`
       // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, or elect leaders.
+      // `next` has the words of the command that the diagnosis recommends, such as `recover disk-full`.
       if (['disk-full', 'multi-broker'].includes(world.diagnose(now).next[1] ?? '')) return { blocked }
 
       return {
@@ -375,17 +383,17 @@ export const reviveDeadBrokers = (
   mayStart: () => boolean,
 ): DeadBrokerRevival => {
   const startable = filterDeadBrokers(outage, mayStart)
-  const starts = planBrokerStarts(startable, 'plan-starts', disks)
-  const rest = planBrokerStarts(startable, 'plan-rest', disks)
-  const revived = reviveEachBroker(outage, starts, 'revive', disks)
-  const others = reviveEachBroker(outage, rest, 'rest', disks)
+  const firstPlan = planBrokerStarts(startable, 'plan-starts', disks)
+  const secondPlan = planBrokerStarts(startable, 'plan-rest', disks)
+  const firstStarts = reviveEachBroker(outage, firstPlan, 'revive', disks)
+  const secondStarts = reviveEachBroker(outage, secondPlan, 'rest', disks)
   const parts = [
-    starts.step,
-    revived.each,
+    firstPlan.step,
+    firstStarts.each,
     ...waitForLiveReplicas(outage, 'await-replicas', priorProblems),
-    rest.step,
-    others.each,
-    requireDeadBrokersBack(outage, rest),
+    secondPlan.step,
+    secondStarts.each,
+    requireDeadBrokersBack(outage, secondPlan),
     ...waitForLiveReplicas(outage, 'await-rest', priorProblems),
   ]
   const each = forEach({
@@ -400,7 +408,7 @@ export const reviveDeadBrokers = (
 
   return {
     each,
-    atRisk: () => [...(rest.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
-    uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()],
+    atRisk: () => [...(secondPlan.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
+    uncleanSeen: () => [...firstStarts.uncleanSeen(), ...secondStarts.uncleanSeen()],
   }
 }

@@ -18,6 +18,7 @@ import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 
 interface RecordedEpochs {
+  /** The highest leader epoch that a broker knew, by partition name. */
   readonly epochs: Readonly<Record<string, number>>
   /** Why the epochs could not be read, or null if they could. */
   readonly unseen: string | null
@@ -67,18 +68,22 @@ export interface EpochComparison {
 const MAX_DOUBTED_PARTITIONS = 20
 const PARALLEL_ZNODE_READS = 32
 
+/**
+ * Reads the leader epochs of these partitions from ZooKeeper. A partition without a state there gets -1, which is lower
+ * than any real epoch.
+ */
 const readZooKeeperEpochs = async (
   { coordination, clock }: ReadWorld,
   names: readonly string[],
 ): Promise<ReadonlyMap<string, number>> => {
   if (coordination === null) throw new Error('there is no ZooKeeper')
   const readEpoch = async (name: string, signal: AbortSignal): Promise<readonly [string, number]> => {
-    const at = name.lastIndexOf('-')
-    const node = await coordination.get(
-      `/brokers/topics/${name.slice(0, at)}/partitions/${name.slice(at + 1)}/state`,
+    const dashIndex = name.lastIndexOf('-')
+    const znode = await coordination.get(
+      `/brokers/topics/${name.slice(0, dashIndex)}/partitions/${name.slice(dashIndex + 1)}/state`,
       signal,
     )
-    return [name, (node === null ? null : parsePartitionState(node.data))?.leaderEpoch ?? -1]
+    return [name, (znode === null ? null : parsePartitionState(znode.data))?.leaderEpoch ?? -1]
   }
   return new Map(
     await callWithin(clock, minutes(1), (signal) =>
@@ -100,10 +105,14 @@ const findQuorumStartTime = ({ members }: Survey): Instant | null => {
   return starts[Math.floor(all.length / 2)] ?? null
 }
 
+/**
+ * Compares the recorded epochs with ZooKeeper's. If the comparison `isLate`, an epoch that has risen is in doubt too,
+ * because the election that raised it may have started from old metadata.
+ */
 const compareWithZooKeeper = async (
   world: ReadWorld,
   { epochs, unseen: unreadable }: RecordedEpochs,
-  late: boolean,
+  isLate: boolean,
 ): Promise<EpochComparison> => {
   const doubtAll = (why: string): EpochComparison => ({
     inDoubt: ['every partition'],
@@ -116,6 +125,7 @@ const compareWithZooKeeper = async (
     every: seconds(1),
     timeout: RETRY_TIMEOUT_MS,
   }).catch(errorMessage)
+  // A string is the error message of the last attempt.
   if (typeof current === 'string') return doubtAll(current)
 
   const doubt = (partitions: readonly string[], because: string) => ({
@@ -123,22 +133,22 @@ const compareWithZooKeeper = async (
     because,
   })
 
-  const old = listStaleEpochs(epochs, current)
-  if (old.length > 0)
+  const stale = listStaleEpochs(epochs, current)
+  if (stale.length > 0)
     return doubt(
-      old,
-      `the surviving node had old metadata: for ${joinTruncated(old)} the brokers knew a later leader epoch`,
+      stale,
+      `the surviving node had old metadata: for ${joinTruncated(stale)} the brokers knew a later leader epoch`,
     )
 
-  const hidden = late ? listRaisedEpochs(epochs, current) : []
-  if (hidden.length === 0)
+  const raised = isLate ? listRaisedEpochs(epochs, current) : []
+  if (raised.length === 0)
     return {
       inDoubt: [],
       because: `the metadata of ${plural(names.length, 'partition')} is as recent as what the brokers knew`,
     }
 
-  const elected = `${joinTruncated(hidden)} elected leaders since the quorum came back`
-  return doubt(hidden, `the comparison came too late: ${elected}, and that metadata may have been old`)
+  const elected = `${joinTruncated(raised)} elected leaders since the quorum came back`
+  return doubt(raised, `the comparison came too late: ${elected}, and that metadata may have been old`)
 }
 
 /**
@@ -157,6 +167,7 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }
       const now = await world.survey()
       const quorum = getQuorumStatus(now)
+      // A dry run has only predicted ("projected") the quorum, and so cannot read from it.
       if (isProjected(now) || !quorum.known || quorum.value.hasQuorum !== true)
         return { nothing: 'kdr compares the epochs once there is a quorum' }
       const since = findQuorumStartTime(now)

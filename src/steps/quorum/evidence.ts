@@ -68,6 +68,7 @@ interface SurvivorCopies {
 
 const COPY_TIMEOUT_MS = minutes(10)
 
+/** Saves each data directory of the node as an archive in the run's folder, and returns the files. */
 const copyNodeData = async (world: ReadWorld, node: string): Promise<readonly string[]> => {
   const timeout = world.clock.deadline(COPY_TIMEOUT_MS)
   const files: string[] = []
@@ -113,6 +114,7 @@ const summarizeCopies = ({ files, left }: SurvivorCopies): string => {
   return left.length > 0 ? `${saved}; ${left.join(', ')} can be read only while it runs: kdr copies it then` : saved
 }
 
+/** Builds the step that copies the data of the broken nodes that still have some: the "survivors". */
 export const copySurvivorData = ({ failedQuorum }: QuorumStepInputs): Decision<SurvivorCopies> => {
   const nodes = () => listFailedNodesWithData(failedQuorum.value())
   return decide<SurvivorCopies>({

@@ -32,6 +32,7 @@ interface BrokenQuorumNode {
 
 export interface FailedQuorum {
   readonly kind: 'zookeeper' | 'kraft'
+  /** One of `QUORUM_CASES`. With KRaft, it is `kraft` if a majority still has the log, and `kraft-lost` if not. */
   readonly case: QuorumRecoveryCase
   readonly because: string
   /** The broken nodes in the order of their repair. Nodes that have their data come first. */
@@ -55,9 +56,14 @@ export type QuorumStepInputs = { readonly failedQuorum: Decision<FailedQuorum>; 
  */
 export const listFailedNodesWithData = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk }) => disk !== 'blank').map(({ name }) => name)
-/** Sorts nodes for their start. Nodes that are also brokers and lack records come last. */
+
+/**
+ * Sorts nodes for their start. The "late" nodes, which are also brokers and lack records, come last. All others have
+ * the index -1 in that list, and so keep their order at the front.
+ */
 export const sortNodesForStart = ({ disks }: QuorumStepInputs, names: readonly string[]): readonly string[] =>
   [...names].sort((a, b) => disks.lateNodes().indexOf(a) - disks.lateNodes().indexOf(b))
+
 /**
  * Returns the broken quorum nodes that have an empty disk. Nodes that are also brokers are left out, because they start
  * later, once other brokers lead their partitions.
@@ -81,20 +87,22 @@ export const resolveFailedQuorum = (
   hasSnapshot: boolean,
   ifNeeded = false,
 ): StepResolution<FailedQuorum> => {
-  const found = classifyQuorumFailure(now, hasSnapshot)
-  const judged = ifNeeded && 'nothingToRecover' in found ? { target: toRecoveredQuorum(now) } : found
+  const classified = classifyQuorumFailure(now, hasSnapshot)
+  const judged = ifNeeded && 'nothingToRecover' in classified ? { target: toRecoveredQuorum(now) } : classified
   if (!('target' in judged)) return judged
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
 
-  const { kind, case: which, because, broken, foreign } = judged.target
+  const { kind, case: failureCase, because, broken, foreign } = judged.target
   return {
     target: {
       kind,
-      case: which,
+      case: failureCase,
       because,
       broken: broken.map(({ name, disk, combined }) => ({ name, disk, combined: combined === true })),
-      clusterId: foreign ?? (which === 'kraft-lost' ? findBrokersClusterId(now) : valueOr(now.clusterId, null)),
+      // If the quorum has lost this cluster's metadata, only the brokers know the right id. `foreign` is the id on
+      // their disks, and is set if ZooKeeper serves without the data of this cluster.
+      clusterId: foreign ?? (failureCase === 'kraft-lost' ? findBrokersClusterId(now) : valueOr(now.clusterId, null)),
       foreign: foreign !== undefined,
       brokers: now.brokers.value.map(({ id }) => id),
     },
@@ -118,15 +126,16 @@ export const checkControllerLogs = (now: Survey, quorum: FailedQuorum, copies: r
     because: `the controller quorum is lost; ${why}`,
     clusterId: findBrokersClusterId(now),
   })
+  // A "second history" is a log that a quorum wrote after it had started empty. Only a rebuild removes it.
   if (forgetful.length > 0 && (intact.length < majority || hasSecondHistory(now, copies)))
     return toLost(`${joinTruncated(forgetful)} has no metadata of this cluster`)
   if (canOutvoteRebuild(copies, majority)) return toLost('its rebuild was interrupted')
 
   // A controller without a log votes for any candidate, so it starts only once a majority with the log runs.
-  const empty = members.filter(({ name, state }) => forgetful.includes(name) && state === 'stopped')
-  const isEmpty = (node: BrokenQuorumNode) => empty.some(({ name }) => name === node.name)
-  const last = quorum.broken.filter(isEmpty).map((node) => ({ ...node, disk: 'blank' as const }))
-  return { ...quorum, broken: [...quorum.broken.filter((node) => !isEmpty(node)), ...last] }
+  const stoppedForgetful = members.filter(({ name, state }) => forgetful.includes(name) && state === 'stopped')
+  const startsLast = (node: BrokenQuorumNode) => stoppedForgetful.some(({ name }) => name === node.name)
+  const last = quorum.broken.filter(startsLast).map((node) => ({ ...node, disk: 'blank' as const }))
+  return { ...quorum, broken: [...quorum.broken.filter((node) => !startsLast(node)), ...last] }
 }
 
 /**

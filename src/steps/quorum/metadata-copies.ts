@@ -1,6 +1,8 @@
 // Reads the copies of the KRaft metadata log on all controllers and brokers, and plans the rebuild of the quorum from
 // them (see rebuild-quorum.ts). kdr does this twice. The first time, the nodes still run, so that any obstacle shows
 // before kdr stops them. The second time, the controllers are stopped and the copies no longer change.
+//
+// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -90,9 +92,11 @@ type RebuildPreparation = {
 
 /** Creates a reader that remembers what this process has read, and reads again only the files that have changed. */
 export const createCopyReader = () => {
+  /** The last reading of each node's copy without its content, by which the platform recognises unchanged files. */
   const summaries = new Map<string, MetadataLogCopy>()
   /** The copies from mounted volume claims. Their content is kept, because reading them again needs another pod. */
   const mounted = new Map<string, Known<MetadataLogCopy>>()
+  /** The copy that was last read with its content. */
   let loaded: { readonly name: string; readonly copy: MetadataLogCopy } | null = null
 
   const readCopy = async (world: ReadWorld, node: ClusterNode): Promise<Known<MetadataLogCopy>> => {
@@ -128,24 +132,25 @@ export const createCopyReader = () => {
   /** Reads the chosen copy with its content. */
   const load = async (world: ReadWorld, { node, copy }: ChosenCopy): Promise<Known<MetadataLogCopy>> => {
     if (loaded?.name === node.name && loaded.copy.fingerprint === copy.fingerprint) return known(loaded.copy, 'memory')
-    const whole =
+    const full =
       (needsMount(node) ? mounted.get(node.name) : undefined) ??
       (await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal)))
-    loaded = whole.known ? { name: node.name, copy: whole.value } : null
-    return whole
+    loaded = full.known ? { name: node.name, copy: full.value } : null
+    return full
   }
 
+  /** Chooses the best copy, checks it against the brokers' disks, and plans the rebuild from it. */
   const plan = async (world: ReadWorld, now: Survey, all: readonly NodeMetadata[]) => {
     const choice = chooseMetadataCopy(now, all)
     if (!('target' in choice)) return choice
-    const whole = await load(world, choice.target)
-    const { content = null, damage = null } = valueOr(whole, null) ?? {}
-    if (!whole.known || content === null || damage !== null)
+    const full = await load(world, choice.target)
+    const { content = null, damage = null } = valueOr(full, null) ?? {}
+    if (!full.known || content === null || damage !== null)
       return {
-        unknown: `kdr could not read the copy of ${choice.target.node.name} again: ${whole.known ? damage : whole.why}`,
+        unknown: `kdr could not read the copy of ${choice.target.node.name} again: ${full.known ? damage : full.why}`,
       }
 
-    const chosen = { ...choice.target, copy: whole.value }
+    const chosen = { ...choice.target, copy: full.value }
     const planned = checkCopyAgainstDisks(now, all, chosen, content) ?? planQuorumRebuild(now, all, chosen, content)
     return 'target' in planned ? { target: { chosen, content, plan: planned.target } } : planned
   }
@@ -177,10 +182,10 @@ export interface CopyComparison {
 
 /** Returns a refusal if kdr cannot be sure to stop every controller and keep it stopped. Otherwise returns null. */
 const findUnstoppableController = (controllers: readonly ClusterNode[]): StepResolution<never> | null => {
-  const unseen = controllers.filter((node) => getNodeState(node) === null)
-  if (unseen.length > 0)
+  const unreachable = controllers.filter((node) => getNodeState(node) === null)
+  if (unreachable.length > 0)
     return {
-      blocked: `kdr cannot reach ${joinTruncatedNames(unseen)}, which could come back as a second quorum`,
+      blocked: `kdr cannot reach ${joinTruncatedNames(unreachable)}, which could come back as a second quorum`,
       hint: 'bring its machine back. If that is lost, set up a new one with an empty disk; then run this again',
     }
 
@@ -224,15 +229,18 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
       const table = world.saveEvidence('metadata-logs-before.tsv', formatCopyTable(all, prepared?.chosen ?? null))
       if (prepared !== null) {
         const { chosen, plan } = prepared
+        // `own` has the undamaged copies of this cluster's history.
         const summary = `${plural(chosen.own.length, 'usable copy', 'usable copies')} (${table}); the best is ${describeChosenCopy(chosen)}`
         return { target: { members: listNames(plan.nodes).toSorted(), summary, doubt: plan.doubt } }
       }
+      // No copy could be chosen. That refusal is final, unless there are volume claims left to read.
       if (unmounted.length === 0) return result as StepResolution<never>
 
       const [unwritable] = compact(
         listReadCopies(all).map((each) => isController(each.node) && findInstallObstacle(each)),
       )
       const summary = `kdr chooses a copy when it has mounted the volume claims of ${joinTruncated(unmounted)}`
+      // The run reports this doubt only if it has not planned the rebuild itself later, that is, after a resume.
       const doubt = 'kdr has compared the copies of the metadata log before this run was resumed'
 
       // kdr can mount the remaining claims only after it has stopped the nodes. So list every broker whose own copy has

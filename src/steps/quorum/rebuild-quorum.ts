@@ -7,7 +7,9 @@
 // If a run is interrupted during step 3, some controllers have the copy with the later epoch. The next run then chooses
 // one of those as the best copy.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A "held" node
+// is one that kdr keeps stopped, and a "set" is a StatefulSet. The "seal" consists of the records that kdr appends to
+// the copy, in the later epoch.
 
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
@@ -68,6 +70,10 @@ interface NodesTarget {
 
 const QUORUM_IS_BACK = { nothing: 'the controllers have a quorum with the metadata of this cluster' }
 
+/**
+ * Whether the controllers have a quorum, and nothing suggests that it lacks this cluster's metadata. `detached` is such
+ * a sign: it lists brokers that serve clients while none fetches from the quorum's leader.
+ */
 const isQuorumBack = (now: Survey): boolean => {
   const view = getKraftView(now)
   return (
@@ -107,6 +113,7 @@ interface StopTarget extends NodesTarget {
   readonly backup: Message | null
 }
 
+/** Returns the StatefulSets of these nodes that are not scaled to 0, each once. */
 export const findScaledSets = (now: Survey, names: readonly string[]) => {
   const sets = compact(names.map((name) => getNodeStatefulSet(findNodeByName(now, name))))
   return [...new Map(sets.filter(({ replicas }) => replicas > 0).map((set) => [set.name, set])).values()]
@@ -130,10 +137,13 @@ export const stopNodes = async (world: WriteWorld, { members }: NodesTarget, sig
     const node = findNodeByName(first, name)
     return leaderId === null || node === undefined || !isKnownAs(node.id, leaderId)
   })
+
   for (const set of findScaledSets(first, members)) await platform.workloads?.scale(set, 0, signal)
+  // The first round stops the followers. The others stop whichever node still runs.
   for (const names of [followers, ...Array.from({ length: MAX_STOP_ROUNDS }, () => members)]) {
     const now = await world.survey(['members'])
     const stop = async (name: string) => {
+      // `heldDown` is null for a node that has a Kubernetes operator and is not held yet.
       if (findNodeByName(now, name)?.operator?.heldDown === null) await holdNodeDown(world, name, signal)
       await platform
         .stop({ name, uid: observeNode(now, name)?.uid ?? null }, SHORT_GRACE_STOP_OPTIONS, signal)
@@ -180,6 +190,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
       if (isQuorumBack(now)) return QUORUM_IS_BACK
       const planned = compared.value().members
       const sets = listNames(findScaledSets(now, planned))
+      // Scaling a StatefulSet to 0 also stops its other nodes.
       const alongside = listKraftNodes(now).filter((node) => sets.includes(getNodeStatefulSet(node)?.name ?? ''))
       const members = unique([...listNodesToStop(now, planned), ...listNames(alongside)]).sort()
       if (members.length === 0) return { nothing: 'no controller runs' }
@@ -256,6 +267,7 @@ async function* streamBytes(content: Buffer): AsyncGenerator<Uint8Array> {
   yield content
 }
 
+/** Saves the chosen copy in the run's folder, and then writes it with its seal to each node of the plan. */
 const installOnNodes = async (world: WriteWorld, { chosen, content, plan }: PreparedRebuild, signal: AbortSignal) => {
   const { files } = content
   for (const file of files)
@@ -285,6 +297,7 @@ const projectInstalled = (now: Survey, { members }: NodesTarget): Survey => {
   const view = getKraftView(intact)
   if (view === null) return intact
 
+  // Remove the two signs that the quorum has lost the cluster's metadata.
   const { forgot: _, detached: __, ...rest } = view
   return {
     ...intact,
@@ -359,6 +372,7 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
     expect: projectInstalled,
     summary: (_, { members, source }) => `${source} is on ${joinTruncated(members)}`,
   })
+  // A resumed run that has skipped this step has no plan, and uses the doubt of the first comparison.
   const doubt = () => (prepared === null ? (compared.valueOrNull()?.doubt ?? null) : prepared.plan.doubt)
   return { step, doubt }
 }
@@ -379,6 +393,7 @@ const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgre
 }
 
 const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
+  /** The brokers on the nodes that start. kdr must read their disks again after that. */
   let brokers: readonly number[] = []
   return act<NodesTarget & { readonly unpause: readonly string[] }>({
     id: 'start-controllers',
@@ -397,14 +412,16 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       const members = listNames(stopped).toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
       if (members.length === 0) return { nothing: 'every controller runs' }
 
-      const empty = isQuorumBack(now) ? [] : await listForgetfulControllers(world, now)
-      if (empty.length > 0)
+      const withoutCopy = isQuorumBack(now) ? [] : await listForgetfulControllers(world, now)
+      if (withoutCopy.length > 0)
         return {
-          blocked: `${joinTruncated(empty)} does not have the copy`,
+          blocked: `${joinTruncated(withoutCopy)} does not have the copy`,
           hint: advise`start a new run: ${kdrNext('recover', 'quorum')}`,
         }
 
       brokers = listBrokersOnNodes(now, members)
+      // `unpause` has the sentence that the start ends the pause of the Kubernetes operator. One such sentence is
+      // enough.
       const unpause = compact(members.map((name) => planOperatedStart(now, name)?.unpause)).slice(0, 1)
       return { target: { members, unpause } }
     },

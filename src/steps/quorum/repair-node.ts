@@ -3,6 +3,9 @@
 //
 // kdr refuses to stop or start a node that has restarted since kdr last read its state. It never formats the empty disk
 // of a controller itself: it tells the operator when that is safe, and prints the command.
+//
+// A survey (`now`) is one reading of the cluster's state. The field `member` is the name of a node. The "late" nodes
+// are combined nodes that lack records of other brokers.
 import { compact } from '../../collections.ts'
 import { type RunbookPart, type Step, type StepProgress, type StepResolution, waitFor } from '../../engine/step.ts'
 import { describeFullDisk, formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
@@ -61,6 +64,7 @@ interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly disk: 'intact' | 'unknown' | 'blank'
   /** Other nodes that the platform necessarily starts before this one. */
   readonly besides: readonly string[]
+  /** What else the start needs if the node has a Kubernetes operator or a lost volume, and otherwise null. */
   readonly operated: OperatedStart | null
 }
 
@@ -73,8 +77,9 @@ export const toQuorumNodeTarget = (
   uid: string | null,
 ): QuorumNodeTarget => {
   const operated = planOperatedStart(now, member)
-  const found = findQuorumNode(now, member)
-  const disk = found?.lacksMachine && operated?.lostClaims.length ? 'blank' : (found?.disk ?? 'unknown')
+  const quorumNode = findQuorumNode(now, member)
+  // If the node's machine and its volume are lost, the start replaces the volume claim, so the disk will be empty.
+  const disk = quorumNode?.lacksMachine && operated?.lostClaims.length ? 'blank' : (quorumNode?.disk ?? 'unknown')
   return {
     member,
     clusterId: failedQuorum.value().clusterId,
@@ -117,18 +122,19 @@ export const startsLaterAsBroker = (
 const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNodeInputs): StepProgress => {
   const observed = observeNode(now, member)
   const quorum = getQuorumStatus(now)
-  const left = (failedQuorum.valueOrNull()?.broken ?? []).filter(
+  const stillToStart = (failedQuorum.valueOrNull()?.broken ?? []).filter(
     ({ name, disk }) =>
       disk === 'intact' &&
       observeNode(now, name)?.state === 'stopped' &&
       !startsLaterAsBroker(now, { disks, member: name }),
   )
-  if (observed?.state !== 'running' || left.length === 0 || !quorum.known || quorum.value.hasQuorum === true)
+  if (observed?.state !== 'running' || stillToStart.length === 0 || !quorum.known || quorum.value.hasQuorum === true)
     return checkNodeInQuorum(now, member)
+  // A server that has just started gets a moment to answer before the next one starts (see address-swap.ts).
   if (findQuorumNode(now, member)?.serves === null && needsHeadStart(now, observed.node))
     return { state: 'under-way', detail: `${member} runs and does not answer yet` }
 
-  const next = joinTruncated(left.map(({ name }) => name))
+  const next = joinTruncated(stillToStart.map(({ name }) => name))
   return {
     state: 'done',
     detail: `${member} runs; kdr starts ${next} next, then waits for all of them`,
@@ -140,6 +146,7 @@ const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNo
 const describeVotelessNode = (name: string): string =>
   `${name} has no vote: an old scale-down left its volume claim behind`
 
+/** Returns the progress of a node that should take part in the quorum, or at least wait for the other nodes. */
 const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   const observed = observeNode(now, name)
   const quorum = getQuorumStatus(now)
@@ -165,13 +172,16 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
     }
   }
 
-  const own = members.find((node) => node.name === name)
-  if (own === undefined && observed.state === 'running')
+  const quorumNode = members.find((node) => node.name === name)
+  if (quorumNode === undefined && observed.state === 'running')
     return { state: 'done', detail: `${name} serves without a vote` }
-  if (own?.serves === true) return { state: 'under-way', detail: `${name} takes part but is not in sync yet` }
+  if (quorumNode?.serves === true) return { state: 'under-way', detail: `${name} takes part but is not in sync yet` }
 
   const advice =
-    hasQuorum === true && own?.serves === false && own.disk === 'intact' && adviseOnAddressSwap(now, observed.node)
+    hasQuorum === true &&
+    quorumNode?.serves === false &&
+    quorumNode.disk === 'intact' &&
+    adviseOnAddressSwap(now, observed.node)
   return {
     state: 'under-way',
     detail: compact([`${name} is ${observed.state} and does not serve yet`, advice]).join('. '),
@@ -207,6 +217,7 @@ const describeDeferredStart = (now: Survey, node: string): string =>
     ? `the disk of ${node} is still full: the other nodes start without it`
     : `${node} lacks records of other brokers: it starts once the others have a quorum`
 
+/** Decides whether kdr starts the node now. It refuses a controller whose empty disk must be formatted first. */
 const resolveNodeStart = (
   now: Survey,
   inputs: QuorumNodeInputs,
@@ -226,11 +237,12 @@ const resolveNodeStart = (
 
   const target = toQuorumNodeTarget(now, inputs, null)
   const needsFormat = failedQuorum.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
-  const format = needsFormat
+  const formatCommand = needsFormat
     ? commands.format(member, target.clusterId ?? findBrokersClusterId(now) ?? '<cluster.id>')
     : null
-  if (format === null) return { target }
+  if (formatCommand === null) return { target }
 
+  // Print the format command only if the start on an empty disk would be safe.
   const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target) ?? [])
   if (refusal !== undefined || valueOr(getQuorumStatus(now), null)?.hasQuorum !== true)
     return {
@@ -238,15 +250,15 @@ const resolveNodeStart = (
         refusal?.because ??
         `${member} has an empty disk, and no majority has the committed log yet: do not format the disk`,
     }
-  // In a dry run the majority is only a prediction, so do not refuse. The refusal would keep an unattended run from
-  // starting that majority, and would tell the operator too early that formatting is safe.
+  // In a dry run the majority is only predicted ("projected"), so do not refuse. The refusal would keep an unattended
+  // run from starting that majority, and would tell the operator too early that formatting is safe.
   if (isProjected(now)) return { target }
 
   return {
     blocked:
       `${member} has an empty disk, which must be formatted first. ` +
       'A majority has the committed log, so this is safe now',
-    hint: `${format}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}; then run this again`,
+    hint: `${formatCommand}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}; then run this again`,
   }
 }
 
@@ -296,6 +308,9 @@ export const startQuorumNode = (
             hint: advise`start a new run, which compares every copy of the metadata log: ${kdrNext('recover', 'quorum')}`,
           }
       }
+
+      // The start may bring up brokers too: on a combined node, or when the pause of the operator ends. So kdr reads
+      // their disks, and lists the acknowledged records that are on none of them (`missing`).
       if (
         'target' in resolution &&
         (resolution.target.operated?.unpause || inputs.failedQuorum.value().broken.some(({ combined }) => combined))
@@ -327,6 +342,8 @@ export const startQuorumNode = (
     expect: (now, { member, besides }) => [...besides, member].reduce(projectQuorumNodeUp, now),
     done: (now) => {
       const progress = checkNodeStarted(now, inputs)
+      // A node that exits after its first start does not fail the run. The other nodes start first, and
+      // `repairExitedNodes` then looks for the cause.
       if (!tried || id !== 'start-member' || progress.fatalReason === undefined) return progress
       return { state: 'done', detail: advise`${progress.fatalReason}: kdr finds out why once the others run` }
     },

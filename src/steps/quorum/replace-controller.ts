@@ -9,6 +9,7 @@ import { known, valueOr } from '../../model/known.ts'
 import { minutes, seconds } from '../../units.ts'
 
 interface StalledController {
+  /** A value that changes with each election of a controller, and so identifies the stalled one. */
   readonly election: string
   /** The full path of its znode. */
   readonly path: string

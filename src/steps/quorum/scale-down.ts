@@ -45,10 +45,10 @@ const describeUnreadableDisk = (now: Survey): string | null => {
   return doubtful === undefined ? null : `the disk of ${doubtful.name} could not be read`
 }
 
-const resolveScaleDown = (now: Survey, { sets: found }: ClusterStopPlan): StepResolution<ScaleDownTarget> => {
-  if (found.length === 0) return { nothing: 'no StatefulSet runs these nodes' }
+const resolveScaleDown = (now: Survey, { sets: plannedSets }: ClusterStopPlan): StepResolution<ScaleDownTarget> => {
+  if (plannedSets.length === 0) return { nothing: 'no StatefulSet runs these nodes' }
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
-  const members = found.flatMap(({ name }) => listStatefulSetNodes(now, name)).map(({ name }) => name)
+  const members = plannedSets.flatMap(({ name }) => listStatefulSetNodes(now, name)).map(({ name }) => name)
   const unreadable = members.find((name) => observeNode(now, name) === null)
   if (unreadable !== undefined) return unknownNodeState(unreadable)
 
@@ -56,21 +56,22 @@ const resolveScaleDown = (now: Survey, { sets: found }: ClusterStopPlan): StepRe
     const uid = observeNode(now, name)?.uid ?? null
     return uid === null ? [] : [{ name, uid }]
   })
-  const sets = found.flatMap(({ name }) => {
+  const sets = plannedSets.flatMap(({ name }) => {
     const set = findNamedStatefulSet(now, name)
     return set === null || set.replicas === 0
       ? []
       : [{ kind: set.kind, name, version: set.version, replicas: set.replicas }]
   })
   if (sets.length === 0 && running.length === 0)
-    return { nothing: `${joinTruncated(found.map(({ name }) => name))} is already scaled to 0` }
+    return { nothing: `${joinTruncated(plannedSets.map(({ name }) => name))} is already scaled to 0` }
 
   const skipReason = findStopSkipReason(now)
   if (skipReason !== null) return { nothing: skipReason }
-  const doubt = describeUnreadableDisk(now)
-  return doubt === null ? { target: { sets, members, running } } : { unknown: doubt }
+  const unreadableDisk = describeUnreadableDisk(now)
+  return unreadableDisk === null ? { target: { sets, members, running } } : { unknown: unreadableDisk }
 }
 
+/** Predicts for a dry run how a node looks once its StatefulSet is scaled to 0. */
 export const projectScaledDown = (node: ClusterNode): Partial<ClusterNode> => ({
   state: known('stopped', 'projected'),
   uid: known(null, 'projected'),
@@ -106,7 +107,7 @@ const describeScaleDown = ({ sets, running }: ScaleDownTarget): string => {
  * harm while it runs, and if the run is interrupted, that node shows the resumed run that the snapshot is not installed
  * yet.
  */
-export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
+export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step =>
   act<ScaleDownTarget>({
     id: 'stop-sets',
     title: 'Scale the StatefulSets of the brokers and of ZooKeeper to 0',
@@ -116,7 +117,7 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
     budget: { expected: minutes(1), deadline: minutes(30) },
     guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), quorumLostGuard()],
     challenge: ({ sets, running }) => (sets.length > 0 ? sets : running).map(({ name }) => name).join(','),
-    resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveScaleDown(now, found.value())),
+    resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveScaleDown(now, stopPlan.value())),
     preview: (target) => ({
       sentence: describeScaleDown(target),
       changes: [
@@ -158,6 +159,7 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
 const needsInspection = (node: ClusterNode | undefined): node is ClusterNode =>
   node !== undefined && hasUninspectedDisks(node) && !isAutoRestarting(node) && isBrokerOrZooKeeper(node)
 
+/** Predicts for a dry run what the inspection finds: brokers have their data, and ZooKeeper's disks are empty. */
 const projectInspected = ({ roles, volumes }: ClusterNode): Partial<ClusterNode> => ({
   volumes: volumes.map((volume) => ({
     ...volume,
@@ -168,7 +170,7 @@ const projectInspected = ({ roles, volumes }: ClusterNode): Partial<ClusterNode>
 /**
  * Builds the step that reads the disks of the stopped nodes. Its result is not journalled, so a resumed run repeats it.
  */
-export const inspectStoppedDisks = (found: Decision<ClusterStopPlan>): Step =>
+export const inspectStoppedDisks = (stopPlan: Decision<ClusterStopPlan>): Step =>
   act<{ readonly members: readonly string[] }>({
     id: 'look-at-stopped',
     title: 'Look at the volume claims that no pod uses now',
@@ -180,7 +182,7 @@ export const inspectStoppedDisks = (found: Decision<ClusterStopPlan>): Step =>
     budget: { expected: seconds(30), deadline: minutes(30) },
     guards: [],
     resolve: async (world) => {
-      if (found.value().sets.length === 0) return { nothing: 'kdr can read every disk without a pod of its own' }
+      if (stopPlan.value().sets.length === 0) return { nothing: 'kdr can read every disk without a pod of its own' }
       const { members } = await world.survey()
       if (!members.known) return { unknown: `the platform could not be read: ${members.why}` }
       const names = members.value.filter(needsInspection).map(({ name }) => name)

@@ -47,6 +47,7 @@ export interface ZkSnapshotFiles {
 interface ZkSnapshotSummary {
   readonly clusterId: string
   readonly zxid: string
+  /** The time of the transaction `zxid`, the last one in the snapshot, or null if it is not known. */
   readonly at: Instant | null
   readonly topics: number
 }
@@ -59,8 +60,8 @@ const loadSnapshot = async (
   world: Pick<ReadWorld, 'files'>,
   { paths, sha256 }: ZkSnapshotFiles,
 ): Promise<readonly ZooKeeperFile[]> => {
-  const { files, sha256: now } = await world.files.readZooKeeperFiles(paths)
-  if (now === sha256) return files
+  const { files, sha256: currentDigest } = await world.files.readZooKeeperFiles(paths)
+  if (currentDigest === sha256) return files
   throw new KdrError(`${paths.join(', ')} has changed since this run began`, {
     code: 'bad-snapshot',
     exit: 'refused',
@@ -72,14 +73,14 @@ const loadSnapshot = async (
  * Reads one cluster's metadata from the copy, and lists the other clusters in it. An ensemble may serve several
  * clusters, each in its own chroot. `own` is the id of the cluster to restore; with null, the first one is taken.
  */
-const readClusterRecord = async (world: ReadWorld, snapshot: ZkSnapshotFiles, own: string | null) => {
+const readClusterMetadata = async (world: ReadWorld, snapshot: ZkSnapshotFiles, ownClusterId: string | null) => {
   const tree = replayZooKeeperFiles(await loadSnapshot(world, snapshot))
   const clusters = findKafkaChroots(tree.data)
-  const mine = clusters.find(({ clusterId }) => clusterId === own) ?? clusters[0]
+  const ownCluster = clusters.find(({ clusterId }) => clusterId === ownClusterId) ?? clusters[0]
   const others = clusters
-    .filter((each) => each !== mine)
+    .filter((each) => each !== ownCluster)
     .map(({ chroot, clusterId }) => `${clusterId} below ${chroot || '/'}`)
-  return { tree, others, record: parseZooKeeperMetadata(selectChroot(tree.data, mine?.chroot ?? '')) }
+  return { tree, others, record: parseZooKeeperMetadata(selectChroot(tree.data, ownCluster?.chroot ?? '')) }
 }
 
 /**
@@ -110,18 +111,20 @@ export const readZkSnapshot = (
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { clusterId, foreign } = failedQuorum.value()
-      const { tree, record, others } = await readClusterRecord(world, snapshot, clusterId)
-      if (record.clusterId === null)
+      const { tree, record: metadata, others } = await readClusterMetadata(world, snapshot, clusterId)
+      if (metadata.clusterId === null)
         return {
           blocked: 'the snapshot has no cluster.id: it is not from a Kafka cluster, or the cluster never started',
         }
 
-      const own = clusterId ?? record.clusterId
+      const ownClusterId = clusterId ?? metadata.clusterId
+      // `foreign` means that ZooKeeper serves without the data of this cluster. It is then known not to match, so only
+      // the brokers' disks are checked.
       const findProblem = foreign ? findForeignDisk : findClusterMismatch
       const problem =
-        record.clusterId === own
-          ? findProblem(await world.survey(), own)
-          : `the snapshot is from cluster ${record.clusterId}, but this is cluster ${own}`
+        metadata.clusterId === ownClusterId
+          ? findProblem(await world.survey(), ownClusterId)
+          : `the snapshot is from cluster ${metadata.clusterId}, but this is cluster ${ownClusterId}`
       if (problem !== null) return { blocked: problem, hint: 'find a copy of this cluster; never edit meta.properties' }
       if (others.length > 0)
         return {
@@ -135,10 +138,10 @@ export const readZkSnapshot = (
 
       return {
         target: {
-          clusterId: record.clusterId,
+          clusterId: metadata.clusterId,
           zxid: `0x${tree.zxid.toString(16)}`,
           at: tree.at,
-          topics: record.topics.size,
+          topics: metadata.topics.size,
         },
       }
     },
@@ -157,7 +160,10 @@ const formatReplicaLine = (
   { topic, partition, end, highWatermark, epoch, topicId }: ReplicaOnDisk,
 ): string => [`${topic}-${partition}`, broker, end, highWatermark ?? '-', epoch ?? '-', topicId ?? '-'].join('\t')
 
-/** Lists the replicas on the disks of every broker. The result is unknown if an `expected` broker is not found. */
+/**
+ * Lists the replicas on the disks of every broker. The result is unknown if an `expected` broker is not found. It also
+ * has the `lines` of the evidence file, and `mayFollow`, which tells the start orders that StatefulSets allow.
+ */
 const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]) => {
   const now = await world.survey()
   const { brokers } = now
@@ -183,9 +189,9 @@ const TSV_HEADER = '# partition\tbroker\tlog end\thigh watermark\tleader epoch\t
 
 const compareWithDisks = async (
   world: ReadWorld,
-  record: ZooKeeperMetadata,
+  metadata: ZooKeeperMetadata,
   expected: readonly number[],
-  name: string,
+  fileName: string,
 ): Promise<StepResolution<SnapshotComparison>> => {
   const read = await readBrokerDisks(world, expected).catch((error: unknown) => {
     if (!hasCode(error, 'data-unreachable')) throw error
@@ -199,9 +205,9 @@ const compareWithDisks = async (
   if (!('target' in read)) return read
 
   const { disks, lines, mayFollow } = read.target
-  const { problems, ...judged } = planSnapshotRestore(record, disks, mayFollow)
-  const file = world.saveEvidence(name, `${[TSV_HEADER, ...lines].join('\n')}\n`)
-  if (problems.length === 0) return { target: { ...judged, file } }
+  const { problems, ...plan } = planSnapshotRestore(metadata, disks, mayFollow)
+  const file = world.saveEvidence(fileName, `${[TSV_HEADER, ...lines].join('\n')}\n`)
+  if (problems.length === 0) return { target: { ...plan, file } }
 
   return {
     blocked: `the snapshot is older than the disks: ${problems.join('; ')}`,
@@ -239,9 +245,9 @@ export const compareSnapshotWithDisks = (
     budget: { expected: seconds(10), deadline: minutes(30) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
-      const { record } = await readClusterRecord(world, snapshot, failedQuorum.value().clusterId)
+      const { record: metadata } = await readClusterMetadata(world, snapshot, failedQuorum.value().clusterId)
       const file = id === 'compare-disks' ? 'log-ends-before.tsv' : 'log-ends.tsv'
-      return compareWithDisks(world, record, failedQuorum.value().brokers, file)
+      return compareWithDisks(world, metadata, failedQuorum.value().brokers, file)
     },
     summary: describeComparison,
   })
@@ -320,6 +326,7 @@ export const installZkSnapshot = (
         if (snapshot === null) return NO_SNAPSHOT_GIVEN
         const member = chooseSnapshotNode(inputs)
         if (member === null) return { unknown: 'kdr has not decided which node gets the snapshot' }
+        // This call throws unless the snapshot has been compared with the disks.
         compared.value()
         const state = classifyDisk(now, member)
         if (state === 'intact') return { nothing: `${member} has data on its disk` }

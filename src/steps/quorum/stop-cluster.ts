@@ -2,7 +2,8 @@
 // register meanwhile. This file finds what must stop, and stops single nodes; scale-down.ts handles StatefulSets, and
 // brokers.ts starts the brokers again.
 //
-// A guard is a safety check that can refuse a step just before it acts.
+// A guard is a safety check that can refuse a step just before it acts. A survey (`now`) is one reading of the
+// cluster's state.
 
 import {
   type Decision,
@@ -48,6 +49,7 @@ export const quorumLostGuard = <T>(): Guard<T> => ({
   },
 })
 
+/** Returns the node as the target of a stop, unless it is already stopped. */
 export const resolveRunningNode = (now: Survey, name: string): StepResolution<NodeTarget> => {
   const observed = observeNode(now, name)
   if (observed === null) return unknownNodeState(name)
@@ -90,14 +92,14 @@ const listStatefulSetsToStop = (nodes: readonly ClusterNode[]): readonly Origina
   const toStop = nodes
     .filter(isBrokerOrZooKeeper)
     .sort((a, b) => Number(a.roles.includes('zookeeper')) - Number(b.roles.includes('zookeeper')))
-  const found = new Map<string, OriginalStatefulSet>()
+  const sets = new Map<string, OriginalStatefulSet>()
   for (const node of toStop) {
     const set = getNodeStatefulSet(node)
     if (set === null) continue
     const { kind, name, replicas } = set
-    found.set(name, { kind, name, replicas, members: [...(found.get(name)?.members ?? []), node.name] })
+    sets.set(name, { kind, name, replicas, members: [...(sets.get(name)?.members ?? []), node.name] })
   }
-  return [...found.values()]
+  return [...sets.values()]
 }
 
 const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =>
@@ -187,23 +189,23 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
       if (nameless.length > 0) return { unknown: `kdr cannot see which broker runs in ${joinTruncated(nameless)}` }
 
       const sets = listStatefulSetsToStop(members.value)
-      const scaled = new Set(sets.flatMap((set) => set.members))
-      const unscaled = brokers.value.flatMap(({ id, member }) =>
-        member.known && !scaled.has(member.value) ? [{ broker: id, member: member.value }] : [],
+      const inStatefulSets = new Set(sets.flatMap((set) => set.members))
+      const standalone = brokers.value.flatMap(({ id, member }) =>
+        member.known && !inStatefulSets.has(member.value) ? [{ broker: id, member: member.value }] : [],
       )
-      return { target: { brokers: unscaled, sets } }
+      return { target: { brokers: standalone, sets } }
     },
-    preview: (found) => `stop ${describeStopPlan(found)}`,
-    summary: (found) => `${describeStopPlan(found)} must stop`,
+    preview: (stopPlan) => `stop ${describeStopPlan(stopPlan)}`,
+    summary: (stopPlan) => `${describeStopPlan(stopPlan)} must stop`,
   })
 
-export const stopEachBroker = (found: Decision<ClusterStopPlan>): RunbookPart =>
+export const stopEachBroker = (stopPlan: Decision<ClusterStopPlan>): RunbookPart =>
   forEach({
     id: 'stop-brokers',
     title: 'each broker: stop it',
     sample: () => [stopNode('stop-broker', SAMPLE_NAME)],
     items: () =>
-      (found.valueOrNull()?.brokers ?? []).map(({ broker, member }) => ({
+      (stopPlan.valueOrNull()?.brokers ?? []).map(({ broker, member }) => ({
         key: String(broker),
         title: `broker ${broker}`,
         parts: [stopNode('stop-broker', member)],

@@ -1,7 +1,8 @@
 // Repairs quorum nodes whose data cannot be used: those that exit because it is corrupt, and ZooKeeper nodes that serve
 // an empty tree or another cluster. kdr moves such data aside and deletes nothing.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. `version-2` is the folder in which ZooKeeper keeps its snapshots and
+// transaction logs.
 
 import { compact } from '../../collections.ts'
 import {
@@ -61,6 +62,7 @@ import {
 import { resolveRunningNode, SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 
 interface CorruptDataTarget extends QuorumGuardTarget {
+  /** The line of the node's log that reports the corrupt data. */
   readonly line: string
 }
 
@@ -103,6 +105,7 @@ const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = {
 /** How long the running nodes may take to elect a leader. */
 const ELECTION_TIMEOUT_MS = seconds(60)
 
+/** Whether the quorum has a leader, or too few nodes run to elect one. */
 const isElectionOver = (now: Survey): boolean => {
   const quorum = valueOr(getQuorumStatus(now), null)
   return (
@@ -154,6 +157,7 @@ const resolveExitCause = async (
     hint: `read its log: ${logs}`,
   }
   if (exitSignal === null) return unexplained
+  // A string is the reason why the log could not be read.
   if (typeof exitSignal === 'string') return { ...unexplained, blocked: `${unexplained.blocked}: ${exitSignal}` }
 
   const line = exitSignal.line.trim()
@@ -171,6 +175,7 @@ const resolveExitCause = async (
     )
 
   const paths = observed.node.volumes.map(({ path }) => `${path}/version-2`)
+  // kdr cannot move the data while the node has a pod that Kubernetes keeps restarting.
   if (observed.node.restartPolicy === 'always' && observed.uid !== null)
     return {
       blocked: `${member} cannot read its data: ${line}`,
@@ -184,6 +189,7 @@ const resolveExitCause = async (
 /** The action that moves the data of a stopped ZooKeeper node aside, next to its new, empty folder. */
 const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, 'act' | 'expect'> = {
   act: async (world, { member }, signal) => {
+    // Installing no files keeps the old folder under another name, and leaves an empty one.
     await world.change.platform.installZooKeeperData({ name: member, uid: null }, [], signal)
   },
   expect: (now, { member }) =>
@@ -212,10 +218,10 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
     }),
     ...MOVE_DATA_ASIDE_ACTION,
     done: (now, { member }) => {
-      const own = findQuorumNode(now, member)
-      if (own === undefined || own.disk === 'unknown')
+      const quorumNode = findQuorumNode(now, member)
+      if (quorumNode === undefined || quorumNode.disk === 'unknown')
         return { state: 'unknown', detail: `the disk of ${member} was not seen` }
-      return own.disk === 'blank' || own.state !== 'stopped'
+      return quorumNode.disk === 'blank' || quorumNode.state !== 'stopped'
         ? { state: 'done', detail: `the old version-2 of ${member} is kept next to the new one` }
         : { state: 'not-started', detail: `${member} still has the data that it cannot read` }
     },
@@ -227,6 +233,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
  */
 const isLateNode = ({ disks }: QuorumStepInputs, node: string): boolean => disks.lateNodes().includes(node)
 
+/** Whether the node is stopped although it should run, and its platform is not about to start it. */
 const hasExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
   const observed = observeNode(now, inputs.member)
   return (
@@ -312,8 +319,8 @@ const nodeStoppedGuard: Guard<NodeTarget> = {
 const withEnsembleDown = (now: Survey): Survey => {
   const view = valueOr(now.coordination, null)
   if (view?.kind !== 'zookeeper') return now
-  const gone = { quorum: known(false, 'projected'), clusterId: unknown('no ZooKeeper runs', 'projected') }
-  return { ...now, coordination: known({ ...view, ...gone }, 'projected') }
+  const lostParts = { quorum: known(false, 'projected'), clusterId: unknown('no ZooKeeper runs', 'projected') }
+  return { ...now, coordination: known({ ...view, ...lostParts }, 'projected') }
 }
 
 const stopForeignNode = (name: string): Step =>
@@ -333,6 +340,7 @@ const stopForeignNode = (name: string): Step =>
     expect: withEnsembleDown,
   })
 
+/** Whether none of the node's volumes has data, or null if kdr could not read them all. */
 const isDiskBlank = (now: Survey, name: string): boolean | null => {
   const volumes = listNodeVolumes(now, name)
   return volumes.length === 0 || volumes.some(({ state }) => !state.known)

@@ -53,10 +53,10 @@ const findVoteTransfer = (now: Survey, member: string): VoteTransfer | null => {
   const { voters = [], observers = [] } = findVoters(now) ?? {}
   const id = findNodeByName(now, member)?.id
   const find = (all: readonly QuorumVoter[]) => all.find((each) => id !== undefined && isKnownAs(id, each.id))
-  const [voter, replica] = [find(voters), find(observers)]
-  if (voter?.directoryId === undefined || voter.listeners === undefined || replica?.directoryId === undefined)
+  const [voter, observer] = [find(voters), find(observers)]
+  if (voter?.directoryId === undefined || voter.listeners === undefined || observer?.directoryId === undefined)
     return null
-  return { member, id: voter.id, gone: voter.directoryId, fresh: replica.directoryId, listeners: voter.listeners }
+  return { member, id: voter.id, gone: voter.directoryId, fresh: observer.directoryId, listeners: voter.listeners }
 }
 
 const NO_QUORUM_YET = { unknown: 'kdr reads the votes once there is a quorum' }
@@ -87,22 +87,24 @@ const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ reado
     resolve: async (world) => {
       if (failedQuorum.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
+      // A missing quorum is `unknown` only so that kdr waits for it a while. It does not fail this step.
       return found === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET.unknown } : found
     },
     summary: ({ votes }) =>
       `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote`,
   })
 
+/** Checks that the transfer is still needed, and that the controller has caught up as an observer. */
 const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransfer> => {
   const view = findVoters(now)
   if (view === null) return { unknown: `kdr cannot tell whether ${vote.member} has a vote` }
   const voter = view.voters.find(({ id }) => id === vote.id)
-  const replica = view.observers.find(({ id }) => id === vote.id)
-  if (voter !== undefined && (replica === undefined || view.isActive(voter) !== false))
+  const observer = view.observers.find(({ id }) => id === vote.id)
+  if (voter !== undefined && (observer === undefined || view.isActive(voter) !== false))
     return { nothing: `${vote.member} votes with its current disk` }
-  if (replica?.directoryId === undefined || replica.lastCaughtUpAgo === null || replica.lastCaughtUpAgo > MAX_LAG_MS)
+  if (observer?.directoryId === undefined || observer.lastCaughtUpAgo === null || observer.lastCaughtUpAgo > MAX_LAG_MS)
     return { unknown: `${vote.member} has not caught up with the leader yet` }
-  return { target: { ...vote, fresh: replica.directoryId } }
+  return { target: { ...vote, fresh: observer.directoryId } }
 }
 
 /**
@@ -114,21 +116,22 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
   check: (now, { member, id, gone }) => {
     const view = findVoters(now)
     if (view === null) return buildUnknownRefusal(MAJORITY_GUARD, 'the voters could not be read', [member])
-    const silent = view.voters.filter((voter) => voter.id !== id && view.isActive(voter) !== true)
-    const names = silent.map((voter) => voter.id).join(', ')
+    // `isActive` returns null if the leader cannot tell yet. The refusal is then only for lack of information.
+    const notActive = view.voters.filter((voter) => voter.id !== id && view.isActive(voter) !== true)
+    const names = notActive.map((voter) => voter.id).join(', ')
     const instead = advise`bring that voter back first: ${kdrNext('recover', 'quorum')}`
-    if (silent.some((voter) => view.isActive(voter) !== null))
+    if (notActive.some((voter) => view.isActive(voter) !== null))
       return buildRefusal(
         MAJORITY_GUARD,
         `voter ${names} does not take part, so kdr must not move a vote now`,
         [member],
         instead,
       )
-    if (silent.length > 0)
+    if (notActive.length > 0)
       return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether voter ${names} takes part yet`, [member])
 
-    const own = view.voters.find((voter) => voter.id === id && voter.directoryId === gone)
-    if (own === undefined || view.isActive(own) !== true) return null
+    const oldVoter = view.voters.find((voter) => voter.id === id && voter.directoryId === gone)
+    if (oldVoter === undefined || view.isActive(oldVoter) !== true) return null
     return buildRefusal(
       MAJORITY_GUARD,
       `${member} still votes with its old disk`,
@@ -175,6 +178,7 @@ export const replaceKraftVoter = (vote: VoteTransfer): Step =>
         throw new Error('this Kafka has no dynamic quorum')
 
       const view = findVoters(await world.survey(QUORUM_ASPECTS))
+      // An earlier attempt may already have removed the old vote.
       if (view === null || view.voters.some((voter) => voter.id === id))
         await kafka.removeVoter({ id, directoryId: gone }, signal)
       // Retry on any error, because the controller has no vote until this succeeds.
@@ -205,6 +209,7 @@ export const replaceVotersOfLostDisks = (inputs: QuorumStepInputs): readonly Run
   const each = forEach({
     id: 'moved-votes',
     title: 'each controller whose vote belongs to a lost disk: give the vote to the new disk',
+    // This step never runs. kdr reads only its id, so it needs no real transfer.
     sample: () => [replaceKraftVoter({} as VoteTransfer)],
     items: () =>
       (found.valueOrNull()?.votes ?? []).map((vote) => ({

@@ -39,6 +39,7 @@ interface EvidenceStepSpec extends Pick<InspectSpec<SavedEvidence>, 'id' | 'why'
   readonly listNodes: () => readonly string[]
   /** Saves the evidence. By default, that is the survey and the logs of the listed nodes. */
   readonly save?: (world: ReadWorld) => Promise<SavedEvidence>
+  /** The first word of the step's summary. */
   readonly verb?: 'saved' | 'kept'
 }
 
@@ -63,13 +64,13 @@ export const buildEvidenceStep = ({
   })
 
 /** Builds the step that saves the cluster's state and the logs of the failed broker. */
-export const captureBrokerEvidence = ({ from }: FailedBrokerInputs): Decision<SavedEvidence> =>
+export const captureBrokerEvidence = ({ from: failedBroker }: FailedBrokerInputs): Decision<SavedEvidence> =>
   buildEvidenceStep({
     id: 'capture-evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves them, and the state of the cluster.',
     budget: { expected: seconds(5), deadline: minutes(1) },
     sentence: 'save logs and metadata in the folder of the run',
-    listNodes: () => [from.value().member],
+    listNodes: () => [failedBroker.value().member],
     verb: 'kept',
   })
 
@@ -134,8 +135,8 @@ const toJsonSurvey = (survey: Survey): unknown => {
   const { partitions, ...rest } = survey
   if (!partitions.known) return { ...rest, partitions }
   const rows = Array.from(partitions.value.rows())
-  const interesting = rows.filter(({ leader, isr, replicas }) => leader < 0 || isr.length < replicas.length)
-  const kept = (interesting.length > 0 ? interesting : rows).slice(0, MAX_SAVED_ROWS)
+  const outOfSync = rows.filter(({ leader, isr, replicas }) => leader < 0 || isr.length < replicas.length)
+  const kept = (outOfSync.length > 0 ? outOfSync : rows).slice(0, MAX_SAVED_ROWS)
   const listed = kept.map((row) => ({ name: formatPartition(row), ...row }))
 
   return {
@@ -144,14 +145,14 @@ const toJsonSurvey = (survey: Survey): unknown => {
       by: partitions.by,
       topics: partitions.value.topics.length,
       count: rows.length,
-      notInSync: interesting.length,
+      notInSync: outOfSync.length,
       rows: listed,
     },
   }
 }
 
 /** Builds the step that stops the run if a restart cannot help or would do harm, and says what to do instead. */
-export const classifyBrokerFailure = ({ from }: FailedBrokerInputs): Step =>
+export const classifyBrokerFailure = ({ from: failedBroker }: FailedBrokerInputs): Step =>
   inspect<{ readonly kind: string; readonly because: Message }>({
     id: 'classify-failure',
     title: 'Classify the failure',
@@ -160,8 +161,9 @@ export const classifyBrokerFailure = ({ from }: FailedBrokerInputs): Step =>
     aspects: ['signals'],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
-      const { broker, member } = from.value()
+      const { broker, member } = failedBroker.value()
       const now = await surveyAfterSilence(world, broker)
+      // `restart` says whether a restart helps, and `instead` is the advice on what else to do.
       const { kind, restart, because, instead } = classifyFailure(now, broker)
       if (kind === 'no-identity' && restart === 'no')
         return { blocked: because, hint: adviseFormatInPlace(now, (id) => world.platform.commands.format(member, id)) }
@@ -171,7 +173,7 @@ export const classifyBrokerFailure = ({ from }: FailedBrokerInputs): Step =>
     },
     preview: ({ kind }, commands) => ({
       sentence: `the failure looks like: ${kind}`,
-      commands: [commands.logs(from.value().member)],
+      commands: [commands.logs(failedBroker.value().member)],
     }),
     summary: ({ kind, because }) => advise`${kind}: ${because}`,
   })

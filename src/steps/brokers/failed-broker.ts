@@ -1,7 +1,8 @@
 // The first step of a single-broker recovery, which decides which broker has failed. The decision also records the
 // failed "incarnation" (the uid of its process, container or pod), so that later steps can recognise a new one.
 //
-// A decision is a step's result that the journal keeps for later steps.
+// A decision is a step's result that the journal keeps for later steps. A survey (`now`) is one reading of the
+// cluster's state. A refusal is `unknown` if kdr could not read enough, and `blocked` if the run must not continue.
 
 import { describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
@@ -40,6 +41,7 @@ export interface FailedBroker {
   readonly because: string
   /** Whether the broker was serving clients when the run began. */
   readonly healthy: boolean
+  /** The name that the diagnosis gave the failure, such as `single-broker`. */
   readonly verdict: string
 }
 
@@ -82,8 +84,8 @@ export const resolveFailedBroker = (
 ): StepResolution<FailedBroker> => {
   if (!now.members.known)
     return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
-  const coordination = findCoordinationProblem(now)
-  if (coordination !== null) return coordination
+  const quorumProblem = findCoordinationProblem(now)
+  if (quorumProblem !== null) return quorumProblem
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
 
@@ -130,19 +132,22 @@ export const resolveFailedBroker = (
  */
 export const explainIdlessNodes = (now: Survey): StepResolution<never> | null => {
   const nodes = listIdlessStoppedNodes(now).filter((node) => !isAutoRestarting(node) && !hasUninspectedDisks(node))
-  const missing = valueOr(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
+  const brokersWithoutNode = valueOr(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
   if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return null
 
   const names = joinTruncatedNames(nodes)
   const blocked = `kdr cannot tell which broker ran in ${names}: neither disks nor settings show an id`
   const setId = `set the broker id in the settings of ${names}, then run this again`
-  if (missing.length === 0) return { blocked, hint: setId }
+  if (brokersWithoutNode.length === 0) return { blocked, hint: setId }
 
-  const named =
+  const otherAdvice =
     nodes.length === 1
       ? advise`name its broker: ${kdr('recover', 'single-broker', '--broker', 'ID')}`
       : advise`give their ${nodes.length} brokers up: ${kdr('recover', 'multi-broker', '--gone', 'IDS')}`
-  return { blocked: `${blocked}. No node has ${nameBrokers(missing)}`, hint: advise`${setId}; or ${named}` }
+  return {
+    blocked: `${blocked}. No node has ${nameBrokers(brokersWithoutNode)}`,
+    hint: advise`${setId}; or ${otherAdvice}`,
+  }
 }
 
 /**

@@ -64,6 +64,8 @@ const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] =>
 
   const ids = listSurveyedBrokerIds(now)
   const compared = compareOfflinePartitions(now, disks.facts(), ids)
+  // Plan as if all brokers were stopped (`() => true`). With `too`, the order includes the brokers whose start would
+  // otherwise be postponed.
   const order = () => planStartOrder(now, ids, 'too', compared).order.map(({ broker }) => broker)
   const copies = now.partitions.known
     ? planCopiesForOrder(now, compared, order(), () => true)
@@ -161,7 +163,7 @@ export const inspectSilentBrokers = (applies: () => boolean): RunbookPart =>
         : [],
   })
 
-/** Returns the steps that stop the brokers and read their disks. They run only if some replicas differ in length. */
+/** Returns the steps that stop the brokers and read their disks. They run only if some replica lacks records. */
 export const holdBrokersForCopy = (disks: ReplicaDisks, applies = () => true): RunbookPart => {
   const parts = [
     pauseOperatorToHold((now) => listNodesToHold(now, disks), disks),

@@ -2,6 +2,8 @@
 // still has its data. kdr starts no broker on a disk that it has not read. For each node it starts a pod of its own
 // that mounts the claims read-only. These pods mostly wait, so several run in parallel. Hundreds of claims still take a
 // long time, so kdr reports its progress after each disk.
+//
+// A survey (`now`) is one reading of the cluster's state.
 import { act, type Step } from '../../engine/step.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
@@ -92,10 +94,10 @@ export const inspectClaimsWithFallback = async (
   signal: AbortSignal,
   failures = new Map<string, string>(),
 ): Promise<void> => {
-  const left = nodes.filter(({ replicas }) => !replicas)
+  const withoutReplicas = nodes.filter(({ replicas }) => !replicas)
   const withReplicas = nodes.filter(({ replicas }) => replicas)
-  await inspectVolumeClaims(world, withReplicas, signal, (name) => left.push({ name, replicas: false }))
-  await inspectVolumeClaims(world, left, signal, (name, error) => failures.set(name, errorMessage(error)))
+  await inspectVolumeClaims(world, withReplicas, signal, (name) => withoutReplicas.push({ name, replicas: false }))
+  await inspectVolumeClaims(world, withoutReplicas, signal, (name, error) => failures.set(name, errorMessage(error)))
 }
 
 export const previewInspection = ({ members }: { readonly members: readonly string[] }) => ({
@@ -152,6 +154,7 @@ const describeDisk = (node: ClusterNode | undefined, failure: string | undefined
   return `${node.name}: ${describeVolumeState(node, failure)}${broker}`
 }
 
+/** Whether kdr needs to know the replicas on the disks, because a dead broker may have the last one of a partition. */
 const needsReplicaListing = (now: Survey): boolean => {
   const down = listSurveyedBrokerIds(now).filter((id) => !isBrokerUp(now, id))
   return !now.partitions.known || selectDisksToList(now, down).length > 0
@@ -201,6 +204,7 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
     act: async (world, { members, replicas }, signal) => {
       const inspections = members.map((name) => ({ name, replicas }))
       await inspectClaimsWithFallback(world, inspections, signal, failures)
+      // In an outage, the step fails only if no disk at all could be read.
       if (single === undefined && failures.size === members.length) throw new Error([...failures.values()][0])
     },
     expect: (now, { members }) => projectDisksInspected(now, members),

@@ -1,5 +1,7 @@
 // The first step of a multi-broker recovery, which decides which brokers are down, which survive, and which have no
 // node any more. kdr never touches the survivors; every later step is about one of the dead brokers.
+//
+// A survey (`now`) is one reading of the cluster's state.
 
 import { compact } from '../../collections.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
@@ -43,6 +45,7 @@ export interface BrokerOutage {
  */
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
+/** Groups the brokers by their state. It refuses if a state is not known, or if `gone` names a broker that is up. */
 const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<BrokersByFate> => {
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
@@ -69,10 +72,10 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
     )
 
   const dead = statuses.filter(({ status }) => status !== 'up').map(({ id }) => id)
-  const alive = gone.filter((id) => !dead.includes(id) && !unrun.includes(id))
-  if (alive.length > 0)
+  const goneButUp = gone.filter((id) => !dead.includes(id) && !unrun.includes(id))
+  if (goneButUp.length > 0)
     return {
-      blocked: `${nameBrokers(alive, 'is', 'are')} not down: --gone is only for brokers that will not come back`,
+      blocked: `${nameBrokers(goneButUp, 'is', 'are')} not down: --gone is only for brokers that will not come back`,
     }
   return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
 }
@@ -92,11 +95,12 @@ export const resolveBrokerOutage = (
     return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: advise`${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
-  const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
-  if (!('target' in found)) return found
-  const { dead, survivors, unrun } = found.target
+
+  const classified = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
+  if (!('target' in classified)) return classified
+  const { dead, survivors, unrun } = classified.target
   if (ifNeeded && dead.length + unrun.length === 0) return { target: { dead: [], survivors, gone, unrun } }
-  const failed = explainNotMultiBroker(now, found.target, gone) ?? toFailedBrokers(now, dead)
+  const failed = explainNotMultiBroker(now, classified.target, gone) ?? toFailedBrokers(now, dead)
   return 'target' in failed ? { target: { dead: failed.target, survivors, gone, unrun } } : failed
 }
 
@@ -128,15 +132,15 @@ const explainNotMultiBroker = (
 }
 
 const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): Message => {
-  const left = unrun.filter((id) => !gone.includes(id))
+  const notGivenUp = unrun.filter((id) => !gone.includes(id))
   return joinAdvice(
     compact([
       `down: ${dead.map(({ because }) => because).join('; ') || 'none'}`,
       `up: ${survivors.length === 0 ? 'no broker' : nameBrokers(survivors)}`,
       gone.length > 0 && `given up: ${gone.join(', ')}`,
-      left.length > 0 &&
-        advise`no node runs broker ${joinTruncated(left)} any more, but topics still have replicas on it:
-        ${formatGoneCommand(left)} moves them`,
+      notGivenUp.length > 0 &&
+        advise`no node runs broker ${joinTruncated(notGivenUp)} any more, but topics still have replicas on it:
+        ${formatGoneCommand(notGivenUp)} moves them`,
     ]),
     '; ',
   )

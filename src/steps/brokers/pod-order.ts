@@ -1,6 +1,8 @@
 // With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every pod with a lower ordinal is ready.
 // A pod that never becomes ready blocks the broker that has the data. The policy cannot be changed in place, so kdr
 // recreates the StatefulSet without touching its pods, and restores the policy at the end.
+//
+// A survey (`now`) is one reading of the cluster's state. A "set" is a StatefulSet.
 
 import { act, type Decision, decide, type Guard, type GuardRefusal, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -52,8 +54,9 @@ const describeBlockedPod = (
   broker: number,
   blockers: readonly ClusterNode[],
 ): string => {
-  const only = listPartitionsAwaiting(now, broker)
-  const needed = only.length === 0 ? '' : `; only this broker is in the last known ISR of ${joinTruncated(only)}`
+  const awaiting = listPartitionsAwaiting(now, broker)
+  const needed =
+    awaiting.length === 0 ? '' : `; only this broker is in the last known ISR of ${joinTruncated(awaiting)}`
   const states = blockers.map(
     ({ name, state, waiting }) => `${name} (${valueOr(waiting, null)?.reason ?? valueOr(state, 'state not known')})`,
   )
@@ -69,6 +72,8 @@ const listPodsInTheWay = (now: Survey, node: ClusterNode): readonly ClusterNode[
   const blockers = listBlockingPods(node, valueOr(now.members, []))
   if (blockers.length === 0 || hasNoPod(node) || hasOldRevision(node)) return blockers
 
+  // kdr makes no room yet on the full disk of a broker that would then start by itself and could lead without all
+  // records. That broker's pod stays unready until then.
   const unsafe = canDisableUncleanElection(now) ? [] : listUnsafeFullDiskBrokers(now)
   const postponed = unsafe.map((broker) => findBrokerNode(now, broker)?.name)
   return postponed.includes(node.name) ? [] : blockers.filter(({ name }) => postponed.includes(name))
@@ -148,13 +153,13 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => 
   name: BLANK_DISK_GUARD,
   check: (now, target): GuardRefusal | null => {
     for (const name of listMissingPods(now, target)) {
-      const found =
+      const refusal =
         checkBrokerStartOnNode(now, name) ??
         recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
-      if (found !== null)
+      if (refusal !== null)
         return {
-          ...found,
-          because: `${name} would start at once: ${found.because}`,
+          ...refusal,
+          because: `${name} would start at once: ${refusal.because}`,
           instead:
             `kubectl scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
             'then start the recovery again: kdr then starts one pod at a time',
@@ -164,14 +169,21 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => 
   },
 })
 
+/**
+ * Returns the blocked StatefulSets that must be recreated: those that now create their pods in order if `ordered` is
+ * true, and otherwise those that do not.
+ */
 const buildRecreateTarget = (now: Survey, { blocked }: PodOrderCheck, ordered: boolean): RecreateSetsTarget => {
-  const own = blocked.flatMap(({ set, members }) => {
+  const toRecreate = blocked.flatMap(({ set, members }) => {
     const found = members
       .map(({ member }) => getNodeStatefulSet(findNodeByName(now, member)))
       .find((each) => each?.name === set && each.ordered === ordered)
     return found == null ? [] : [{ name: found.name, version: found.version, replicas: found.replicas }]
   })
-  return { sets: own, members: listBlockedNodes(blocked.filter(({ set }) => own.some(({ name }) => name === set))) }
+  return {
+    sets: toRecreate,
+    members: listBlockedNodes(blocked.filter(({ set }) => toRecreate.some(({ name }) => name === set))),
+  }
 }
 
 interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
@@ -230,15 +242,16 @@ const buildPolicyChangeStep = (
       sets.reduce((after, { name }) => projectPodOrdering(after, name, policy === 'OrderedReady'), now),
     done: (now, { sets, members }) => {
       const current = members.map((name) => getNodeStatefulSet(findNodeByName(now, name)))
-      const [missing] = sets.filter(({ name }) => !current.some((set) => set?.name === name))
-      if (missing !== undefined)
+      const [unreadable] = sets.filter(({ name }) => !current.some((set) => set?.name === name))
+      if (unreadable !== undefined)
         return {
           state: 'unknown',
           detail:
-            `StatefulSet ${missing.name} could not be read; ` +
-            `if it no longer exists, create it from ${spec.id}-${missing.name}.json in the folder of the run`,
+            `StatefulSet ${unreadable.name} could not be read; ` +
+            `if it no longer exists, create it from ${spec.id}-${unreadable.name}.json in the folder of the run`,
         }
 
+      // The change is still to be made if a set is ordered and should be Parallel, or the other way round.
       const unchanged = current.some((set) => set?.ordered === (policy === 'Parallel'))
       const isOrdered = unchanged ? policy === 'Parallel' : policy === 'OrderedReady'
       const detail = sets

@@ -6,7 +6,9 @@
 //    brokers that are still down.
 // 4. `requireBrokersBack` stops the run if a broker is still missing.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A partition is
+// "endangered" if a broker would lead it without all its records. `gone` lists the brokers that the operator has given
+// up.
 
 import { compact } from '../../collections.ts'
 import {
@@ -109,6 +111,7 @@ export const planBrokerStarts = (
         .filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
+      // The first plan postpones the starts that are not safe yet. The second one plans those `too`.
       return { target: planStartOrder(now, brokers, id === 'plan-starts' ? 'postpone' : 'too', compared) }
     },
     // Journals of older releases do not have the field `atRisk`.
@@ -232,7 +235,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       const brokers = left.map(describeStart)
       if (isProjected(now)) return { target: { brokers } }
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`
-      // Give no hint for a full disk: the diagnosis leads to the recovery that makes room.
+      // Give no hint for a full disk: the diagnosis recommends `recover disk-full` (`next`), which makes room.
       if (world.diagnose(now).next[1] === 'disk-full') return { blocked }
 
       const ids = left.map(({ broker }) => broker)

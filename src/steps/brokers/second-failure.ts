@@ -3,6 +3,9 @@
 //
 // If the run is recovering that node, the current step fails. The failure of any other node, or a replica that gets
 // stuck, is a "second failure". The run then ends, and kdr names the command that recovers from both failures.
+//
+// A survey (`now`) is one reading of the cluster's state. A failure ends the run only once it has lasted for its
+// `grace` period.
 import type { Decision, FailureWatch, Step, WatchedFailure } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus } from '../../judgement/brokers/status.ts'
@@ -39,6 +42,7 @@ export interface RunSubjects {
   readonly voters?: () => readonly string[]
   /** Set if the run brings back every Schema Registry instance. */
   readonly registries?: true
+  /** The problems that the cluster already had when the run began. They are no second failure. */
   readonly priorProblems: Decision<PreexistingProblems>
 }
 
@@ -58,12 +62,13 @@ const REJOIN_GRACE_MS = seconds(30)
 const staysDown = (node: ClusterNode): boolean =>
   getNodeState(node) === 'paused' || (getNodeState(node) === 'stopped' && !isAutoRestarting(node))
 
+/** Whether the platform may still start this node again, as Kubernetes does after a back-off. */
 const mayPlatformRetry = ({ restartPolicy, waiting }: ClusterNode): boolean =>
   restartPolicy !== 'never' && (!waiting.known || waiting.value?.reason === 'CrashLoopBackOff')
 
-const toNodeFailure = (fatalReason: string, isSlow = false): WatchedFailure => ({
+const toNodeFailure = (fatalReason: string, mayHeal = false): WatchedFailure => ({
   fatalReason,
-  grace: isSlow ? LONG_GRACE_MS : SHORT_GRACE_MS,
+  grace: mayHeal ? LONG_GRACE_MS : SHORT_GRACE_MS,
 })
 
 const asSecondFailure = (failure: WatchedFailure): WatchedFailure => ({
@@ -97,6 +102,7 @@ const findQuorumFailure = (now: Survey, { voters }: RunSubjects, isVerifying: bo
   )
   const down = all.filter(staysDown)
   const stalled = getZooKeeperView(now)?.stalled?.because
+  // A run that does not recover the quorum tolerates a failed quorum node, as long as the quorum works.
   if (voters === undefined) {
     if (down.length > 0 && now.coordination.known && isKnownFalse(now.coordination.value.quorum)) {
       // If a majority still runs, it may be electing a leader, for example after kdr has stopped a node that is both
@@ -116,29 +122,30 @@ const findQuorumFailure = (now: Survey, { voters }: RunSubjects, isVerifying: bo
   if (!isVerifying) return null
   if (stalled !== undefined) return toNodeFailure(stalled)
 
-  const forgotten = findMetadataLossProof(now)
-  return forgotten === null ? null : asSecondFailure(toNodeFailure(forgotten, true))
+  const metadataLoss = findMetadataLossProof(now)
+  return metadataLoss === null ? null : asSecondFailure(toNodeFailure(metadataLoss, true))
 }
 
+/** Returns the failure of a broker that the run is not about, or else of one that it has brought back, or null. */
 const findBrokerFailure = (
   now: Survey,
   subjects: RunSubjects,
   step: Step,
   isVerifying: boolean,
 ): WatchedFailure | null => {
-  const [own, before] = [subjects.brokers(), subjects.priorProblems.valueOrNull()]
-  if (own === null || before === null) return null
-  const ignored = new Set([...own, ...before.brokers, ...(subjects.gone ?? [])])
+  const [recovering, before] = [subjects.brokers(), subjects.priorProblems.valueOrNull()]
+  if (recovering === null || before === null) return null
+  const ignored = new Set([...recovering, ...before.brokers, ...(subjects.gone ?? [])])
   const [other] = listSurveyedBrokerIds(now).flatMap((id) => (ignored.has(id) ? [] : (findLostBroker(now, id) ?? [])))
   if (other !== undefined) return asSecondFailure(other)
 
   // Before the verification, the steps that start the run's own brokers handle their failures themselves.
   const isAwaited = (id: number) =>
     isVerifying || (step.waitsFor === 'own-replicas' && findConnectionFailure(now, id) !== null)
-  const [again] = own.flatMap((id) =>
+  const [relapse] = recovering.flatMap((id) =>
     isAwaited(id) && subjects.gone?.includes(id) !== true ? (findLostBroker(now, id) ?? []) : [],
   )
-  return again ?? null
+  return relapse ?? null
 }
 
 const findRegistryFailure = (now: Survey): WatchedFailure | null => {
@@ -153,6 +160,7 @@ const findRegistryFailure = (now: Survey): WatchedFailure | null => {
 const createStuckReplicaFinder = ({ priorProblems }: RunSubjects) => {
   const detectStalls = createStallDetector(false)
   return (now: Survey): WatchedFailure | null => {
+    // A throttled replica counts too if no reassignment needs the throttle, which is when `instead` is null.
     const stalls = detectStalls(now).filter(
       (stall) =>
         isHopeless(stall) ||
@@ -178,6 +186,7 @@ const createFailureDetector = (step: Step, subjects: RunSubjects) => {
   const minGrace = step.waitsFor === 'rejoin' ? REJOIN_GRACE_MS : 0
 
   return (now: Survey): WatchedFailure | null => {
+    // Until the earlier problems are recorded, kdr cannot tell a new failure from an old one.
     if (subjects.voters === undefined && subjects.priorProblems.valueOrNull() === null) return null
     const found =
       findQuorumFailure(now, subjects, isVerifying) ??

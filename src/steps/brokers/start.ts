@@ -1,7 +1,8 @@
 // Brings a failed broker back: starts it unless its platform does, or reconnects a Docker container that runs without
 // its network. Then waits until the broker has rejoined the cluster.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. A "signal" is a line of a node's log that kdr recognises. A
+// `fatalReason` in a step's progress ends the wait with a failure.
 import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -90,6 +91,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
     // Where the platform restarts the broker, one exit with NODEEXISTS is no reason to give up.
     if (node.restartPolicy !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
 
+    // If a restart cannot help, or needs the operator to `confirm` a repair, pass on the advice (`instead`).
     const { because, restart, confirm, instead } = classifyFailure(now, broker)
     const repair = (restart === 'no' || confirm) && instead !== null && { repair: instead }
     return { state: 'not-started', detail, fatalReason: `${name} exited again: ${because}`, ...repair }
@@ -158,11 +160,11 @@ const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 
  */
 const withoutCrashedElrMember = (now: Survey, facts: ReplicaFacts, broker: number): Survey => {
   const compared = compareOfflinePartitions(now, facts, [broker])
-  const left = compared.filter(
+  const affected = compared.filter(
     ({ behind, crashed, copies }) =>
       crashed && behind.length > 0 && copies.some((copy) => copy.broker === broker && copy.crashed),
   )
-  return left.length === 0 ? now : projectElrLeft(now, left, broker)
+  return affected.length === 0 ? now : projectElrLeft(now, affected, broker)
 }
 
 interface ContinueOnFailureOption {
@@ -170,7 +172,10 @@ interface ContinueOnFailureOption {
   readonly continueOnFailure?: true
 }
 
-export const waitForBrokerRejoin = ({ from, continueOnFailure }: FailedBrokerInputs & ContinueOnFailureOption): Step =>
+export const waitForBrokerRejoin = ({
+  from: failedBroker,
+  continueOnFailure,
+}: FailedBrokerInputs & ContinueOnFailureOption): Step =>
   waitFor<FailedBroker>({
     id: 'await-rejoin',
     waitsFor: 'rejoin',
@@ -180,10 +185,10 @@ export const waitForBrokerRejoin = ({ from, continueOnFailure }: FailedBrokerInp
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
-      const { broker } = from.value()
-      return checkBrokerRejoined(await world.survey(), from.value()).state === 'done'
+      const { broker } = failedBroker.value()
+      return checkBrokerRejoined(await world.survey(), failedBroker.value()).state === 'done'
         ? { nothing: `broker ${broker} is registered` }
-        : { target: from.value() }
+        : { target: failedBroker.value() }
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `wait until ${member} runs and broker ${broker} is registered again`,
@@ -235,6 +240,7 @@ interface StartBrokerTarget extends NodeTarget, StartTarget {
   readonly broker: number
   readonly disk: 'intact' | 'blank' | 'unknown'
   readonly question: RepairQuestion | null
+  /** What else the start needs if the node has a Kubernetes operator or a lost volume, and otherwise null. */
   readonly operated: OperatedStart | null
 }
 
@@ -263,7 +269,7 @@ const describeBrokerStart = ({ broker, member, disk, question }: StartBrokerTarg
 
 /** Builds the step that starts the failed broker, unless its platform does, and waits until it has rejoined. */
 export const startFailedBroker = ({
-  from,
+  from: failedBroker,
   disks,
   guards = brokerStartGuards(),
   continueOnFailure,
@@ -284,8 +290,8 @@ export const startFailedBroker = ({
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()
-      const { broker, member: name } = from.value()
-      const moved = describeBrokerMove(now, from.value())
+      const { broker, member: name } = failedBroker.value()
+      const moved = describeBrokerMove(now, failedBroker.value())
       if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
 
       const { node, state } = observeNode(now, name) ?? {}
@@ -293,9 +299,10 @@ export const startFailedBroker = ({
       if (isAutoRestarting(node)) return { nothing: `the platform is starting ${name}` }
       if (state === 'stopped' || needsNewPod(now, node)) {
         const question = findRepairQuestion(now, broker)
-        if (continueOnFailure === true && question !== null && hasDiedOfSameCause(from, broker, question))
+        if (continueOnFailure === true && question !== null && hasDiedOfSameCause(failedBroker, broker, question))
           return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }
 
+        // Read the disks that the safety checks need. A "foreign" folder is one with the id of another topic.
         await disks.refresh(world, now, listCoStartedBrokers(now, broker))
         return (
           checkForeignFolders(now, disks.facts(), broker) ?? {
@@ -311,8 +318,10 @@ export const startFailedBroker = ({
           }
         )
       }
+
       if (isBrokerUp(now, broker)) return { nothing: `${name} runs and serves` }
-      if (hasNewIncarnation(now, from.value()) || classifyFailure(now, broker).restart === 'wait')
+      // The node runs a new process, or one that only needs more time. The next step waits for it.
+      if (hasNewIncarnation(now, failedBroker.value()) || classifyFailure(now, broker).restart === 'wait')
         return { nothing: `${name} runs` }
       return { blocked: `${name} is ${state}: stop it first, then start it` }
     },
@@ -322,13 +331,13 @@ export const startFailedBroker = ({
     onStart: ({ broker, question }) => {
       tried = true
       disks.expire([broker])
-      if (question !== null) recordConfirmedRepair(from, broker, question)
+      if (question !== null) recordConfirmedRepair(failedBroker, broker, question)
     },
     expect: (now, target) => withBrokerRejoined(withoutCrashedElrMember(now, disks.facts(), target.broker), target),
     done: (now) =>
       tried && continueOnFailure === true
-        ? skipIfHopeless(now, from.value(), checkBrokerRejoined(now, from.value()))
-        : checkBrokerRejoined(now, from.value()),
+        ? skipIfHopeless(now, failedBroker.value(), checkBrokerRejoined(now, failedBroker.value()))
+        : checkBrokerRejoined(now, failedBroker.value()),
   })
 }
 
@@ -340,7 +349,11 @@ const EXPIRY_DELAY_MS = seconds(3)
  * expire afterwards, and later steps would then see it as failed. So the step is done only when the broker has
  * registered again, or has kept its registration for a whole session timeout.
  */
-export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: BrokerStartInputs): Step => {
+export const reconnectBroker = ({
+  from: failedBroker,
+  disks,
+  guards = brokerStartGuards(),
+}: BrokerStartInputs): Step => {
   let hasSessionEnded = false
   let connectedAt: Instant | undefined
   return buildReconnectStep<NodeTarget & { readonly broker: number; readonly status: string }>({
@@ -355,8 +368,8 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()
-      const { broker, member: name } = from.value()
-      const moved = describeBrokerMove(now, from.value())
+      const { broker, member: name } = failedBroker.value()
+      const moved = describeBrokerMove(now, failedBroker.value())
       if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
 
       const node = findNodeByName(now, name)
@@ -377,7 +390,7 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
     done: (now, { broker }) => {
       connectedAt ??= now.takenAt
       hasSessionEnded ||= checkRegistrationGone(now, broker).state === 'done'
-      const progress = checkBrokerRejoined(now, from.value())
+      const progress = checkBrokerRejoined(now, failedBroker.value())
       const remaining = connectedAt + findLongestSession(now) + EXPIRY_DELAY_MS - now.takenAt
       if (progress.state !== 'done' || hasSessionEnded || remaining <= 0) return progress
       return { state: 'under-way', detail: `broker ${broker} answers, but its old session may still expire`, remaining }

@@ -1,5 +1,8 @@
 // The steps that stop a failed broker which still runs, and wait until its old registration has expired. An earlier
 // step has decided which broker that is (failed-broker.ts or outage.ts).
+//
+// A survey (`now`) is one reading of the cluster's state. An "incarnation" is one life of a node's process, container
+// or pod.
 
 import { compact } from '../../collections.ts'
 import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
@@ -117,9 +120,11 @@ const createWakeUpWait = () => {
 
 /** Builds the step that stops a broker which is hung or keeps failing. It leaves a recovered broker running. */
 export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
-  const { from, disks, guards = brokerStopGuards(), isRestartWanted } = inputs
+  const { from: failedBroker, disks, guards = brokerStopGuards(), isRestartWanted } = inputs
   const surveyAfterWakeUp = createWakeUpWait()
-  const seen = { serving: false, relapse: false }
+  // The engine calls `resolve` again after the operator has answered. Across these calls, kdr remembers whether the
+  // broker has served, and whether it has hung again since (a "relapse").
+  const history = { serving: false, relapse: false }
   return buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the hung broker',
@@ -133,24 +138,25 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
     guards: [...guards, pausingBrokerGuard, restartPossibleGuard, recordLossOnRestartGuard(disks.facts)],
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: async (world) => {
-      const { broker, member: name, healthy } = from.value()
+      const { broker, member: name, healthy } = failedBroker.value()
       const first = await surveyAfterWakeUp(world, broker, name)
       const now = isBrokerSilent(first, broker) ? await surveyAfterSilence(world, broker) : first
-      const moved = describeBrokerMove(now, from.value())
+      const moved = describeBrokerMove(now, failedBroker.value())
       if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
-      if (hasNewIncarnation(now, from.value())) return { nothing: `${name} already runs again` }
+      if (hasNewIncarnation(now, failedBroker.value())) return { nothing: `${name} already runs again` }
       const observed = observeNode(now, name)
       if (observed === null) return { unknown: `kdr cannot tell whether ${name} still runs` }
       if (observed.state === 'stopped') return { nothing: `${name} does not run` }
 
       const { status, because } = getBrokerStatus(now, broker)
       const failure = classifyFailure(now, broker)
-      seen.relapse ||= seen.serving && status === 'hung'
-      seen.serving ||= status === 'up'
+      history.relapse ||= history.serving && status === 'hung'
+      history.serving ||= status === 'up'
+      // A broker that serves may only be between two pauses, so kdr watches it before it leaves it running.
       if (status === 'up' && failure.kind !== 'flapping' && !(await isRestartWanted?.(now, world))) {
         if (!(await watchForRelapse(world, { broker, member: name, uid: observed.uid, hasFailed: !healthy })))
           return { nothing: `kdr leaves it running, because it serves again: ${because}` }
-        seen.relapse = true
+        history.relapse = true
       }
 
       if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
@@ -160,8 +166,9 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
           ...(failure.instead === null ? {} : { hint: failure.instead }),
         }
 
-      const flaps = seen.relapse || failure.kind === 'flapping'
+      const flaps = history.relapse || failure.kind === 'flapping'
       const revives = observed.node.restartPolicy === 'always'
+      // The platform starts the broker right after the stop, so the safety checks of a start need the disks now.
       if (revives) await disks.refresh(world, now, [broker])
       const expired = failure.kind === 'certificate'
       return {
@@ -219,7 +226,7 @@ interface RegistrationExpiryTarget {
  * Builds the step that waits for the old registration to expire. With ZooKeeper, a broker's ephemeral znode outlives
  * its process until the session ends, and an earlier start exits with NODEEXISTS.
  */
-export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
+export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerInputs): Step =>
   waitFor<RegistrationExpiryTarget>({
     id: 'await-expiry',
     title: 'Wait until the old registration of the broker has expired',
@@ -228,17 +235,17 @@ export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
     budget: { expected: seconds(18), deadline: minutes(2) },
     resolve: async (world) => {
       const now = await world.survey()
-      if (hasNewIncarnation(now, from.value())) return { nothing: 'the broker already runs again' }
-      const state = getNodeState(findNodeByName(now, from.value().member))
+      if (hasNewIncarnation(now, failedBroker.value())) return { nothing: 'the broker already runs again' }
+      const state = getNodeState(findNodeByName(now, failedBroker.value().member))
       if (state === 'running' || state === 'paused')
         return { nothing: `the broker ${state === 'running' ? 'runs' : 'is paused'}, so the registration is its own` }
-      if (retriesRegistrationItself(now, from.value().broker))
+      if (retriesRegistrationItself(now, failedBroker.value().broker))
         return {
           nothing:
             'no broker answers to show registrations; ' +
             'with KRaft the starting broker itself waits for the old one to expire',
         }
-      return { target: { broker: from.value().broker, session: computeSessionExpiryWait(now) } }
+      return { target: { broker: failedBroker.value().broker, session: computeSessionExpiryWait(now) } }
     },
     isRoutine: () => true,
     minTimeout: ({ session }) => session,
@@ -248,12 +255,13 @@ export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
     }),
     expect: (now, { broker }) => projectBrokerDown(now, broker),
     done: (now, { broker }) => {
-      const gone = checkRegistrationGone(now, broker)
-      const taken = findNodeByName(now, from.value().member)?.addressTaken
-      if (gone.state !== 'done' || taken === undefined) return gone
+      const progress = checkRegistrationGone(now, broker)
+      // Also wait while other nodes may still expect another broker at the address that this node would get.
+      const addressWait = findNodeByName(now, failedBroker.value().member)?.addressTaken
+      if (progress.state !== 'done' || addressWait === undefined) return progress
       return {
         state: 'under-way',
-        detail: advise`${gone.detail}; for ${formatDuration(taken)},
+        detail: advise`${progress.detail}; for ${formatDuration(addressWait)},
             Kafka may still take it for another broker that had its address`,
       }
     },

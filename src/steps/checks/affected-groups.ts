@@ -48,11 +48,11 @@ const readGroups = async ({ backup, clock }: ReadWorld, timeout: Millis): Promis
   if (listing === null) return { groups: [], isComplete: false }
 
   const isOnline = listing.topics.every(({ partitions }) => partitions.every(({ leader }) => leader >= 0))
-  const all = isOnline ? await ask((signal) => backup.groupOffsets(null, signal)) : null
-  if (all !== null) return { groups: all, isComplete: true }
+  const allGroups = isOnline ? await ask((signal) => backup.groupOffsets(null, signal)) : null
+  if (allGroups !== null) return { groups: allGroups, isComplete: true }
 
-  const some = await ask(async (signal) => backup.groupOffsets(await backup.groupNames(signal), signal))
-  return { groups: some ?? [], isComplete: false }
+  const someGroups = await ask(async (signal) => backup.groupOffsets(await backup.groupNames(signal), signal))
+  return { groups: someGroups ?? [], isComplete: false }
 }
 
 const recentReadings = new WeakMap<ReadWorld['backup'], { readonly at: Millis; readonly reading: GroupReading }>()
@@ -104,11 +104,12 @@ export const warnOfAffectedGroups = async (
   if (text === null) return null
 
   const certain = threatened.filter(({ isCertain }) => isCertain)
-  const isSettled = isComplete && certain.length === threatened.length
+  // Unless kdr knows exactly which groups are affected, the operator must also check them by hand.
+  const isFullyKnown = isComplete && certain.length === threatened.length
   return {
     text,
     groups: { affected: threatened.map(({ group }) => group), complete: isComplete },
-    followUps: listFollowUps(world, certain, isSettled ? {} : logEnds),
+    followUps: listFollowUps(world, certain, isFullyKnown ? {} : logEnds),
   }
 }
 
@@ -149,6 +150,7 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: async (world) => {
       const logs = listLogs()
+      // An "interrupted" log is one that had no leader for a time.
       const lossy = logs.filter(({ mayHaveLost }) => mayHaveLost)
       // A coordinator that has just started may still be loading its groups.
       const { groups, isComplete } = await poll(world.clock, () => readGroups(world, FINAL_TIMEOUT_MS), {

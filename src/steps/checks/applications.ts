@@ -38,17 +38,20 @@ interface ApplicationNamesTarget {
  * rebuild of the cluster has created since.
  */
 export const listExpectedApplications = (
-  { applications, missing }: FoundApplications,
+  { applications, missing: notFoundEarlier }: FoundApplications,
   now: Survey,
 ): readonly ExpectedApplication[] => {
   const surveyed = valueOr(now.applications, [])
-  const absent = missing.filter((entry) => surveyed.every(({ selectedBy }) => selectedBy?.pattern !== entry))
-  const found = [...applications, ...absent.map((name) => ({ name, role: 'application' as const }))]
+  const stillNotFound = notFoundEarlier.filter((entry) =>
+    surveyed.every(({ selectedBy }) => selectedBy?.pattern !== entry),
+  )
+  const knownEarlier = [...applications, ...stillNotFound.map((name) => ({ name, role: 'application' as const }))]
+  // An application with `savedReplicas` has no instances only because kdr has scaled it to 0.
   const created = surveyed.filter(
     ({ name, replicas, savedReplicas }) =>
-      (replicas > 0 || savedReplicas !== null) && found.every((each) => each.name !== name),
+      (replicas > 0 || savedReplicas !== null) && knownEarlier.every((each) => each.name !== name),
   )
-  return [...found, ...created]
+  return [...knownEarlier, ...created]
 }
 
 /** Builds the step that checks the health of each application, and records the failures in `problems`. */
@@ -83,6 +86,7 @@ export const checkApplicationHealth = (
 const describeStoppedServices = ({ deployment }: Survey, problems: ApplicationProblems): string => {
   if (!deployment.known) return `; the other services could not be read: ${deployment.why}`
   const { names = [], advice } = deployment.value.stoppedServices ?? {}
+  // Do not repeat the stopped services if they are all among the reported problems.
   const down = names.every((name) => problems.has(name)) ? '' : `; STILL DOWN: ${names.join(', ')}; ${advice}`
   const idle = deployment.value.idleServices
   return idle === undefined ? down : `${down}; not started, because they did not run at the backup: ${idle.join(', ')}`
@@ -144,34 +148,35 @@ const readTopicOffsets = async (
   signal: AbortSignal,
 ) => {
   const { partitions } = await world.kafka.metadata(signal)
-  const at = Array.from(partitions.rowsOf(topic), ({ partition }) => ({ topic, partition }))
-  return world.kafka.offsets({ kind }, at, signal)
+  const topicPartitions = Array.from(partitions.rowsOf(topic), ({ partition }) => ({ topic, partition }))
+  return world.kafka.offsets({ kind }, topicPartitions, signal)
 }
 
 /**
- * Searches the topic for the test event, from the offsets in `next`, which it advances. In the result, `found` says
- * whether the event was there, and `unread` why a partition could not be read. Partitions without new records are
- * skipped, because a broker answers the fetches of one connection in turn and would wait at each of them.
+ * Searches the topic for the test event, from `nextOffsets`, which it advances. In the result, `found` says whether the
+ * event was there, and `unread` why a partition could not be read. Partitions without new records are skipped, because
+ * a broker answers the fetches of one connection in turn and would wait at each of them.
  */
 const searchForEvent = async (
   world: WriteWorld,
   { topic, id }: TestEventTarget,
-  next: Map<number, bigint>,
+  nextOffsets: Map<number, bigint>,
   signal: AbortSignal,
 ) => {
   const ends = await readTopicOffsets(world, 'last-stable', topic, signal)
+  // Each result says whether the partition has the event, or is the text of an error.
   const results = await mapConcurrently(
     ends,
     PARALLEL_FETCHES,
     async ({ partition, offset: end }): Promise<boolean | string> => {
-      const from = next.get(partition) ?? 0n
+      const from = nextOffsets.get(partition) ?? 0n
       if (!end.known) return `${formatPartition({ topic, partition })}: ${end.why}`
       if (end.value <= from) return false
       const page = await world.kafka
         .fetch({ topic, partition }, from, FETCH_LIMITS, signal)
         .catch(unlessAborted(signal, errorMessage))
       if (typeof page === 'string') return page
-      next.set(partition, page.next)
+      nextOffsets.set(partition, page.next)
       return page.records.some(({ key, value }) => value?.includes(id) === true || key?.includes(id) === true)
     },
   )
@@ -185,13 +190,13 @@ const sendAndFindEvent = async (
   signal: AbortSignal,
 ): Promise<string | null> => {
   const before = await readTopicOffsets(world, 'high-watermark', sent.topic, signal)
-  const next = new Map(
+  const nextOffsets = new Map(
     before.flatMap(({ partition, offset }) => (offset.known ? [[partition, offset.value] as const] : [])),
   )
   const status = await world.change.services.send(sent.url, { id: sent.id, test: 'recovery', sentBy: 'kdr' }, signal)
   if (status < 200 || status > 299) return `${sent.url} answers HTTP ${status}`
 
-  const search = () => searchForEvent(world, sent, next, signal)
+  const search = () => searchForEvent(world, sent, nextOffsets, signal)
   const { found, unread } = await poll(world.clock, search, {
     until: (result) => result.found,
     every: seconds(1),

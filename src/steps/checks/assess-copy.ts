@@ -2,6 +2,10 @@
 // one lacks. It reads all records of both clusters, because offsets cannot be compared across clusters. It needs no
 // configuration: each topic is compared with the topics whose names a mirror may have given it. If that guess is wrong,
 // kdr may report a false loss, but it cannot miss a real one.
+//
+// The "source" is the named cluster, and the "target" is the current one. A "log" is a partition of the source, and its
+// "copy" is the matching partition of the target. An "alias" is MirrorMaker's name for a cluster, which it may put
+// before a topic's name.
 import { sumBy, unique } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { PartitionAssessment } from '../../judgement/loss/partition.ts'
@@ -54,10 +58,16 @@ const unknownFinding = (because: string): CopyFinding => ({
   span: null,
 })
 
+/**
+ * Turns the result of one comparison into a finding. `copy` is the name of the copy's topic, or null if there is none.
+ * `hasExpired` says that older records were left out, because the copy's retention has removed them.
+ */
 const judgeCopy = (log: MirrorLog, copy: string | null, missing: MissingRecords, hasExpired: boolean): CopyFinding => {
   const { read, records, stoppedAt, isSure } = missing
+  // The comparison stops early (`stoppedAt`) if too many records are missing. The rest then counts as possibly lost.
   const lost = records.length + (stoppedAt === null ? 0 : Number(log.end - stoppedAt))
   if (lost === 0) {
+    // Good news needs evidence that something was examined. An empty log has lost nothing, so it counts as one record.
     const evidence = toEvidence(Math.max(1, read), 'record')
     const state = hasExpired || evidence === null ? 'expired' : claimGoodNews('intact', evidence)
     const because = read === 0 ? 'there are no records to compare' : `${copy} has all ${plural(read, 'record')}`
@@ -86,20 +96,21 @@ const judgeCopy = (log: MirrorLog, copy: string | null, missing: MissingRecords,
 
 const compareWithCopy = async (
   clusters: ComparedClusters,
-  whole: MirrorLog,
+  fullLog: MirrorLog,
   copy: MirrorLog | null,
   onRead: (records: number) => void,
   signal: AbortSignal,
 ): Promise<CopyFinding> => {
   // Records that the retention of the copy has removed are no loss.
   const keptSince = copy?.retention != null && copy.start > 0n ? clusters.clock.now() - copy.retention : 0
-  const log = { ...whole, start: await findOffsetSince(clusters.source, whole, keptSince, signal) }
-  const other = copy ?? { ...log, start: 0n, end: 0n }
-  const find = (ignoreTime: boolean) => findMissingRecords(clusters, log, other, { ignoreTime, onRead }, signal)
-  const first = await find(false)
+  const log = { ...fullLog, start: await findOffsetSince(clusters.source, fullLog, keptSince, signal) }
+  const copyOrEmpty = copy ?? { ...log, start: 0n, end: 0n }
+  const find = (ignoreTime: boolean) => findMissingRecords(clusters, log, copyOrEmpty, { ignoreTime, onRead }, signal)
+  const missingWithTime = await find(false)
+  // With LogAppendTime the brokers replace the timestamps, so compare again without them.
   const mayDifferInTime = copy !== null && (copy.appendTime || log.appendTime)
-  const missing = first.records.length > 0 && mayDifferInTime ? await find(true) : first
-  return judgeCopy(log, copy?.topic ?? null, missing, log.start > whole.start)
+  const missing = missingWithTime.records.length > 0 && mayDifferInTime ? await find(true) : missingWithTime
+  return judgeCopy(log, copy?.topic ?? null, missing, log.start > fullLog.start)
 }
 
 /**
@@ -119,9 +130,9 @@ const describeSettledLogs = async (
   if (open.length > 0) await clock.sleep(IN_FLIGHT_MS, signal)
   const later = await describeMirrorLogs(source, open, signal)
   for (const log of open) {
-    const now = later.get(log)
-    if (now?.known && now.value.end >= log.highWatermark)
-      logs.set(log, known({ ...log, end: log.highWatermark }, now.by))
+    const current = later.get(log)
+    if (current?.known && current.value.end >= log.highWatermark)
+      logs.set(log, known({ ...log, end: log.highWatermark }, current.by))
   }
   return logs
 }
@@ -133,23 +144,32 @@ export const assessCopies = async (
   signal: AbortSignal,
 ): Promise<readonly PartitionAssessment[]> => {
   const { source, target, clock } = clusters
-  const [here, there] = await Promise.all([source.backup.topics(null, signal), target.backup.topics(null, signal)])
-  const found = await Promise.all([
-    discoverMirror(source, here.topics, signal),
-    discoverMirror(target, there.topics, signal),
+  const [sourceListing, targetListing] = await Promise.all([
+    source.backup.topics(null, signal),
+    target.backup.topics(null, signal),
   ])
-  const aliases = unique(found.flatMap((side) => side.aliases))
-  const isOwn = (name: string) =>
-    name.startsWith('__') || found[0].workerTopics.has(name) || (aliases.length > 0 && isMirrorOwnTopic(name, aliases))
-  const topics = here.topics.filter(({ name }) => !isOwn(name))
-  const names = there.topics.map(({ name }) => name)
-  const counterparts = new Map(topics.map(({ name }) => [name, listCounterparts(name, aliases, names)]))
+  const mirrors = await Promise.all([
+    discoverMirror(source, sourceListing.topics, signal),
+    discoverMirror(target, targetListing.topics, signal),
+  ])
+  const aliases = unique(mirrors.flatMap((side) => side.aliases))
+
+  const isInternal = (name: string) =>
+    name.startsWith('__') ||
+    mirrors[0].workerTopics.has(name) ||
+    (aliases.length > 0 && isMirrorOwnTopic(name, aliases))
+  const topics = sourceListing.topics.filter(({ name }) => !isInternal(name))
+  const targetNames = targetListing.topics.map(({ name }) => name)
+  const counterparts = new Map(topics.map(({ name }) => [name, listCounterparts(name, aliases, targetNames)]))
   const listCopies = ({ topic, partition }: TopicPartition) =>
     (counterparts.get(topic) ?? []).map((name) => ({ topic: name, partition }))
+
   const partitions = listTopicPartitions(topics)
   const logs = await describeSettledLogs(clusters, partitions, signal)
+  // Read the ends of the copies a moment after those of the source, so that records in flight do not count as lost.
   await clock.sleep(IN_FLIGHT_MS, signal)
   const copies = await describeExistingLogs(target, partitions.flatMap(listCopies), signal)
+
   const countOffsets = (log: ReturnType<typeof logs.get>) => (log?.known ? Number(log.value.end - log.value.start) : 0)
   const total = sumBy(logs.values(), countOffsets)
   let [read, reportedAt] = [0, clock.monotonic()]
@@ -164,14 +184,16 @@ export const assessCopies = async (
   const assess = async (at: TopicPartition): Promise<CopyFinding> => {
     const log = requireMirrorLog(logs, at)
     const existing = listCopies(at).filter((copy) => copies.get(copy) !== undefined)
-    if (existing.length === 0 && !there.complete.known)
+    if (existing.length === 0 && !targetListing.complete.known)
       return unknownFinding('no copy is visible, and kdr may not describe all topics')
 
+    // Try each possible copy until one has every record.
     const findings: CopyFinding[] = []
     for (const copy of existing.length === 0 ? [null] : existing)
       if (findings.at(-1)?.lost !== 0)
         findings.push(await compareWithCopy(clusters, log, copy && requireMirrorLog(copies, copy), onRead, signal))
 
+    // Take the smallest loss. An unknown loss sorts as 0.5: after no loss, and before any proven one.
     const [best] = findings.sort((a, b) => (a.lost ?? 0.5) - (b.lost ?? 0.5))
     if (best === undefined || (best.lost === 0 && log.end < log.highWatermark))
       return unknownFinding(`an open transaction hides the records from offset ${log.end} on`)

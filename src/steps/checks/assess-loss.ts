@@ -44,9 +44,12 @@ interface JournalledRestoreReport extends Pick<RestoreReport, 'name'>, Partial<P
 const isRestoreReport = (value: unknown): value is JournalledRestoreReport =>
   typeof value === 'object' && value !== null && 'partitions' in value && 'notRestored' in value
 
+/** Converts a restore's report. Partitions for which an older kdr has not written the needed fields are left out. */
 const toRestoredRows = (report: JournalledRestoreReport, restoredAt: Instant): readonly RestoredPartitionReport[] => {
   const backedUpAt = parseInstant(report.backedUpAt ?? '')
   if (Number.isNaN(backedUpAt)) return []
+  // `base` is the first restored offset, `through` the source's offset at the end of the backup, `lacking` the number
+  // of records that were not restored, and `until` the time of the latest record, or -1 without records.
   return report.partitions.flatMap(
     ({ topic, partition, base, records, topicId, sourceTopicId, through, lacking = 0, until = -1 }) => {
       if (topicId == null || sourceTopicId == null || through === undefined) return []

@@ -55,6 +55,7 @@ class CanaryProgress {
   readonly #world: ActWorld
   readonly #total: number
   #done = 0
+  /** The time of the last response. */
   #last: Millis
 
   constructor(world: ActWorld, total: number) {
@@ -123,6 +124,7 @@ const sendRound = async (
   return {
     sent,
     received: sumBy(receivedCounts, (records) => records),
+    // These are the leaders whose records have all come back.
     ledBy: assignments.flatMap(([leader = -1], partition) =>
       receivedCounts[partition] !== 0 && pending[partition]?.ids.size === 0 ? [leader] : [],
     ),
@@ -152,10 +154,10 @@ const roundTripPartition = async (
     const record = { key: Buffer.from(id), value: Buffer.from(id) }
     const start = clock.monotonic()
     // A retry sends the same id again, which counts once.
-    const base = await progress.retry(seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
+    const offset = await progress.retry(seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
     // Leave out the first record's latency, because it includes connecting and finding the leader.
     if (id !== ids[0]) latencies.push(clock.monotonic() - start)
-    pending.from ??= base
+    pending.from ??= offset
     missing.add(id)
     progress.markAlive()
   }
@@ -218,27 +220,32 @@ const runCanary = async (
     problem: null,
   }
   let rounds = 0
+  /** Whether some records were missing after a round, so that kdr has waited for them once more. */
   let waited = false
+  /** Whether the topic is left behind, because the brokers do not delete topics. */
   let left = false
-  let placed = target
-  let slowUntil = Number.POSITIVE_INFINITY
+  let placedTarget = target
+  let slowRetryDeadline = Number.POSITIVE_INFINITY
 
+  /** Sends one round, and returns whether it was the last. */
   const sendNextRound = async (): Promise<boolean> => {
-    round = await sendRound(world, placed, pending, signal)
+    round = await sendRound(world, placedTarget, pending, signal)
     rounds += 1
-    slowUntil = Math.min(slowUntil, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
+    // The window for slow rounds begins at the end of the first round.
+    slowRetryDeadline = Math.min(slowRetryDeadline, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
     if (countPending(pending) === 0)
-      return round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= slowUntil
+      return round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= slowRetryDeadline
     // Missing records get one more round.
     const isLast = waited
     waited = true
     return isLast
   }
 
+  // The topic's name has a time only if other runs may be active.
   await deleteAbandonedCanaries(world, TIMED_TOPIC_PATTERN.test(topic), signal)
   try {
     await createCanaryTopic(world, target, signal)
-    placed = await readPlacement(world, target, signal)
+    placedTarget = await readPlacement(world, target, signal)
     await poll(world.clock, sendNextRound, { until: (isLast) => isLast, every: RETRY_INTERVAL_MS, signal })
   } catch (error) {
     round = { ...round, ...toProblem(error) }
@@ -303,9 +310,10 @@ export const deleteAbandonedCanaries = async (
   const { topics } = partitions.known ? partitions.value : (await world.kafka.metadata(signal)).partitions
   for (const { name } of topics) {
     if (!name.startsWith(CANARY_TOPIC_PREFIX)) continue
-    const since = Number(TIMED_TOPIC_PATTERN.exec(name)?.[1] ?? Number.POSITIVE_INFINITY) * 1000
+    // A topic without a time in its name never counts as old.
+    const createdAt = Number(TIMED_TOPIC_PATTERN.exec(name)?.[1] ?? Number.POSITIVE_INFINITY) * 1000
     const isDead = deadSuffix !== undefined && name.endsWith(deadSuffix)
-    if (concurrent && !isDead && since > world.clock.now() - ABANDONED_TOPIC_AGE_MS) continue
+    if (concurrent && !isDead && createdAt > world.clock.now() - ABANDONED_TOPIC_AGE_MS) continue
     try {
       await world.change.probe.deleteTopic(name, signal)
     } catch (error) {
@@ -401,6 +409,7 @@ export const sendCanaryRecords = ({
     }),
     expect: (now) => now,
     done: (now, { topic }) => {
+      // The engine puts the result of `act` into the survey. A result for another topic is from an earlier canary.
       if (!now.canary.known || now.canary.by !== `canary ${topic}`)
         return { state: 'not-started', detail: 'no canary record was sent' }
       const { lost, problem } = now.canary.value

@@ -1,6 +1,9 @@
 // Measures how many records a recovery has lost. Before any broker starts, the run journals "baselines": the leader
 // epochs and end offsets of the logs (see partitions/replica-disks.ts). At the verification, the meter asks the leaders
 // where those epochs end now. The difference is the loss.
+//
+// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A
+// "doubt" is a reason why more records may be lost than kdr has counted.
 import { sumBy, unique } from '../../collections.ts'
 import type { Decision } from '../../engine/step.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
@@ -80,14 +83,14 @@ export const createLossMeter = (
   disks: ReplicaDisks,
   { doubt = () => null, atLeast = () => ({}), atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {},
 ): LossMeter => {
-  let after: LeaderEpochEnds = new Map()
+  let epochEndsNow: LeaderEpochEnds = new Map()
   let earlier: readonly EarlierBaseline[] = []
-  let judged: Survey | null = null
+  let judgedSurvey: Survey | null = null
 
   const getFacts = (): LossFacts => ({
     baselines: disks.baselines(),
     earlier,
-    after,
+    after: epochEndsNow,
     uncleanSeen: uncleanSeen(),
     isOwnTopic: isCanaryTopic,
   })
@@ -101,29 +104,30 @@ export const createLossMeter = (
       if (baselines.length === 0) return
 
       const now = await surveyWithPartitions(world)
-      const led = isProjected(now) ? [] : listPartitionRows(now).filter(({ leader }) => leader >= 0)
-      const recorded = led.flatMap(({ topic, partition }) =>
+      const withLeader = isProjected(now) ? [] : listPartitionRows(now).filter(({ leader }) => leader >= 0)
+      const recorded = withLeader.flatMap(({ topic, partition }) =>
         baselines
           .flatMap(({ ends }) => ends[formatPartition({ topic, partition })] ?? [])
           .map((baseline) => ({ topic, partition, baseline })),
       )
+      // A "mark" of a baseline says how far one log reached, and in which leader epoch.
       const marked = recorded.flatMap(({ baseline, ...at }) => baseline.marks.map(({ epoch }) => ({ ...at, epoch })))
       const markedEnds = await readLeaderEpochEndOffsets(world, marked, MAX_EPOCH_ATTEMPTS)
 
       // Also ask about each log's last epoch, but only once: a leader that runs on an older disk will never know it.
-      const last = recorded
+      const lastEpochs = recorded
         .map(({ baseline, ...at }) => ({ ...at, epoch: getLastEpoch(baseline) }))
         .filter((at) => at.epoch >= 0 && !markedEnds.has(toEpochKey(formatPartition(at), at.epoch)))
-      after = new Map([...markedEnds, ...(await readLeaderEpochEndOffsets(world, last, 1))])
+      epochEndsNow = new Map([...markedEnds, ...(await readLeaderEpochEndOffsets(world, lastEpochs, 1))])
     },
     judge: (now) => {
-      judged = now
+      judgedSurvey = now
       const measured = measureRecordLoss(now, getFacts())
       const showsNone = measured.doubts.length === 0 && sumLostRecords(measured.partitions) === 0
       return addDoubt(measured, doubt() ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null), atLeast())
     },
     listInterruptedLogs: () => {
-      const logs = judged === null ? [] : listInterruptedLogs(judged, getFacts())
+      const logs = judgedSurvey === null ? [] : listInterruptedLogs(judgedSurvey, getFacts())
       return markAsLossy(logs, [...atRisk(), ...Object.keys(atLeast())])
     },
   }
@@ -156,20 +160,21 @@ export const checkNoLogTruncated =
       return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${now.logs.why}`, source: now.logs.by }]
 
     const accepted = new Map((judged.valueOrNull()?.elections ?? []).map((election) => [election.name, election]))
-    const wrong: string[] = []
+    const truncated: string[] = []
     const unreadable: string[] = []
     let compared = 0
     for (const [name, before] of Object.entries(snapshot.valueOrNull()?.ends ?? {})) {
       // The topic may no longer exist: kdr deletes canaries that a killed run left.
       if (!hasTopicOfPartition(now, name)) continue
-      const floor = accepted.get(name)?.candidate.end ?? before.highWatermark
-      if (floor === null || floor === undefined) continue
+      const expectedEnd = accepted.get(name)?.candidate.end ?? before.highWatermark
+      if (expectedEnd === null || expectedEnd === undefined) continue
       const after = now.logs.value.get(name)?.highWatermark ?? null
       if (after === null) unreadable.push(name)
-      else if (after < floor) wrong.push(`${name} (${floor} before, ${after} now)`)
+      else if (after < expectedEnd) truncated.push(`${name} (${expectedEnd} before, ${after} now)`)
       else compared += 1
     }
-    if (wrong.length > 0) return [{ ...check, result: 'FAIL', detail: joinTruncated(wrong), source: now.logs.by }]
+    if (truncated.length > 0)
+      return [{ ...check, result: 'FAIL', detail: joinTruncated(truncated), source: now.logs.by }]
     if (unreadable.length > 0)
       return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${joinTruncated(unreadable)}`, source: now.logs.by }]
     // If no partition had a leader at the time of the snapshot, there is nothing to compare. The loss is then measured
@@ -195,6 +200,7 @@ export const describeUnboundedLoss = (judged: Decision<LeaderlessVerdicts>): str
   )
 }
 
+/** Returns the least number of acknowledged records that each unclean election loses, by partition name. */
 export const listElectionLosses = (judged: Decision<LeaderlessVerdicts>): LostRecords =>
   Object.fromEntries(
     (judged.valueOrNull()?.elections ?? []).map(({ name, acknowledged }) => [name, acknowledged.atLeast]),

@@ -1,6 +1,10 @@
 // Improves the measurement of lost records with evidence from the backup store. A recovery from the brokers' disks
 // measures its loss against those disks, so it cannot notice that they were already outdated. The newest backup and the
 // newest saved survey can show records that the disks lack (see `compareWithBackup`).
+//
+// A "saved survey", which the messages call a saved state, is a file with the topics and offsets of the cluster, but
+// without its records. A "baseline" is what the run has journalled of the logs on the disks before it started brokers.
+// A "doubt" is a reason why more records may be lost than kdr has counted.
 
 import type { BackedUpLogs, NewestBackupFinder } from '../../backup/choose/newest-logs.ts'
 import { errorMessage, onCode } from '../../errors.ts'
@@ -46,13 +50,16 @@ export const readNewestBackup = (
  * which the run has journalled before it started brokers. The list is empty if a disk could not be read.
  */
 const listRecordedLogs = (baselines: readonly RecordLossBaseline[], row: PartitionRow): readonly ComparedLog[] => {
+  // `damaged` is null in a baseline that does not cover the disks of all replicas.
   const recorded = baselines
     .flatMap(({ ends }) => ends[formatPartition(row)] ?? [])
     .filter(({ damaged }) => damaged !== null)
+  // Ignore a later baseline with a newer epoch than the first one knew: a new leader has written to that log since.
   const lastEpoch = Math.max(recorded[0]?.leaderEpoch ?? -1, recorded[0]?.diskEpoch ?? -1)
   return recorded
     .filter(({ diskEpoch }) => diskEpoch <= lastEpoch)
     .map((each) => {
+      // A "mark" says how far one log reached, and in which leader epoch. Older journals lack `longestEnd`.
       const last = each.marks.toSorted((a, b) => a.epoch - b.epoch || a.end - b.end).at(-1)
       const end = 'longestEnd' in each ? each.longestEnd : (last?.end ?? 0)
       return {
@@ -74,6 +81,10 @@ const restsOnDisks = (baselines: readonly RecordLossBaseline[]): boolean =>
   !hasBrokerServed(baselines) ||
   baselines.some(({ ends }) => Object.values(ends).some(({ damaged }) => damaged !== null))
 
+/**
+ * Returns the records that the backup has and the disks lack. It compares the partitions that the baselines cover, and
+ * those that the cluster no longer has. In the result, `isAbsent` means that no disk has the partition at all.
+ */
 const findLackingRecords = (backup: BackedUpLogs, table: PartitionTable, baselines: readonly RecordLossBaseline[]) => {
   const logs = [...table.rows()].flatMap((row) => listRecordedLogs(baselines, row))
   const recorded = new Set(logs.map(formatPartition))
@@ -93,7 +104,7 @@ const addLackingRecords = (
   doubt: () => string,
 ): LossFinding => {
   if (lacking.every((each) => each.records <= (measured.partitions[formatPartition(each)] ?? 0))) return measured
-  // A topic may have been deleted on purpose.
+  // An absent topic may have been deleted on purpose, so its records do not count as proven lost.
   const proven = lacking.flatMap((each) => (each.isAbsent ? [] : [[formatPartition(each), each.records] as const]))
   return addDoubt(measured, doubt(), Object.fromEntries(proven))
 }
@@ -101,7 +112,7 @@ const addLackingRecords = (
 type StoredWitnesses = Readonly<Partial<Record<'findNewestBackup' | 'findNewestSurvey', NewestBackupFinder>>>
 
 /**
- * Wraps a loss meter so that it also compares the disks with the newest backup and the newest saved state (the
+ * Wraps a loss meter so that it also compares the disks with the newest backup and the newest saved survey (the
  * "witnesses"). If the store does not answer, the result says that records may be lost.
  */
 export const withStoredWitnesses = (
@@ -111,32 +122,36 @@ export const withStoredWitnesses = (
 ): LossMeter => {
   if (findNewestBackup === undefined) return meter
   let backup: Known<BackedUpLogs | null> = known(null, 'backup')
-  let survey: Known<BackedUpLogs | null> = backup
+  let savedSurvey: Known<BackedUpLogs | null> = backup
   let baselines: readonly RecordLossBaseline[] = []
   let selection: CommandSelection | undefined
   let lossy: readonly string[] = []
 
   const describeUnchecked = (): string | null => {
     if (!backup.known) return `whether the disks are older than the newest backup (${backup.why})`
-    return survey.known ? null : `whether the disks are older than the newest saved state (${survey.why})`
+    return savedSurvey.known ? null : `whether the disks are older than the newest saved state (${savedSurvey.why})`
   }
 
   const compareWithStore = (now: Survey): LossFinding => {
-    let found = addDoubt(meter.judge(now), describeUnchecked() && 'kdr could not compare the disks with the store')
-    const [table, saved, seen] = [valueOr(now.partitions, null), valueOr(backup, null), valueOr(survey, null)]
-    if (table !== null && saved !== null) {
-      const lacking = findLackingRecords(saved, table, baselines)
-      found = addLackingRecords(
-        found,
+    let loss = addDoubt(meter.judge(now), describeUnchecked() && 'kdr could not compare the disks with the store')
+    const [table, backupLogs, surveyLogs] = [
+      valueOr(now.partitions, null),
+      valueOr(backup, null),
+      valueOr(savedSurvey, null),
+    ]
+    if (table !== null && backupLogs !== null) {
+      const lacking = findLackingRecords(backupLogs, table, baselines)
+      loss = addLackingRecords(
+        loss,
         lacking,
         () =>
-          `${describeLackingRecords(saved.name, lacking)}; ${spellCommands(adviseRestoringRest(saved.name, lacking), selection)}`,
+          `${describeLackingRecords(backupLogs.name, lacking)}; ${spellCommands(adviseRestoringRest(backupLogs.name, lacking), selection)}`,
       )
     }
-    if (table === null || seen === null) return found
+    if (table === null || surveyLogs === null) return loss
 
-    const lacking = findLackingRecords(seen, table, baselines).filter(({ isAbsent }) => !isAbsent)
-    return addLackingRecords(found, lacking, () => describeLackingRecords(seen.name, lacking))
+    const lacking = findLackingRecords(surveyLogs, table, baselines).filter(({ isAbsent }) => !isAbsent)
+    return addLackingRecords(loss, lacking, () => describeLackingRecords(surveyLogs.name, lacking))
   }
 
   return {
@@ -146,15 +161,16 @@ export const withStoredWitnesses = (
       baselines = listAllBaselines({ earlier: listEarlierBaselines(world), baselines: disks.baselines() })
       if (!restsOnDisks(baselines)) return
       const now = await surveyWithPartitions(world)
+      // A dry run has only predicted ("projected") the cluster's state, and measures no loss.
       if (isProjected(now)) return
       const read = async (find: NewestBackupFinder) =>
         now.clusterId.known ? readNewestBackup(world, find, now.clusterId.value) : now.clusterId
-      ;[backup, survey] = await Promise.all([read(findNewestBackup), read(findNewestSurvey)])
+      ;[backup, savedSurvey] = await Promise.all([read(findNewestBackup), read(findNewestSurvey)])
     },
     judge: (now) => {
-      const found = compareWithStore(now)
-      lossy = Object.keys(found.partitions)
-      return found
+      const loss = compareWithStore(now)
+      lossy = Object.keys(loss.partitions)
+      return loss
     },
     listInterruptedLogs: () => markAsLossy(meter.listInterruptedLogs?.() ?? [], lossy),
     coverage: () => {

@@ -57,6 +57,7 @@ const measureThroughput = async (
   const batch = Array.from({ length: RECORDS_PER_BATCH }, () => ({ key: null, value }))
   const send = (partition: number) => change.probe.produce({ topic, partition }, batch, signal)
   await Promise.all(assignments.map((_, partition) => send(partition)))
+
   const latencies: Millis[] = []
   const start = clock.monotonic()
   const countBytes = () => latencies.length * RECORDS_PER_BATCH * RECORD_BYTES
@@ -64,9 +65,9 @@ const measureThroughput = async (
   await Promise.all(
     assignments.map(async (_, partition) => {
       while (!isOver()) {
-        const since = clock.monotonic()
+        const sentAt = clock.monotonic()
         await send(partition)
-        latencies.push(clock.monotonic() - since)
+        latencies.push(clock.monotonic() - sentAt)
         world.reportProgress({ detail: `${formatBytes(countBytes())} written` })
       }
     }),
@@ -118,7 +119,8 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
       const measuring = createProbeTopic(world, target, signal)
         .then(() => measureThroughput(world, target, limits, signal))
         .catch(unlessAborted(signal, errorMessage))
-      // Ignore a failed deletion: a later canary check deletes abandoned test topics.
+      // The result is the measurement, or the text of an error. Ignore a failed deletion: a later canary check deletes
+      // abandoned test topics.
       const load = await measuring.finally(() =>
         world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined),
       )
@@ -147,6 +149,7 @@ export const reportInsteadOfFailing = (step: Step, failures: ProbeFailures): Ste
       return 'unknown' in resolution ? skip(resolution.unknown) : resolution
     },
     done: (...args: Parameters<Step['done']>) => {
+      // The step always counts as done. The reason why it would have failed becomes its result.
       const { detail, fatalReason = detail } = step.done(...args)
       return { state: 'done' as const, detail: fatalReason }
     },

@@ -2,7 +2,8 @@
 // (RTO) is measured up to that step. `checkStability` then watches that the cluster stays healthy. A check whose result
 // is unknown never counts as passed.
 //
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
+// A survey is one reading of the cluster's state, and an aspect is one part of it. It is "projected" if a dry run has
+// only predicted it.
 
 import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepProgress, verify } from '../../engine/step.ts'
@@ -86,13 +87,13 @@ const createHealthChecker = ({
   extraChecks,
   scope,
 }: Omit<RecoveryCriteria, 'loss'>) => {
-  let found: PreexistingProblems | null = null
+  let preexisting: PreexistingProblems | null = null
   return (now: Survey): readonly HealthCheck[] => {
     const surveyBefore = before()
-    found ??=
+    preexisting ??=
       priorProblems?.valueOrNull() ??
       (surveyBefore === null ? NO_PREEXISTING_PROBLEMS : findPreexistingProblems(surveyBefore, through()))
-    return [...checkClusterHealth(scope?.(now) ?? now, thresholds, found), ...(extraChecks?.(now) ?? [])]
+    return [...checkClusterHealth(scope?.(now) ?? now, thresholds, preexisting), ...(extraChecks?.(now) ?? [])]
   }
 }
 
@@ -140,12 +141,13 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
     done: (now, { brokers }) => {
       const { remarks, ...progress } = summarizeVerification(now, brokers, checks(now))
       if (progress.state !== 'done') return progress
-      const found = loss.judge(now)
-      if (found.doubts.length > 0) return progress
+      const lossFinding = loss.judge(now)
+      // A "doubt" is a reason why more records may be lost than kdr has counted, so no number is given here.
+      if (lossFinding.doubts.length > 0) return progress
 
-      const lost = formatLostRecords(decideLoss({ findings: [found], isComplete: true })) ?? '0 records'
+      const lost = formatLostRecords(decideLoss({ findings: [lossFinding], isComplete: true })) ?? '0 records'
       const brief = advise`${progress.measure?.total} checks passed, ${lost} lost${remarks}`
-      return { ...progress, brief, detail: advise`${progress.detail}; ${lost} lost (${found.by})` }
+      return { ...progress, brief, detail: advise`${progress.detail}; ${lost} lost (${lossFinding.by})` }
     },
     loss: loss.judge,
     coverage: () => loss.coverage?.(),
@@ -161,13 +163,14 @@ const summarizeVerification = (
   const needed = all.filter(({ id }) => !ADVISORY_CHECKS.has(id))
   const checks = needed.filter(({ result }) => result !== 'NOT_CHECKED')
   const advisory = describeAdvisories(all.filter(({ id }) => ADVISORY_CHECKS.has(id) && id !== LEADER_BALANCE_CHECK))
-  const silent = brokers.filter((broker) => !didCanaryPassBroker(now, broker))
-  const wrong = compact([
+  const withoutCanary = brokers.filter((broker) => !didCanaryPassBroker(now, broker))
+  const problems = compact([
     ...describeFailedChecks(checks),
-    silent.length > 0 && `no canary record came back through ${nameBrokers(silent)}`,
+    withoutCanary.length > 0 && `no canary record came back through ${nameBrokers(withoutCanary)}`,
   ])
-  const measure = { done: checks.length + 1 - wrong.length, total: checks.length + 1, unit: 'checks' }
-  if (wrong.length > 0) return { state: 'under-way', detail: joinAdvice(wrong, '; '), measure, remarks: '' }
+  // The canary counts as one more check.
+  const measure = { done: checks.length + 1 - problems.length, total: checks.length + 1, unit: 'checks' }
+  if (problems.length > 0) return { state: 'under-way', detail: joinAdvice(problems, '; '), measure, remarks: '' }
 
   // Checks that had nothing to examine do not count as passed.
   const skipped = formatRemarks(
@@ -274,14 +277,16 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
         : { ...sample, since: null, interruptions: sample.interruptions + (sample.since === null ? 0 : 1) },
     done: (now, { since, interruptions, brokers, nodes }) => {
       const checks = runChecks(now)
-      const wrong = joinAdvice(listProblems(checks), '; ')
+      const problems = joinAdvice(listProblems(checks), '; ')
       const healthyFor = now.takenAt - (since ?? now.takenAt)
-      const settled = wrong === '' && healthyFor >= interval
-      const again = interruptions === 0 ? '' : `, after ${plural(interruptions, 'interruption')}`
-      const skewed = describeAdvisories(checks.filter(({ id }) => id === LEADER_BALANCE_CHECK))
-      const detail = settled
-        ? advise`healthy for ${formatDuration(healthyFor)}${again}${formatRemarks('also', skewed)}`
-        : wrong || 'healthy so far'
+      const isStable = problems === '' && healthyFor >= interval
+      const interruptionNote = interruptions === 0 ? '' : `, after ${plural(interruptions, 'interruption')}`
+      const balanceWarnings = describeAdvisories(checks.filter(({ id }) => id === LEADER_BALANCE_CHECK))
+      const detail = isStable
+        ? advise`healthy for ${formatDuration(healthyFor)}${interruptionNote}${formatRemarks('also', balanceWarnings)}`
+        : problems || 'healthy so far'
+
+      // An incarnation that cannot be read (null) is no sign of a restart.
       const restarted = brokers
         .filter(({ id, incarnation }) => ![null, incarnation].includes(getBrokerIncarnation(now, id)))
         .map(({ id }) => id)
@@ -314,8 +319,8 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
         return { state: 'under-way', detail: `waiting to see whether it stays up: ${flapping}` }
 
       const remaining = interval - healthyFor
-      const routine = interruptions + skewed.length === 0
-      return { state: settled ? 'done' : 'under-way', detail, routine, ...(remaining > 0 && { remaining }) }
+      const routine = interruptions + balanceWarnings.length === 0
+      return { state: isStable ? 'done' : 'under-way', detail, routine, ...(remaining > 0 && { remaining }) }
     },
   })
 }

@@ -1,6 +1,9 @@
 // Checks that a broker's disk has enough free space for a start. On a full disk, the broker would die again and repeat
 // its log recovery at the next start. If there is no room, the run says which disks are full, which topics fill them,
 // and what the operator can do.
+//
+// A survey (`now`) is one reading of the cluster's state. A volume claim is `pending` if its volume has grown, but its
+// file system follows only when a pod mounts it again. It is `fixed` if kdr cannot grow it; that field has the reason.
 import { compact, unique } from '../../collections.ts'
 import { inspect, type Step } from '../../engine/step.ts'
 import { getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
@@ -88,12 +91,12 @@ const describeManualOptions = (full: readonly StillFullDisk[]): string => {
     `grow ${disk}${fixed === null ? '' : ` (${fixed})`}, or copy all of its data to a larger one`,
   ])
 
-  const expiring = all.find((each) => each.expiring !== null)?.expiring ?? null
-  const later = expiring === null ? '' : `: ${expiring.words} (${expiring.command})`
+  const retentionAdvice = all.find((each) => each.expiring !== null)?.expiring ?? null
+  const later = retentionAdvice === null ? '' : `: ${retentionAdvice.words} (${retentionAdvice.command})`
   return (
     `${ways.join('; or ')}. Then run this again. Never delete segments by hand. ` +
     `Once ${runs}, delete topics or lower their retention, else ${disk} fills up again${later}. ` +
-    describeRetentionCost(expiring)
+    describeRetentionCost(retentionAdvice)
   )
 }
 
@@ -120,8 +123,8 @@ interface FreeSpaceCheck {
 }
 
 /** Returns the names of the volume claims that are larger now than when the run began. */
-export const listGrownClaims = ({ claims }: DiskMeasurement, now: readonly VolumeClaimSize[]): readonly string[] =>
-  now
+export const listGrownClaims = ({ claims }: DiskMeasurement, current: readonly VolumeClaimSize[]): readonly string[] =>
+  current
     .filter(({ claim, bytes }) => claims.some((before) => before.claim === claim && before.bytes < bytes))
     .map(({ claim }) => claim)
 
@@ -136,10 +139,10 @@ const needsRestart = (now: Survey, broker: number, claims: readonly VolumeClaimS
  */
 export const judgeSpaceToStart = (
   now: Survey,
-  { from, measured, clearing }: ClearedDiskInputs,
+  { from: owner, measured, clearing }: ClearedDiskInputs,
   claims: readonly VolumeClaimSize[],
 ): string | { readonly full: string } => {
-  const { broker, member } = from.value()
+  const { broker, member } = owner.value()
   if (isBrokerUp(now, broker) && !needsRestart(now, broker, claims)) return `${member} serves, and needs no restart`
   const grown = listGrownClaims(measured.value(), claims)
   const { freeSpace, because } = getDiskSpaceStatus(now, broker)
@@ -148,6 +151,7 @@ export const judgeSpaceToStart = (
     return `the file system of ${joinTruncated(grown)} grows when ${member} starts`
   if (freeSpace === 'none') return { full: because }
   if (freeSpace === 'enough') return `${member} has room to start`
+  // kdr cannot measure the disk now, so it goes by what the earlier steps have done.
   if (grown.length > 0) return `${joinTruncated(grown)} has been grown`
   if (clearing.freedEnough() === false) return { full: because }
 
@@ -158,7 +162,7 @@ export const judgeSpaceToStart = (
 
 /** Builds the step that stops the run if the broker's disk is still full. */
 export const checkSpaceToStart = (inputs: ClearedDiskInputs): FreeSpaceCheck => {
-  const { from, measured } = inputs
+  const { from: owner, measured } = inputs
   const step = inspect<{ readonly summary: string }>({
     id: 'check-room',
     title: 'Check that there is room to start',
@@ -168,16 +172,16 @@ export const checkSpaceToStart = (inputs: ClearedDiskInputs): FreeSpaceCheck => 
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
       const now = await world.survey()
-      const claims = await readBoundClaims(world, now, from.value().member)
-      const found = judgeSpaceToStart(now, inputs, claims)
-      if (typeof found === 'string') return { target: { summary: found } }
-      return explainNoRoom([{ measured: measured.value(), claims }], found.full)
+      const claims = await readBoundClaims(world, now, owner.value().member)
+      const verdict = judgeSpaceToStart(now, inputs, claims)
+      if (typeof verdict === 'string') return { target: { summary: verdict } }
+      return explainNoRoom([{ measured: measured.value(), claims }], verdict.full)
     },
     summary: ({ summary }) => summary,
   })
   return {
     step,
     needsRestart: async (now, world) =>
-      needsRestart(now, from.value().broker, await readBoundClaims(world, now, from.value().member)),
+      needsRestart(now, owner.value().broker, await readBoundClaims(world, now, owner.value().member)),
   }
 }

@@ -5,7 +5,8 @@
 // 3. Read the files through a pod or container, if kdr cannot reach them directly.
 // 4. Move aside the files that Kafka can rebuild or fetch again. Nothing is deleted.
 //
-// A survey is one reading of the cluster's state.
+// A survey is one reading of the cluster's state. A "signal" is a line of a node's log that kdr recognises. A `uid` of
+// null means that the node has no running process.
 
 import { posix } from 'node:path'
 import { compact, sumBy } from '../../collections.ts'
@@ -105,6 +106,7 @@ const NODE_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordinati
 
 const findBrokerId = (now: Survey, member: string): number | null => listBrokersOnNodes(now, [member])[0] ?? null
 
+/** Whether the node works: as a broker that is up, or else as a part of the quorum. */
 export const isServing = (now: Survey, member: string): boolean => {
   const broker = findBrokerId(now, member)
   if (broker !== null) return isBrokerUp(now, broker)
@@ -154,6 +156,7 @@ const findCrashLoop = async (
 ): Promise<readonly LogSignal[] | null> => {
   const { name, restartPolicy, restarts } = node
   if (restartPolicy === 'never' || valueOr(restarts, 0) === 0 || isServing(now, name)) return null
+  // Read the logs of the current process and of the previous one.
   const logs = [await readSignals(world, name, false), await readSignals(world, name, true)]
   const signals = logs.find((each) => findLoggedDamage(now, each) !== null)
   if (signals === undefined || getNodeState(node) !== 'running') return signals ?? null
@@ -349,26 +352,28 @@ const resolveFilesToMove = async (
   if (observed === null) return unknownNodeState(member)
   if (round !== 'failed-dirs' && observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }
 
-  const fresh = await readNodeFiles(world, first, context)
-  if (fresh.known) state.dirs = fresh
+  const reread = await readNodeFiles(world, first, context)
+  // If the files cannot be read from here, keep what a pod or container of kdr has read.
+  if (reread.known) state.dirs = reread
   if (!state.dirs.known) return resolveUnreadFiles(first, context)
 
-  const all = findDamagedFiles(first, state.dirs.value, state.signals)
-  const listUnmovable = (now: Survey) => listUnmovableFindings(now, observed.node, all)
+  const allFindings = findDamagedFiles(first, state.dirs.value, state.signals)
+  // A finding may be unmovable only for lack of information (`lacksData`). kdr then surveys again for a while.
+  const listUnmovable = (now: Survey) => listUnmovableFindings(now, observed.node, allFindings)
   const isDecided = (now: Survey) => !listUnmovable(now).some(({ lacksData }) => lacksData)
   const now = isDecided(first) ? first : await surveyUntil(world, isDecided, { timeout: GUARD_RETRY_TIMEOUT_MS })
   const unmovable = listUnmovable(now)
   const refusal = unmovable.length === 0 ? null : refuseUnmovableFindings(member, unmovable)
-  const format = unmovable.some(({ finding }) => movesWholeDir(finding))
+  const formatAdvice = unmovable.some(({ finding }) => movesWholeDir(finding))
     ? adviseFormatInPlace(now, (id) => world.platform.commands.format(member, id, true))
     : null
   // Refuse only if the damage is confirmed and certain to stop Kafka. Otherwise a start may still succeed: some
   // versions of Kafka tolerate such a file, and the operator may have repaired it since the log was written.
   if (refusal !== null && !context.mayPostpone && unmovable.some(({ finding }) => finding.fatal && finding.confirmed))
-    return { blocked: describeRefusal(refusal), hint: format ?? refusal.instead ?? kdr('diagnose') }
+    return { blocked: describeRefusal(refusal), hint: formatAdvice ?? refusal.instead ?? kdr('diagnose') }
 
-  const stays = new Set(unmovable.map(({ finding }) => finding))
-  const findings = all.filter((finding) => !stays.has(finding))
+  const unmovableFindings = new Set(unmovable.map(({ finding }) => finding))
+  const findings = allFindings.filter((finding) => !unmovableFindings.has(finding))
   const left = refusal === null ? [] : [`NOT MOVED: ${refusal.because}`]
   if (findings.length === 0) return { nothing: left[0] ?? 'no file is damaged any more' }
 

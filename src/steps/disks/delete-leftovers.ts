@@ -50,6 +50,7 @@ import {
  */
 type StopForCleanupTarget = DiskOwner
 
+/** Refuses to stop the broker if kdr would then refuse to start it again. */
 const restartPossibleGuard: Guard<StopForCleanupTarget> = {
   name: BLANK_DISK_GUARD,
   check: (now, { member }) => checkBrokerStartOnNode(now, member),
@@ -105,8 +106,9 @@ export const checkNodeStopped = (now: Survey, { member }: { readonly member: str
     : { state: 'not-started', detail: `${member} still runs` }
 }
 
+/** Builds a step that stops the broker, if its disk is full, has leftovers, and `mayStop` agrees. */
 const buildCleanupStop = (
-  { from, measured }: MeasuredDiskInputs,
+  { from: owner, measured }: MeasuredDiskInputs,
   guards: readonly Guard<StopForCleanupTarget>[],
   mayStop: (now: Survey, broker: number) => boolean,
 ): Step =>
@@ -122,7 +124,7 @@ const buildCleanupStop = (
     challenge: ({ member }) => member,
     resolve: async (world) => {
       const now = await world.survey()
-      const { broker, member: name } = from.value()
+      const { broker, member: name } = owner.value()
       const node = findNodeByName(now, name)
       if (node === undefined || !node.state.known)
         return { unknown: `whether ${name} runs was not seen`, hint: kdr('doctor') }
@@ -212,7 +214,7 @@ const waitForCrashExit = (world: ReadWorld, { broker, member }: DiskOwner): Prom
 }
 
 /** Builds the step that deletes the leftovers. The result's `freedEnough` tells later steps whether that made room. */
-export const deleteBrokerLeftovers = ({ from }: DiskOwnerInputs): LeftoverDeletion => {
+export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): LeftoverDeletion => {
   /** The result of the deletion. It is not journalled: a resumed run checks what is left to delete. */
   let cleared: { readonly bytes: number; readonly enough: boolean | null } | null = null
   const step = act<DeleteLeftoversTarget>({
@@ -231,8 +233,8 @@ export const deleteBrokerLeftovers = ({ from }: DiskOwnerInputs): LeftoverDeleti
     guards: [noToolManagesNodeGuard(), brokerStoppedGuard, startAfterRoomGuard()],
     challenge: ({ member }) => member,
     resolve: async (world) => {
-      const { broker, member: name } = from.value()
-      const now = await waitForCrashExit(world, from.value())
+      const { broker, member: name } = owner.value()
+      const now = await waitForCrashExit(world, owner.value())
       if (getDiskSpaceStatus(now, broker).freeSpace === 'enough') return { nothing: 'no disk was seen to be full' }
 
       const state = getNodeState(findNodeByName(now, name))
@@ -246,9 +248,12 @@ export const deleteBrokerLeftovers = ({ from }: DiskOwnerInputs): LeftoverDeleti
           ? { nothing: 'there is nothing that Kafka would delete' }
           : { target: { broker, member: name, leftovers } }
       }
+
+      // kdr cannot list the leftovers from here. Some platforms can still delete them, through a pod of kdr's own.
       if (world.platform.disks?.canClearUninspected !== true)
         return { nothing: `what could be deleted was not seen: ${usage.why}` }
-      // Growing the volumes is simpler than starting a pod that mounts them, and gives more space.
+      // Growing the volumes is simpler than starting a pod that mounts them, and gives more space. `fixed` is
+      // null for a claim that can grow.
       if ((await readBoundClaims(world, now, name)).some(({ fixed }) => fixed === null))
         return { nothing: 'the volume can grow instead' }
       return { target: { broker, member: name, leftovers: null } }

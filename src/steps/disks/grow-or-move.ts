@@ -2,6 +2,8 @@
 // - Grow the volume, if the platform can do that without losing its data.
 // - Move the broker's largest replicas to other brokers once it runs again. Moving them while it is down frees nothing:
 //   at its next start, Kafka renames their folders to end in -stray and keeps them (LogManager.loadLog).
+//
+// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
@@ -45,6 +47,7 @@ import {
 } from './measure.ts'
 
 interface GrowVolumeTarget extends Pick<FailedBroker, 'broker' | 'member'> {
+  /** Each claim as kdr has read it (`seen`), and its new size in bytes (`to`). */
   readonly claims: readonly { readonly seen: VolumeClaimSize; readonly to: number }[]
   /**
    * The Kubernetes operator that will grow this volume on all nodes of the same node pool, or null if there is none.
@@ -63,6 +66,7 @@ const computeGrownSize = ({ bytes, wanted }: VolumeClaimSize): number =>
 const selectClaimsToGrow = (now: Survey, name: string): readonly string[] => {
   const bound = listBoundClaims(now, name)
   const volumes = listNodeVolumes(now, name).filter(({ backing }) => backing !== null && bound.includes(backing.claim))
+  // An unknown free space counts as -1, and so as less than any known one.
   const usable = ({ usableBytes }: NodeVolume): number => valueOr(usableBytes, -1)
   const minUsable = Math.min(...volumes.map(usable))
   return unique(volumes.filter((volume) => usable(volume) === minUsable).flatMap(({ backing }) => backing?.claim ?? []))
@@ -99,7 +103,7 @@ const describeSizeOwner = (now: Survey, node: string): string | null => {
     : null
 }
 
-export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInputs & DiskStepInputs): Step => {
+export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDiskInputs & DiskStepInputs): Step => {
   /** Whether this process has grown the claims. A resumed run reads their sizes instead. */
   let grown = false
   return act<GrowVolumeTarget>({
@@ -116,11 +120,12 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
     guards: [noToolManagesNodeGuard(), startAfterRoomGuard()],
     resolve: async (world) => {
       const now = await world.survey()
-      const { broker, member } = from.value()
+      const { broker, member } = owner.value()
       // While a crashing pod is starting again, kdr can see neither its disk nor why it crashed. Assume that it needs
       // room.
-      const isUnseen = !isBrokerUp(now, broker) && !listVolumeSizes(findBrokerNode(now, broker)).some(isMeasured)
-      if (!isUnseen && !needsDiskSpace(now, broker, diskUsed)) return { nothing: 'there is room enough' }
+      const isDiskUnreadable =
+        !isBrokerUp(now, broker) && !listVolumeSizes(findBrokerNode(now, broker)).some(isMeasured)
+      if (!isDiskUnreadable && !needsDiskSpace(now, broker, diskUsed)) return { nothing: 'there is room enough' }
 
       const names = selectClaimsToGrow(now, member)
       if ((world.platform.disks?.claim ?? null) === null || names.length === 0)
@@ -128,10 +133,10 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
 
       try {
         const claims = await readClaimSizes(world, names)
-        const done = listGrownClaims(measured.value(), claims)
-        if (done.length > 0) return { nothing: `${joinTruncated(done)} has been grown already` }
-        const fixed = describeFixedSizeClaims(claims) ?? describeSizeOwner(now, member)
-        if (fixed !== null) return { nothing: `kdr cannot grow this disk: ${fixed}` }
+        const alreadyGrown = listGrownClaims(measured.value(), claims)
+        if (alreadyGrown.length > 0) return { nothing: `${joinTruncated(alreadyGrown)} has been grown already` }
+        const obstacle = describeFixedSizeClaims(claims) ?? describeSizeOwner(now, member)
+        if (obstacle !== null) return { nothing: `kdr cannot grow this disk: ${obstacle}` }
         const operator = findNodeByName(now, member)?.operator?.name ?? null
         return {
           target: { broker, member, operator, claims: claims.map((seen) => ({ seen, to: computeGrownSize(seen) })) },
@@ -185,7 +190,7 @@ const PLAN_ASPECTS: readonly SurveyAspect[] = [
   'throttles',
 ]
 
-const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestReplicaMoves> =>
+const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<LargestReplicaMoves> =>
   decide<LargestReplicaMoves>({
     id: 'plan-largest',
     title: 'Plan which large replicas move to other brokers',
@@ -193,7 +198,7 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
     budget: { expected: minutes(1), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey(PLAN_ASPECTS)
-      const { broker, member } = from.value()
+      const { broker, member } = owner.value()
       if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
 
       const usage = await readNodeDiskUsage(world, member)
@@ -222,7 +227,7 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
   })
 
 /** Refuses unless other brokers have these partitions in sync, and so keep their records during the move. */
-const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskStepInputs): Guard<unknown> => ({
+const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from: owner }: DiskStepInputs): Guard<unknown> => ({
   name: MIN_ISR_GUARD,
   check: (now) => {
     const names = plan.value().moves.map(formatPartition)
@@ -230,18 +235,18 @@ const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskSte
       return buildUnknownRefusal(MIN_ISR_GUARD, `the partitions were not seen: ${now.partitions.why}`, names)
 
     const table = now.partitions.value
-    const { broker } = from.value()
+    const { broker } = owner.value()
     const moving = new Set(names)
     const rows = Array.from(table.rows()).filter(
       (row) => moving.has(formatPartition(row)) && row.replicas.includes(broker),
     )
-    const alone = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
-    if (alone.length === 0) return null
+    const notInSyncElsewhere = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
+    if (notInSyncElsewhere.length === 0) return null
 
     return buildRefusal(
       MIN_ISR_GUARD,
       'other brokers no longer have them in sync',
-      alone,
+      notInSyncElsewhere,
       'wait until their replicas are in sync, then resume',
     )
   },

@@ -1,5 +1,7 @@
 // Measures a broker's disks at the start of a disk-full recovery: how full they are and what fills them. The result is
 // journalled, so that a resumed run still knows the state from before any space was freed.
+//
+// A survey (`now`) is one reading of the cluster's state.
 
 import { compact, sumBy } from '../../collections.ts'
 import { type Decision, decide, type Step } from '../../engine/step.ts'
@@ -159,6 +161,7 @@ export interface DiskMeasurement {
   readonly reserved: readonly PathSize[]
   /** Why the disk usage could not be read, or null if it could. */
   readonly unseen: string | null
+  /** The advice to shorten the retention of a topic, or null if no topic is suitable. */
   readonly expiring: RetentionAdvice | null
   /**
    * `hosted` is the number of the broker's partitions, and `alone` names those that no other broker has in sync. The
@@ -233,6 +236,7 @@ const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
 export type DiskOwner = Pick<FailedBroker, 'broker' | 'member'>
 
 export interface DiskOwnerInputs {
+  /** Tells the steps which broker's disk they work on. */
   readonly from: Pick<Decision<DiskOwner>, 'value'>
 }
 
@@ -255,7 +259,7 @@ type MeasurePurpose = 'required' | 'if-needed' | 'among-several'
 
 /** Builds the step that measures the broker's disks and finds what fills them. */
 export const measureBrokerDisk = (
-  { from, diskUsed }: DiskStepInputs,
+  { from: owner, diskUsed }: DiskStepInputs,
   purpose: MeasurePurpose,
 ): Decision<DiskMeasurement> =>
   decide<DiskMeasurement>({
@@ -267,7 +271,7 @@ export const measureBrokerDisk = (
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey()
-      const { broker, member } = from.value()
+      const { broker, member } = owner.value()
       const isBack = purpose === 'if-needed' && ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
       if (purpose !== 'among-several' && !isBack && !needsDiskSpace(now, broker, diskUsed))
         return {
@@ -275,8 +279,8 @@ export const measureBrokerDisk = (
           hint: kdr('diagnose'),
         }
 
-      const result = await readNodeDiskUsage(world, member, true)
-      const diskUsage = valueOr(result, null)
+      const usageReading = await readNodeDiskUsage(world, member, true)
+      const diskUsage = valueOr(usageReading, null)
       const disks = listVolumeSpace(now, member)
       const topics =
         diskUsage === null
@@ -292,7 +296,7 @@ export const measureBrokerDisk = (
           leftovers: diskUsage === null ? null : sumBy(diskUsage.leftovers, ({ bytes }) => bytes),
           others: diskUsage?.others ?? [],
           reserved: diskUsage?.reserved ?? [],
-          unseen: result.known ? null : result.why,
+          unseen: usageReading.known ? null : usageReading.why,
           expiring: await suggestShorterRetention(world, now, topics),
           copies: countInSyncCopies(now, broker),
           claims: (await readBoundClaims(world, now, member)).map(({ claim, bytes }) => ({ claim, bytes })),

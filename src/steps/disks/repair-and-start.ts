@@ -15,21 +15,24 @@ import { isServing, listFailedDirPaths, repairDamagedFiles } from './damaged-fil
  * Returns the steps that check and repair the files before a start. With `mayPostpone`, a repair that is not safe yet
  * does not end the run, because the run will try this broker again later.
  */
-export const repairBrokerFiles = ({ from, disks }: BrokerStartInputs, mayPostpone: boolean): readonly RunbookPart[] =>
-  repairDamagedFiles({ member: () => from.value().member, disks, round: 'files', mayPostpone }).parts
+export const repairBrokerFiles = (
+  { from: failedBroker, disks }: BrokerStartInputs,
+  mayPostpone: boolean,
+): readonly RunbookPart[] =>
+  repairDamagedFiles({ member: () => failedBroker.value().member, disks, round: 'files', mayPostpone }).parts
 
 /**
  * Returns the steps that repair the offline log directories of a running broker. Without that repair, a restart would
  * fail on the same files.
  */
-export const repairFailedLogDirs = ({ from, disks }: BrokerStartInputs): RunbookPart =>
+export const repairFailedLogDirs = ({ from: failedBroker, disks }: BrokerStartInputs): RunbookPart =>
   forEach({
     id: 'failed-log-dirs',
     title: 'if the broker serves without a log directory: check the files in it',
     sample: () => repairDamagedFiles({ member: () => SAMPLE_NAME, disks, round: 'failed-dirs' }).parts,
     readsSurvey: true,
     items: (now) => {
-      const member = from.valueOrNull()?.member
+      const member = failedBroker.valueOrNull()?.member
       if (member === undefined || !isServing(now, member) || listFailedDirPaths(now, member).length === 0) return []
       const { parts } = repairDamagedFiles({ member: () => member, disks, round: 'failed-dirs' })
       return [{ key: member, title: member, parts }]
@@ -46,9 +49,9 @@ export const repairAndStartBroker = (
   inputs: BrokerStartInputs,
   amend: (step: Step) => Step = (step) => step,
 ): readonly RunbookPart[] => {
-  const { from, disks } = inputs
-  const member = () => from.value().member
-  const first = repairDamagedFiles({ member, disks, round: 'files' })
+  const { from: failedBroker, disks } = inputs
+  const member = () => failedBroker.value().member
+  const firstCheck = repairDamagedFiles({ member, disks, round: 'files' })
   const listStartSteps = () => [startFailedBroker(inputs), waitForBrokerRejoin(inputs)].map(amend)
 
   /**
@@ -56,14 +59,16 @@ export const repairAndStartBroker = (
    * pod may be running again when kdr next reads its state.
    */
   let hasNewDamage = false
+  /** Makes a step end as done if the broker has exited at new damage, so that the run goes on to the second check. */
   const endAtNewDamage = (step: Step): Step => ({
     ...step,
     done: (now, target) => {
       const node = findNodeByName(now, member())
       const logged = node && getNodeState(node) === 'stopped' ? findLoggedDamage(now, valueOr(node.signals, [])) : null
-      const isNew =
-        logged?.damage.find !== undefined && logged.damage !== findLoggedDamage(now, first.signals())?.damage
-      if (!isNew || describeFullDisk(now, from.value().broker) !== null) return step.done(now, target)
+      // A kind of damage has `find` only if kdr can locate its files, and so may be able to move them.
+      const isNewDamage =
+        logged?.damage.find !== undefined && logged.damage !== findLoggedDamage(now, firstCheck.signals())?.damage
+      if (!isNewDamage || describeFullDisk(now, failedBroker.value().broker) !== null) return step.done(now, target)
       hasNewDamage = true
       return { state: 'done', detail: `NOT BACK yet: ${member()} exited, because ${logged.damage.cause}` }
     },
@@ -72,12 +77,12 @@ export const repairAndStartBroker = (
   const again = forEach({
     id: 'start-again',
     title: 'if the start ends at a damaged file: check the files, start again',
-    sample: () => [...first.parts, ...listStartSteps()],
+    sample: () => [...firstCheck.parts, ...listStartSteps()],
     items: () => {
       if (!hasNewDamage) return []
       const { parts } = repairDamagedFiles({ member, disks, round: 'files-again' })
       return [{ key: 'again', title: member(), parts: [...parts, ...listStartSteps()] }]
     },
   })
-  return [...first.parts, ...listStartSteps().map(endAtNewDamage), again]
+  return [...firstCheck.parts, ...listStartSteps().map(endAtNewDamage), again]
 }

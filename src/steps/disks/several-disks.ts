@@ -3,6 +3,9 @@
 //
 // A crashing pod starts by itself as soon as its disk has room. If Kafka could then elect it although it lacks records,
 // its disk is "postponed": it stays full until the other brokers have started and unclean election is off.
+//
+// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. An
+// "owner" is a broker with a full disk, together with its node.
 import {
   type Decision,
   decide,
@@ -126,6 +129,7 @@ const postponedDiskGuard = ({ broker }: DiskOwner): Guard<unknown> => ({
 const guardPostponedDisk = (owner: DiskOwner, step: Step): Step =>
   isWriteStep(step) ? { ...step, guards: [...step.guards, postponedDiskGuard(owner)] } : step
 
+/** Returns the steps for one disk: those that make `room` before the start, and those that later move replicas. */
 const buildDiskSteps = (owner: DiskOwner, diskUsed: number) => {
   const from = { value: () => owner }
   const measured = measureBrokerDisk({ from, diskUsed }, 'among-several')
@@ -145,8 +149,9 @@ const readStillFullDisk = async (world: ReadWorld, now: Survey, { inputs }: Disk
   return measured === null ? [] : [{ measured, claims: await readBoundClaims(world, now, measured.member) }]
 }
 
+/** Builds the step that stops the run if full disks keep every dead broker, or the quorum, from starting. */
 const checkAnyNodeCanStart = (
-  list: () => readonly DiskSteps[],
+  listDiskSteps: () => readonly DiskSteps[],
   listPostponed: () => readonly number[],
   { outage }: FullDiskOptions,
 ): Step =>
@@ -160,7 +165,8 @@ const checkAnyNodeCanStart = (
     resolve: async (world) => {
       const now = await world.survey()
       const full: StillFullDisk[] = []
-      for (const steps of list())
+      // `judgeSpaceToStart` returns a sentence if the broker may start, and an object if its disk is still full.
+      for (const steps of listDiskSteps())
         for (const disk of await readStillFullDisk(world, now, steps))
           if (typeof judgeSpaceToStart(now, steps.inputs, disk.claims) !== 'string') full.push(disk)
       if (full.length === 0) return { nothing: 'no disk was seen to be still full' }
@@ -175,7 +181,7 @@ const checkAnyNodeCanStart = (
     summary: ({ brokers }) => `${describeFullDisks(brokers)}: kdr starts the other nodes`,
   })
 
-const requireRoomForDeadBrokers = (list: () => readonly DiskSteps[]): Step =>
+const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskSteps[]): Step =>
   inspect<never>({
     id: 'demand-room',
     title: 'Check that no broker is left with a full disk',
@@ -188,7 +194,7 @@ const requireRoomForDeadBrokers = (list: () => readonly DiskSteps[]): Step =>
       if (isProjected(now)) return { nothing: 'kdr measures the disks again after the starts' }
 
       const brokers = listFullDiskBrokers(now).filter((id) => !isBrokerUp(now, id))
-      const left = list().filter(({ inputs }) => brokers.includes(inputs.from.value().broker))
+      const left = listDiskSteps().filter(({ inputs }) => brokers.includes(inputs.from.value().broker))
       if (left.length === 0) return { nothing: 'no broker is down because of a full disk' }
 
       // If the diagnosis recommends `kdr recover disk-full` next, give no hint: that command lists the options.
@@ -201,7 +207,7 @@ const requireRoomForDeadBrokers = (list: () => readonly DiskSteps[]): Step =>
 
 /** Returns the groups of steps that deal with full disks, for the caller to place in its list of steps. */
 export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
-  const found = findFullDisks(options)
+  const fullDisks = findFullDisks(options)
   // Cache each broker's steps. The engine lists them repeatedly, and the later steps must read the result of the same
   // measurement step.
   const stepsByBroker = new Map<number, DiskSteps>()
@@ -212,9 +218,9 @@ export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
     return steps
   }
 
-  const listOwners = () => found.valueOrNull()?.owners ?? []
-  const list = () => listOwners().map(getSteps)
-  const listPostponed = () => found.valueOrNull()?.postponed ?? []
+  const listOwners = () => fullDisks.valueOrNull()?.owners ?? []
+  const listDiskSteps = () => listOwners().map(getSteps)
+  const listPostponed = () => fullDisks.valueOrNull()?.postponed ?? []
   const isPostponed = ({ broker }: DiskOwner) => listPostponed().includes(broker)
 
   const forEachDisk = (id: string, title: string, part: 'room' | 'moves'): RunbookPart =>
@@ -267,15 +273,19 @@ export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
     makeRoomLater,
     uncleanSeen: () => uncleanTopics.valueOrNull()?.on ?? [],
     makeRoom: [
-      found.step,
+      fullDisks.step,
       forEachDisk('full-disks', 'each broker with a full disk: make room', 'room'),
       ifAnyDiskIsFull(
         'room-to-start',
         'if disks were full: check the room',
-        checkAnyNodeCanStart(list, listPostponed, options),
+        checkAnyNodeCanStart(listDiskSteps, listPostponed, options),
       ),
     ],
-    requireRoom: ifAnyDiskIsFull('room-left', 'if disks were full: check them again', requireRoomForDeadBrokers(list)),
+    requireRoom: ifAnyDiskIsFull(
+      'room-left',
+      'if disks were full: check them again',
+      requireRoomForDeadBrokers(listDiskSteps),
+    ),
     moveReplicas: forEachDisk('nearly-full-disks', 'each disk that was full: move its largest replicas', 'moves'),
   }
 }

@@ -21,18 +21,24 @@ export const appendToCompactedTopic = async (
   if (topics.length === 0) {
     const configs = {
       'cleanup.policy': 'compact',
+      // The state of a failover is a single record with entries for every partition, so it can exceed Kafka's default
+      // limit of about 1 MB.
       ...(topic === PAIR_RECORD_TOPIC && { [SIZE_LIMIT_KEY]: `${8 * MIB}` }),
     }
     const newTopic = { name: topic, partitions: 1, replicationFactor: Math.min(3, brokers.length), configs }
     const refusal = (await restore.createTopics([newTopic], signal)).get(topic)
     if (refusal !== undefined) throw new Error(`the cluster refuses to create ${topic}: ${refusal}`)
   }
-  const count = topics[0]?.partitions.length ?? 1
+
+  const partitionCount = topics[0]?.partitions.length ?? 1
+  // The 64 bytes allow for the overhead of a record. Half a MiB stays well below Kafka's default limit for a batch.
   const toSize = ({ key, value }: RecordInput) => (key?.length ?? 0) + (value?.length ?? 0) + 64
 
   // Retrying is safe: if a record arrives twice, compaction keeps only the last one of its key.
-  for (const [partition, all] of groupBy(records, ({ key }) => partitionByMurmur2(key ?? Buffer.alloc(0), count)))
-    for (const chunk of inChunksBySize(all, toSize, MIB / 2))
+  for (const [partition, ofPartition] of groupBy(records, ({ key }) =>
+    partitionByMurmur2(key ?? Buffer.alloc(0), partitionCount),
+  ))
+    for (const chunk of inChunksBySize(ofPartition, toSize, MIB / 2))
       await retry(clock, () => kafka.append({ topic, partition }, chunk, signal), {
         when: () => true,
         every: seconds(1),

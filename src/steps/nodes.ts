@@ -51,6 +51,8 @@ export const unknownNodeState = (name: string) => ({ unknown: `kdr cannot tell w
 /** Whether the platform is about to start the node by itself. A start by kdr would only interfere with that. */
 export const isAutoRestarting = (node: ClusterNode): boolean => {
   const { restartPolicy, state, waiting, operator } = node
+  // The platform alone cannot start a node whose volume is lost, whose pod still has an old revision, or whose pod
+  // waits for an operator that is down.
   if (restartPolicy === 'never' || !state.known || !waiting.known || listLostClaims(node).length > 0) return false
   if (hasOldRevision(node)) return false
   if (waiting.value?.reason === 'NotCreated' && operator !== undefined && isKnownFalse(operator.isRunning)) return false

@@ -6,6 +6,9 @@
 // 3. end kdr's pause and let the held nodes start when the recovery is over (`giveOperatorBack`).
 //
 // A run on a cluster without such an operator has none of these steps.
+//
+// A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
+// brokers' disks, which the safety checks of a start need.
 import { act, forEach, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
 import { errorMessage, hasCode, onCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
@@ -69,6 +72,8 @@ const unpauseOperator = (disks: ReplicaDisks): Step =>
 
       const { member, resource, pause, commands } = operator
       if (pause === null) return { nothing: `${resource} is not paused` }
+      // `pause.run` names the run of kdr that has set the pause, and is null if a person has. In that case kdr can
+      // start only the nodes that it holds `alone`, which start without the end of the pause.
       const endsPause = pause.run !== null
       const members = listNames(listHeldNodes(now).filter((node) => endsPause || node.operator?.heldDown === 'alone'))
       if (!endsPause && members.length === 0)
@@ -92,8 +97,8 @@ const unpauseOperator = (disks: ReplicaDisks): Step =>
     done: (now, { members }) => {
       const operator = findOperator(now)
       if (operator === null) return OPERATOR_UNSEEN
-      const isLeft = operator.pause?.run != null || listHeldNodes(now).some(({ name }) => members.includes(name))
-      return isLeft
+      const isStillHeld = operator.pause?.run != null || listHeldNodes(now).some(({ name }) => members.includes(name))
+      return isStillHeld
         ? { state: 'not-started', detail: describePause(operator) }
         : { state: 'done', detail: `kdr holds nothing of ${operator.resource} any more` }
     },
@@ -187,6 +192,7 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
  * what `need` names: confirm the pause, or create the missing pods.
  */
 const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
+  /** kdr waits for the operator only once, although the engine calls `resolve` again after the approval. */
   let hasWaited = false
   /** The result of the restart. It is not journalled: a resumed run checks again whether the operator is stuck. */
   let result: string | null = null

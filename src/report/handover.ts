@@ -2,7 +2,8 @@
 // comes next, and what not to do.
 //
 // The handover is built from the run's journal, which records each of its events, and from a survey, which is a current
-// reading of the cluster's state.
+// reading of the cluster's state. In the journal, an "intent" announces a change before it is made, a step has
+// "settled" when it has its result, and a "gate" is the question before a change.
 
 import { compact } from '../collections.ts'
 import type { RunActor } from '../engine/events.ts'
@@ -48,6 +49,7 @@ export interface HandoverRequest {
   readonly at: string
   readonly lines: readonly JournalLine[]
   readonly finished: JournalLineOf<'run.finished'> | null
+  /** Why kdr cannot rely on the journal, or null if it can. */
   readonly unreadable: string | null
   /** The command that resumes the run, or null if it cannot be resumed. */
   readonly resumable: string | null
@@ -105,7 +107,7 @@ const describeLastStep = (lines: readonly JournalLine[], finished: JournalLineOf
   return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${formatStepName(lines, last)}”`
 }
 
-/** The failure, the latest changes, and why the run ended. */
+/** Describes the failure, the last two changes, and why the run ended. */
 const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): readonly string[] => {
   const cause = findIncidentCause(lines).text
   const done = lines.filter(isLineType('step.settled')).filter(isChangeLine)
@@ -129,6 +131,7 @@ const findOpenIntent = (lines: readonly JournalLine[]): JournalLineOf<'step.inte
         isChangeLine(line) && findNextLine(lines, line, 'step.settled', 'step.nothing', 'step.skipped') === undefined,
     )
 
+/** Says what is under way: an open question, a change that was not seen to work, or the current step. */
 const describeCurrentWork = (request: HandoverRequest): string | null => {
   const { lines, finished, at } = request
   if (finished !== null && hasReachedEnd(finished)) return null
@@ -136,9 +139,11 @@ const describeCurrentWork = (request: HandoverRequest): string | null => {
   const ago = (since: string): string => `${formatSeconds(Math.round(secondsBetween(since, at)))} ago`
   if (last?.type === 'gate.asked')
     return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? formatStepName(lines, last)}`
+
   const open = findOpenIntent(lines)
   if (open !== undefined)
     return `${capitalizeSentence(open.preview.sentence)}: begun ${ago(open.at)}, not yet seen to work`
+
   if (finished !== null) return null
   const step = findCurrentStep(lines)
   if (step !== undefined) return `${step.title}; the journal's last line is from ${lines.at(-1)?.at.slice(11, 16)} UTC`
@@ -179,7 +184,7 @@ const describeResult = ({ lines, finished, resumable }: HandoverRequest, state: 
   return `${describeRunResult(lines, finished)}${resumable === null ? '' : ', can be resumed'}`
 }
 
-/** The RTO of a verified recovery; otherwise the time until the run ended, or until now. */
+/** Returns the RTO of a verified recovery, and otherwise the time until the run ended, or until now. */
 const computeElapsedSeconds = ({ finished, at }: HandoverRequest, started: JournalLineOf<'run.started'>): number =>
   (hasVerifiedRecovery(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
 
@@ -190,11 +195,14 @@ export const buildHandover = (request: HandoverRequest): Handover => {
   const sample = lines.findLast(isLineType('cluster.sampled'))
   const happened = describeHistory(request)
   const current = typeof now === 'string' ? `kdr cannot look at the cluster: ${now}` : `${now.verdict}: ${now.because}`
+
+  // If kdr cannot look at the cluster now, show the last numbers that the run has recorded.
   const showsSample = typeof now === 'string' && sample !== undefined && sample.underReplicated !== null
-  const before =
+  const lastSampleText =
     showsSample &&
     `At ${sample.at.slice(11, 16)} UTC, ` +
       `${sample.underReplicated} partitions lacked replicas and ${sample.leaderless ?? 0} had no leader`
+
   return {
     schema: 'kdr/handover/1',
     run,
@@ -209,7 +217,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     rtoTargetSeconds: started !== undefined && hasObjectives(getRunKind(started)) ? started.rtoTargetSeconds : null,
     step: unreadable === null ? (findCurrentStep(lines) ?? null) : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
-    now: compact([current, before]),
+    now: compact([current, lastSampleText]),
     underWay: describeCurrentWork(request),
     next: findNextAction(request),
     doNot: listDoNots(request),

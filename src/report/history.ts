@@ -22,6 +22,7 @@ export interface RunSummary {
   /** `unfinished` covers running and crashed runs: only the lock knows which. */
   readonly state: 'finished' | 'unfinished' | 'unreadable'
   readonly lines: readonly JournalLine[]
+  /** Whether a crash has left the last line of the journal incomplete. */
   readonly torn: boolean
   /** Why the journal cannot be read or its hash chain is broken, or null. */
   readonly broken: string | null
@@ -30,6 +31,7 @@ export interface RunSummary {
    * unreadable.
    */
   readonly copyOf: string | null
+  /** The state of the run as kdr rebuilds it from the journal, or null if the journal is unreadable. */
   readonly replayed: RunState | null
   /** How the run is shared. Omitted if kdr knows of no backup store that has it. */
   readonly shared?: SharedRunInfo
@@ -38,7 +40,7 @@ export interface RunSummary {
 const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> =>
   line?.type === 'run.started'
 
-/** The end of the run since it was last resumed: an earlier end does not count. */
+/** Returns the end of the run since it was last resumed, or null. An earlier end does not count. */
 const findRunEnd = (
   lines: readonly JournalLine[],
   started: JournalLineOf<'run.started'> | null,
@@ -89,7 +91,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   }
 }
 
-/** Why kdr takes nothing from this journal; null if the journal is good. */
+/** Says why kdr takes nothing from this journal, or returns null if the journal is good. */
 export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): string | null => {
   if (state !== 'unreadable') return null
   if (broken !== null) return broken
@@ -102,10 +104,11 @@ export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): st
  */
 export const resolveRunId = (store: RunStore, text: string): string => {
   const all = store.list()
-  const found = text === '' || all.includes(text) ? [] : all.filter((run) => run.startsWith(text) || run.endsWith(text))
-  if (found.length < 2) return found[0] ?? text
-  const some = `${found.slice(0, 5).join(', ')}${found.length > 5 ? ' …' : ''}`
-  throw usageError(`${found.length} runs match ${text}: ${some}`, 'write more of the id', 'run-ambiguous')
+  const matches =
+    text === '' || all.includes(text) ? [] : all.filter((run) => run.startsWith(text) || run.endsWith(text))
+  if (matches.length < 2) return matches[0] ?? text
+  const examples = `${matches.slice(0, 5).join(', ')}${matches.length > 5 ? ' …' : ''}`
+  throw usageError(`${matches.length} runs match ${text}: ${examples}`, 'write more of the id', 'run-ambiguous')
 }
 
 /** Reads all runs, newest first. */
@@ -120,7 +123,7 @@ export const listRunsOf = (store: RunStore, ...scenarios: readonly string[]): re
 export const hasRunRecovered = ({ state, finished, lines }: RunSummary): boolean =>
   state === 'finished' && finished?.outcome === 'recovered' && findDrillFailure(lines) === null
 
-/** RTOs in seconds of earlier verified recoveries of this scenario on this target, newest first. */
+/** Lists the RTOs in seconds of earlier verified recoveries of this scenario on this target, newest first. */
 export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: string): readonly number[] =>
   listRunSummaries(store)
     .filter(hasRunRecovered)
@@ -224,6 +227,7 @@ const listReportableRuns = (store: RunStore, cluster: string | undefined): reado
     ({ copyOf, started }) => copyOf === null && (cluster === undefined || (started?.cluster ?? cluster) === cluster),
   )
 
+/** Chooses the run as `chooseRunToReport` describes. A journal without a beginning counts as a real recovery. */
 const findLatestIncident = (runs: readonly RunSummary[], cluster: string | undefined): RunSummary => {
   const found =
     runs.find((run, at) => run.started === null || (isIncidentRun(run) && !isRefusedRepeat(run, runs.slice(at + 1)))) ??

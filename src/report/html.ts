@@ -118,19 +118,20 @@ const TICK_STEPS_SECONDS = [
 interface ChartScale {
   /** The whole length in seconds. */
   readonly length: number
-  /** In percent of the width, for SVG. */
+  /** Returns the position of a time in percent of the width, for SVG. */
   readonly at: (seconds: number) => string
   readonly ticks: readonly number[]
 }
 
 /** Builds the time axis of a chart. It has at most five labels, so that they fit on a phone. */
 const createScale = (length: number): ChartScale => {
-  const whole = Math.max(length, 1)
-  const step = TICK_STEPS_SECONDS.find((each) => whole / each <= 4) ?? Math.ceil(whole / 4 / 86_400) * 86_400
+  const axisSeconds = Math.max(length, 1)
+  const step =
+    TICK_STEPS_SECONDS.find((each) => axisSeconds / each <= 4) ?? Math.ceil(axisSeconds / 4 / 86_400) * 86_400
   return {
-    length: whole,
-    at: (seconds) => `${((Math.min(Math.max(seconds, 0), whole) / whole) * 100).toFixed(3)}%`,
-    ticks: Array.from({ length: Math.floor(whole / step) + 1 }, (_, at) => at * step),
+    length: axisSeconds,
+    at: (seconds) => `${((Math.min(Math.max(seconds, 0), axisSeconds) / axisSeconds) * 100).toFixed(3)}%`,
+    ticks: Array.from({ length: Math.floor(axisSeconds / step) + 1 }, (_, at) => at * step),
   }
 }
 
@@ -141,6 +142,7 @@ const computeRunSeconds = ({ timeline, phases, steps, samples }: IncidentReport)
     ...[...phases, ...steps].flatMap(({ spans }) => spans.map(({ to }) => to)),
   )
 
+/** Returns the position and the width of a period on the time axis, in percent. */
 const computeSpan = (
   { at, length }: ChartScale,
   from: number,
@@ -156,7 +158,7 @@ const getLabelAnchor = (tick: number, length: number): string => {
   return tick / length > 0.9 ? 'end' : 'middle'
 }
 
-/** Labels below a picture. */
+/** Renders the labels of the time axis, which stand below a picture. */
 const renderAxis = ({ ticks, at, length }: ChartScale): HtmlMarkup => {
   const renderTick = (tick: number): HtmlMarkup => {
     const x = at(tick)
@@ -167,6 +169,7 @@ const renderAxis = ({ ticks, at, length }: ChartScale): HtmlMarkup => {
   return html`<svg class="axis" height="20" aria-hidden="true">${ticks.map(renderTick)}</svg>`
 }
 
+/** Draws a bar that shows how much of the time target (`budget`) the run has used. */
 const renderRtoChart = ({ budget, kind }: IncidentReport): HtmlMarkup => {
   if (budget === null || !hasObjectives(kind)) return EMPTY_MARKUP
   const { usedSeconds: used, targetSeconds: target } = budget
@@ -190,7 +193,7 @@ ${marks}
 </svg>${renderAxis(scale)}<figcaption>${caption}. The lines mark 50 and 80 %.</figcaption></figure>`
 }
 
-/** A list, so that long titles wrap, with a bar for each step or phase on the same time line. */
+/** Draws a bar for each step or phase on the same time line. It is a list, so that long titles wrap. */
 const renderPhasesChart = (report: IncidentReport): HtmlMarkup => {
   const scale = createScale(computeRunSeconds(report))
   const row = ({ title, spans }: Omit<PhaseTime, 'phase'>): HtmlMarkup => {
@@ -228,6 +231,7 @@ const renderSampleBars = (
     // A value of 0 is drawn as a thin line at the bottom, which means that all is well. Leave that line out for
     // partitions without a leader, because their colour would suggest the opposite.
     if (value === 0 && measure === 'leaderless') return EMPTY_MARKUP
+    // The highest bar leaves room for the label at the top, and every bar gets 2 px more, so that 0 stays visible.
     const height = peak === 0 ? 0 : (value / peak) * (CHART_HEIGHT_PX - 20)
     const y = (CHART_HEIGHT_PX - height - 2).toFixed(1)
     return html`<rect class="${measure}" x="${x}" width="${width}" y="${y}" height="${(height + 2).toFixed(1)}"/>`
@@ -256,6 +260,7 @@ const renderSampleChart = (
   )
   const keys = [...drawn.map(([, ...key]) => key), ...(peak === 0 ? [] : measures)]
   const label = [`${title}: at most ${peak}`, ...drawn.map(([, , name]) => name)].join('. ')
+  // Without any bar, the chart shows only bands, whose full height stands for all partitions.
   const top = peak === 0 ? 'all partitions' : peak
   const legend = keys.map(([name, text]) => html`<span class="key"><i class="${name}"></i>${text}</span> `)
   return html`<figure><svg height="${CHART_HEIGHT_PX}" role="img" aria-label="${label}">
@@ -369,6 +374,7 @@ const getOutcomeClass = ({ outcome, caveats, kind, loss }: IncidentReport): stri
 
 /** Renders the whole HTML document. */
 export const renderHtmlReport = (report: IncidentReport): string => {
+  // The first block is the summary, which gets a box in the colour of the outcome.
   const [summary, ...blocks] = buildReportBlocks(report)
   const title = formatReportTitle(report)
   const started = report.startedAt === null ? '' : `, ${formatUtcTimestamp(report.startedAt)}`

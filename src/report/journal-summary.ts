@@ -1,5 +1,8 @@
 // Holds what every reader of a run's journal needs: selecting lines, the names of steps and users, times as text, and
 // the result of the run. The journal is the file in which a run records each of its events.
+//
+// A line's `seq` is its index in the journal. A step has "settled" when the journal has its result. A step's `key` is
+// its id, followed in a loop by its item in brackets. A "page" is a message that calls people.
 import { compact, joinTruncated } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
@@ -22,7 +25,7 @@ export const isStepResult = isLineType('step.settled', 'step.failed')
 
 type StepLine = { readonly seq: number; readonly key: string }
 
-/** The next line of one of these types about the same step. */
+/** Finds the next line of one of these types about the same step. */
 export const findNextLine = <T extends JournalLine['type']>(
   lines: readonly JournalLine[],
   { seq, key }: StepLine,
@@ -42,13 +45,13 @@ const isAboutStep =
 
 export const formatSeconds = (seconds: number): string => formatDuration(seconds * 1000)
 
-/** The time since the start of the run, in whole seconds; before it, with a minus. */
+/** Formats the time since the start of the run in whole seconds. A time before the start gets a minus. */
 export const formatElapsed = (seconds: number): string => {
   const whole = Math.abs(Math.round(seconds))
   return whole === 0 ? '0 s' : `${seconds < 0 ? '\u2212' : ''}${formatSeconds(whole)}`
 }
 
-/** The result of a step with the time that it took, if that was a second or more. */
+/** Formats the result of a step with the time that it took, if that was a second or more. */
 export const formatDetailWithTime = ({ detail, seconds }: JournalLineOf<'step.settled'>): string =>
   seconds < 1 || detail.includes(formatSeconds(seconds)) ? detail : `${detail} (${formatSeconds(seconds)})`
 
@@ -59,7 +62,7 @@ export const capitalizeSentence = (text: string): string =>
 export const secondsBetween = (from: string, to: string): number =>
   Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)
 
-/** Who ran kdr when it wrote this line. */
+/** Returns the user and the host that ran kdr when it wrote this line. */
 export const findActorOfJournalLine = (lines: readonly JournalLine[], line: JournalLine): string => {
   const last = lines.filter(isLineType('run.started', 'run.resumed')).findLast(({ seq }) => seq <= line.seq)
   return last === undefined ? 'unknown' : `${last.actor.user}@${last.actor.host}`
@@ -76,12 +79,13 @@ export const formatStepName = (
   const titled = lines.find(
     (line): line is StepResultLine => isStepResult(line) && line.step === step && line.title !== undefined,
   )
+  // The added space lets `capitalizeSentence` recognise an id of a single word as a word.
   const title = titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()
   const itemSuffix = key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')
   return `${title}${itemSuffix}`
 }
 
-/** What went wrong, with the name of the step. Some reasons begin with it already. */
+/** Says what went wrong, with the name of the step, unless the reason already begins with such a name. */
 export const describeStepFailure = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string =>
   /^[A-Z][^:;.]{3,100}: /.test(line.why) ? line.why : `${formatStepName(lines, line)}: ${line.why}`
 
@@ -91,7 +95,7 @@ type PageRunEvent<T extends 'page.begun' | 'page.ended'> = Extract<RunEvent, { r
 export const isResolvePage = ({ cause, resolves }: PageRunEvent<'page.begun' | 'page.ended'>): boolean =>
   resolves !== undefined || cause === 'over'
 
-/** What became of a message: `called On call, Slack`, `resolved 2 alerts of On call, PagerDuty`. */
+/** Says what became of a message: `called On call, Slack`, `resolved 2 alerts of On call, PagerDuty`. */
 export const describePageDelivery = (event: PageRunEvent<'page.ended'>): string => {
   const { role, by, cause, delivered, resolves, why } = event
   const recipient = `${role}, ${by}`
@@ -153,6 +157,7 @@ export const hasVerifiedRecovery = (
  * list of acknowledged records, so it can fail although the run reported a recovery.
  */
 export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'drill.scored'> | null => {
+  // A score from before the last resume no longer counts.
   const scored = lines.findLast(isLineType('drill.scored', 'run.resumed'))
   return scored?.type === 'drill.scored' && scored.problems.length > 0 ? scored : null
 }
@@ -184,6 +189,7 @@ export const listRunCaveats = (
   const records = formatLostRecords(readLoss(end))
   if (!hasRunSucceeded(end) && !isIncomplete(verdict))
     return compact([withLoss && records !== null && `${records} lost`])
+
   const period = rpoSeconds ? `the records of ${formatSeconds(rpoSeconds)}` : null
   const lost = records ?? period
   return compact([
@@ -217,6 +223,6 @@ export const formatRunOutcome = (lines: readonly JournalLine[], finished: Journa
   return `${isTest ? 'test ' : ''}${SUCCESS_LABELS[getRunKind(started)]}`
 }
 
-/** The outcome with what spoils it: `recovered, 3 records lost`. */
+/** Returns the outcome with its caveats, as in `recovered, 3 records lost`. */
 export const describeRunResult = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string =>
   [formatRunOutcome(lines, finished), ...listRunCaveats(lines, finished)].join(', ')

@@ -1,4 +1,4 @@
-// What a journal says about the numbered steps of its run: the list, the step that the run is at, and the time of each.
+// Reads the numbered steps of a run from its journal: the list, the step that the run is at, and the time of each.
 // The journal of an older kdr has no numbers, and gives no steps.
 //
 // A task is a single check or change, and each numbered step that the operator sees consists of one or more tasks.
@@ -9,7 +9,7 @@ import type { StepTime } from './report-data.ts'
 
 const isProcessStart = isLineType('run.started', 'run.resumed')
 
-/** The number of a line about a task or a choice. */
+/** Returns the numbered step to which a line about a task or a choice belongs. */
 export const getStepNumber = (line: JournalLine): number | undefined =>
   ('number' in line ? line.number : undefined) ?? undefined
 
@@ -20,7 +20,7 @@ export const getStepNumber = (line: JournalLine): number | undefined =>
 export const readOutline = (lines: readonly JournalLine[], seq = lines.length) =>
   lines.slice(0, seq + 1).findLast(isProcessStart)?.outline ?? []
 
-/** The step at which the run ended early, or the last one that it has written about. undefined: it is in none. */
+/** Returns the step at which the run ended early, or else the last one that it has written about, if there is one. */
 export const findCurrentStep = (lines: readonly JournalLine[]): StepPosition | undefined => {
   const ofLastProcess = lines.slice(Math.max(0, lines.findLastIndex(isProcessStart)))
   const finished = ofLastProcess.find(isLineType('run.finished'))
@@ -45,22 +45,22 @@ export const computeStepTimes = (lines: readonly JournalLine[]): readonly StepTi
   let nextStepFrom = 0
 
   for (const line of lines) {
-    const now = secondsBetween(lines[0]?.at ?? line.at, line.at)
+    const elapsed = secondsBetween(lines[0]?.at ?? line.at, line.at)
     const number = getStepNumber(line)
     if (isProcessStart(line) || line.type === 'run.finished') {
-      if (current !== null) current.span.to = line.type === 'run.finished' ? now : lastLineAt
+      if (current !== null) current.span.to = line.type === 'run.finished' ? elapsed : lastLineAt
       current = null
-      nextStepFrom = now
-    } else if (line.type === 'phase.started') nextStepFrom = now
+      nextStepFrom = elapsed
+    } else if (line.type === 'phase.started') nextStepFrom = elapsed
     else if (number !== undefined) {
       if (current === null || current.number !== number) {
-        current = { number, span: { from: nextStepFrom, to: now } }
+        current = { number, span: { from: nextStepFrom, to: elapsed } }
         steps.find((step) => step.number === number)?.spans.push(current.span)
       }
-      current.span.to = now
-      nextStepFrom = now
+      current.span.to = elapsed
+      nextStepFrom = elapsed
     }
-    lastLineAt = now
+    lastLineAt = elapsed
   }
   if (current !== null) current.span.to = lastLineAt
   return steps

@@ -51,19 +51,20 @@ export const formatUtcTimestamp = (at: string): string => `${at.slice(0, 10)} ${
 const formatTimeOfDay = (at: string, { startedAt }: IncidentReport): string =>
   at.slice(0, 10) === startedAt?.slice(0, 10) ? at.slice(11, 19) : `${at.slice(0, 10)} ${at.slice(11, 19)}`
 
-const describeEarlierRuns = ({ runs, recovered, rtoSeconds }: AchievedObjectives, one: string): string => {
+/** Sums up the earlier runs or drills with their recovery times. `noun` is the word for one of them. */
+const describeEarlierRuns = ({ runs, recovered, rtoSeconds }: AchievedObjectives, noun: string): string => {
   if (runs === 0) return 'none on this machine'
   const times =
     rtoSeconds === null
       ? ''
       : `; last ${formatSeconds(rtoSeconds.last)}, median ${formatSeconds(rtoSeconds.median)}, ` +
         `worst ${formatSeconds(rtoSeconds.worst)}`
-  return `${recovered === runs ? plural(runs, one) : `${recovered} of ${plural(runs, one)} recovered`}${times}`
+  return `${recovered === runs ? plural(runs, noun) : `${recovered} of ${plural(runs, noun)} recovered`}${times}`
 }
 
 const describeLostAmount = ({ records, seconds, atLeast }: ReportLoss): string => {
-  const found = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${formatSeconds(seconds)}`] : [])]
-  if (found.length > 0) return `${atLeast ? 'at least ' : ''}${found.join(', ')}`
+  const amounts = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${formatSeconds(seconds)}`] : [])]
+  if (amounts.length > 0) return `${atLeast ? 'at least ' : ''}${amounts.join(', ')}`
   return records === null && seconds === null ? 'not known' : 'none'
 }
 
@@ -124,6 +125,7 @@ const describeIdleTime = ({ budget }: IncidentReport): string => {
 }
 
 const buildSampleTable = ({ samples }: IncidentReport): ReportTable => {
+  // The column of the consumer lag is left out if the run never read it. In an outage, all partitions lack a leader.
   const columns = findPeakSample(samples, 'consumerLag') === null ? 3 : 4
   const toCells = ({ seconds, underReplicated, leaderless, consumerLag, outage }: ReportSample) =>
     [formatElapsed(seconds), underReplicated, leaderless, consumerLag]
@@ -169,6 +171,7 @@ const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] =>
   const isNumbered = report.steps.length > 0
   const rows = foldItems(report.timeline, isRepeatedEntry).map((group) => {
     const [{ at, seconds, text, by, number }] = group
+    // `by` is the service that carried a message. The row of a group of messages names all their services.
     const services = unique(group.map((each) => each.by)).join(' and ')
     const folded =
       by === undefined
@@ -214,6 +217,7 @@ const describeDecisions = (group: ItemGroup<ReportDecision>, report: IncidentRep
   const { what, why, effect } = first
   if (isRoutineApproval(first) && group.length > 1)
     return `${what}, and what followed${formatRepeats(group, 'approval', report)}`
+  // Only an approval has an `effect`. Other decisions show their reason, unless they decline a change.
   const hasReason = why !== null && (effect === undefined ? first.declined !== true : effect === 'lose-data')
   return `${what}${hasReason ? `. ${capitalizeSentence(why)}` : ''}${formatRepeats(group, 'time', report)}`
 }

@@ -73,6 +73,7 @@ export interface ReportLoss {
   readonly seconds: number | null
   /** More may be lost than the run could count. */
   readonly atLeast?: boolean
+  /** The partitions whose loss the operator has accepted, or `all`. */
   readonly accepted: readonly string[]
 }
 

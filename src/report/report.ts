@@ -1,5 +1,8 @@
 // Builds the report of `kdr runs report`, a draft of the lessons learned, from the journal of a run. It reads nothing
 // else. A damaged or unfinished journal gives a report that says what is missing.
+//
+// In the journal, a step has "settled" when it has its result. A guard is a safety check that can refuse a change.
+// `budget` says how much of the time target (RTO) the run has used.
 
 import { compact, isPlainObject, unique } from '../collections.ts'
 import { readLossSoFar } from '../engine/incident.ts'
@@ -44,8 +47,8 @@ type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'a
 
 /** Returns the problems that the run found in the cluster before it changed anything, or null if there were none. */
 const findEarlierProblems = (lines: readonly JournalLine[]): string | null => {
-  const noted = lines.filter(isLineType('step.settled')).find(({ step }) => step === 'note-before')
-  return noted === undefined || isRoutineResult(noted) ? null : noted.detail
+  const recorded = lines.filter(isLineType('step.settled')).find(({ step }) => step === 'note-before')
+  return recorded === undefined || isRoutineResult(recorded) ? null : recorded.detail
 }
 
 const listSkippedSteps = (lines: readonly JournalLine[]): readonly string[] =>
@@ -82,13 +85,13 @@ const computeAlertDelay = ({ detectedAt, startedAt }: IncidentReportDraft): numb
   detectedAt === null || startedAt === null ? null : secondsBetween(detectedAt, startedAt)
 
 const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportDraft): readonly string[] => {
-  const late = computeAlertDelay(draft)
+  const alertDelay = computeAlertDelay(draft)
   const logs = listUnsavedLogs(lines)
   const unknownFailures = lines
     .filter(isLineType('step.failed'))
     .filter(({ kind, key }) => kind === 'unknown' && !isOwnStepKey(key))
   return compact([
-    late !== null && `${formatSeconds(late)} passed from the first alert until kdr was started`,
+    alertDelay !== null && `${formatSeconds(alertDelay)} passed from the first alert until kdr was started`,
     logs.length > 0 && `These logs could not be saved: ${logs.join(', ')}`,
     ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
     ...lines
@@ -111,9 +114,9 @@ const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
   const { budget, loss } = draft
   if (budget === null || !hasObjectives(draft.kind)) return []
   const longest = describeLongestPart(draft)
-  const late = budget.usedSeconds > budget.targetSeconds
+  const hasMissedTarget = budget.usedSeconds > budget.targetSeconds
   return compact([
-    late && longest !== null && `Shorten the recovery: ${longest}`,
+    hasMissedTarget && longest !== null && `Shorten the recovery: ${longest}`,
     budget.answersSeconds >= 30 &&
       `Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`,
     ((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0) && 'Back up more often, so that fewer records can be lost',
@@ -193,16 +196,17 @@ const computeLoss = (
   started: JournalLineOf<'run.started'>,
   finished: JournalLineOf<'run.finished'> | null,
 ): ReportLoss => {
+  // A drill keeps its own list of acknowledged records. If it has found a loss, its count replaces that of the run.
   const lostInDrill = findDrillFailure(lines)?.lost ?? 0
-  const isFinal = finished?.outcome === 'recovered' && lostInDrill === 0
+  const isVerified = finished?.outcome === 'recovered' && lostInDrill === 0
   const loss = finished === null ? readLossSoFar([{ run: started.run, lines }]) : readLoss(readRunEnd(finished, lines))
-  const accepted = lines.filter(isLineType('step.settled')).findLast(({ lossSeconds }) => lossSeconds)
-  const provenLoss = (lost: number | null = null): number | null => (lost === 0 && !isFinal ? null : lost)
+  const lastLossWindow = lines.filter(isLineType('step.settled')).findLast(({ lossSeconds }) => lossSeconds)
+  const provenLoss = (lost: number | null = null): number | null => (lost === 0 && !isVerified ? null : lost)
   return {
     targetRecords: started.rpoTargetRecords,
     targetSeconds: started.rpoTargetSeconds ?? null,
     records: lostInDrill > 0 ? lostInDrill : provenLoss(loss.records || finished?.rpoRecords),
-    seconds: provenLoss(finished?.rpoSeconds ?? accepted?.lossSeconds),
+    seconds: provenLoss(finished?.rpoSeconds ?? lastLossWindow?.lossSeconds),
     accepted: finished?.lossAccepted ?? [],
     ...((loss.kind === 'at-least' && lostInDrill === 0) || finished?.verdict?.shortfalls.length
       ? { atLeast: true }
@@ -231,13 +235,14 @@ const formatSummary = (
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is corrupted.'
   const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
   if (finished === null) return `Not finished after ${time}.`
+
   const outcome = formatRunOutcome(lines, finished)
-  const isWhole = !isIncomplete(readRunEnd(finished, lines).verdict)
-  const label = capitalizeSentence(`${(isWhole && OUTCOME_LABELS[outcome]) || outcome} `).trim()
+  const isComplete = !isIncomplete(readRunEnd(finished, lines).verdict)
+  const label = capitalizeSentence(`${(isComplete && OUTCOME_LABELS[outcome]) || outcome} `).trim()
   const ended = isTimed && budget.verified ? `${label}, in ${time}` : label
   // The loss of a recovery has a sentence of its own.
-  const others = listRunCaveats(lines, finished, { withLoss: kind !== 'recovery' })
-  return others.length === 0 ? `${ended}.` : `${ended}, but: ${others.join('; ')}.`
+  const caveats = listRunCaveats(lines, finished, { withLoss: kind !== 'recovery' })
+  return caveats.length === 0 ? `${ended}.` : `${ended}, but: ${caveats.join('; ')}.`
 }
 
 /** Returns the sentence about the loss, or null for a declined or refused run that has found none. */

@@ -1,6 +1,8 @@
 // Keeps a small record about each restore for later commands: how fast it loaded, and on which topics it left retention
 // suspended. A record is derived from the run's journal. A copy in the backup store, without the names of topics,
 // serves machines that lack the journal.
+//
+// Retention is "suspended" on a topic if the restore has turned it off, because the old records would expire at once.
 import * as v from 'valibot'
 import { parseChecksummedJson } from '../backup/format/json.ts'
 import { countLoadWorkers, MIN_TRIAL_BYTES } from '../backup/restore/forecast.ts'
@@ -61,16 +63,20 @@ const listTargets = <T>(lines: readonly JournalLine[], id: string): readonly T[]
  */
 const measureStep = (lines: readonly JournalLine[], id: string) => {
   const ids = listStageStepIds(id)
-  const own = lines.filter(isLineType('step.intent', 'step.acted')).filter(({ step }) => ids.includes(step))
-  const spans = unique(own.map(({ key }) => key)).flatMap((key) => {
-    const [intent, acted, again] = own.filter((line) => line.key === key)
-    if (intent?.type !== 'step.intent' || acted?.type !== 'step.acted' || again !== undefined) return []
+  const stepLines = lines.filter(isLineType('step.intent', 'step.acted')).filter(({ step }) => ids.includes(step))
+  const spans = unique(stepLines.map(({ key }) => key)).flatMap((key) => {
+    const [intent, acted, secondAttempt] = stepLines.filter((line) => line.key === key)
+    if (intent?.type !== 'step.intent' || acted?.type !== 'step.acted' || secondAttempt !== undefined) return []
     const { records } = intent.target as { readonly records: number }
     return [{ records, seconds: Math.max(1, parseInstant(acted.at) - parseInstant(intent.at)) / 1000 }]
   })
   return { records: sumBy(spans, ({ records }) => records), seconds: sumBy(spans, ({ seconds }) => seconds) }
 }
 
+/**
+ * The fewest offsets that a restore must have filled for their rate to count. It fills offsets with empty records, so
+ * that the real records get their old ones.
+ */
 const MIN_MEASURED_OFFSETS = 50e6
 /**
  * The share of the planned records that must have been loaded for the speed to count. Steps count records, and record
@@ -78,6 +84,10 @@ const MIN_MEASURED_OFFSETS = 50e6
  */
 const MIN_LOADED_SHARE = 0.9
 
+/**
+ * Returns how fast the run has loaded its records, or null if that says nothing about other restores, for example
+ * because its speed was limited.
+ */
 const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: RestorePlan): MeasuredLoad | null => {
   const [load, fill] = [measureStep(lines, LOAD_STEP_ID), measureStep(lines, PRESERVE_OFFSETS_STEP_ID)]
   const share = Math.min(1, load.records / plan.records)
@@ -99,7 +109,9 @@ const findSuspendedRetention = (
   { lines }: RunSummary,
   { name, toTime }: RestoreOptions,
 ): RestoreRecord['heldRetention'] => {
+  // The step `expire-old` lets the old records expire, so no retention stays suspended after it.
   if (listTargets(lines, 'expire-old').length > 0) return null
+  // The step `check-target` makes the restore's plan, whose field `beyond` lists the topics with suspended retention.
   const plans = listTargets<Partial<RestorePlan>>(lines, 'check-target')
   const suspended = new Set(plans.flatMap(({ beyond = [] }) => beyond.map(({ topic }) => topic)))
   const restored = listTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).flatMap(({ partitions }) => partitions)
@@ -107,6 +119,7 @@ const findSuspendedRetention = (
   return topicIds.length === 0 ? null : { backup: name, toTime, topicIds }
 }
 
+/** Returns the options of the run's restore. The rebuild after a complete loss has them inside its own options. */
 const readRestoreOptions = ({ replayed }: RunSummary): RestoreOptions | null => {
   const options = decodeJournalValue(replayed?.options ?? null) as
     | (RestoreOptions & { readonly rebuild?: { readonly backup: RestoreOptions | null } })

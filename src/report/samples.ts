@@ -21,8 +21,9 @@ const UNSEEN_COUNTS = { partitions: null, underReplicated: null, leaderless: nul
 export const listSamples = (lines: readonly JournalLine[]): readonly ReportSample[] => {
   const start = lines[0]?.at ?? ''
   const sampled = lines.filter(isLineType('cluster.sampled'))
-  const isLost = lines.filter(isLineType('step.settled')).some(({ step }) => step === 'check-loss')
-  const backAt = sampled.find(({ underReplicated }) => underReplicated !== null)?.seq ?? Number.POSITIVE_INFINITY
+  const isCompleteLoss = lines.filter(isLineType('step.settled')).some(({ step }) => step === 'check-loss')
+  const firstPartitionSeq =
+    sampled.find(({ underReplicated }) => underReplicated !== null)?.seq ?? Number.POSITIVE_INFINITY
   const samples = sampled.map(({ seq, at, partitions = null, underReplicated, leaderless, consumerLag, outage }) => ({
     at,
     seconds: secondsBetween(start, at),
@@ -30,11 +31,12 @@ export const listSamples = (lines: readonly JournalLine[]): readonly ReportSampl
     underReplicated,
     leaderless,
     consumerLag,
-    outage: outage === true || (isLost && seq < backAt),
+    outage: outage === true || (isCompleteLoss && seq < firstPartitionSeq),
   }))
-  const isLate = (samples[0]?.seconds ?? (isLost ? Number.POSITIVE_INFINITY : 0)) > LATE_SAMPLE_SECONDS
+  // The samples of an older kdr have no field `outage`. If they begin late, add one without numbers for the start.
+  const isLate = (samples[0]?.seconds ?? (isCompleteLoss ? Number.POSITIVE_INFINITY : 0)) > LATE_SAMPLE_SECONDS
   return isLate && sampled[0]?.outage === undefined
-    ? [{ at: start, seconds: 0, ...UNSEEN_COUNTS, outage: isLost }, ...samples]
+    ? [{ at: start, seconds: 0, ...UNSEEN_COUNTS, outage: isCompleteLoss }, ...samples]
     : samples
 }
 
@@ -78,7 +80,7 @@ const formatPeriods = (periods: readonly SamplePeriod[]): string | null => {
   return `from ${start} until ${end}${more.length === 0 ? '' : `, and in ${plural(more.length, 'later period')}`}`
 }
 
-/** Sentences about the time in which the cluster served nothing, or may have. */
+/** Describes the time in which the cluster served nothing, or may have. */
 const describeOutage = (samples: readonly ReportSample[]): readonly string[] => {
   const outage = formatPeriods(listSamplePeriods(samples, isOutageSample))
   const blind = formatPeriods(listSamplePeriods(samples, isBlindSample))
@@ -124,7 +126,7 @@ const describeLag = (samples: readonly ReportSample[]): string => {
     : `Consumer groups were up to ${plural(peak.consumerLag ?? 0, 'record')} behind.`
 }
 
-/** One or two sentences for people who do not see the picture. */
+/** Sums up the samples in a few sentences, for people who do not see the chart. */
 export const summarizeSamples = (samples: readonly ReportSample[]): string =>
   samples.length === 0
     ? 'This journal has no numbers about partitions and consumer lag.'

@@ -1,6 +1,7 @@
 // Reads the course of a run from its journal: the cause of the failure, the timeline, the decisions, and where the time
 // went. The journal is the file in which a run records each of its events. An intent is the journal entry that
-// announces a change before it is made. A step has settled when the journal has its result.
+// announces a change before it is made. A step has settled when the journal has its result. A gate is the
+// question before a change.
 
 import { omitUndefined } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
@@ -62,12 +63,12 @@ export const getStepDetail = (line: StepResultLine): string => {
  */
 export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport['cause'] => {
   const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
-  const changed =
+  const firstChangeSeq =
     lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
   return {
     text: cause === undefined ? null : capitalizeSentence(getStepDetail(cause)),
     evidence: others.map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
-    files: lines.flatMap((line) => (line.type === 'evidence.kept' && line.seq < changed ? [line.file] : [])),
+    files: lines.flatMap((line) => (line.type === 'evidence.kept' && line.seq < firstChangeSeq ? [line.file] : [])),
   }
 }
 
@@ -84,14 +85,14 @@ const MODE_SUFFIXES: Readonly<Record<string, string>> = {
   drill: ' as a drill',
 }
 
-/** `ada@laptop resumed the run unattended` */
+/** Says who did what, as in `ada@laptop resumed the run unattended`. */
 const describeActorAction = ({ actor, mode }: JournalLineOf<'run.started' | 'run.resumed'>, action: string): string =>
   `${actor.user}@${actor.host} ${action}${MODE_SUFFIXES[mode] ?? `, ${mode}`}`
 
 const isLongStep = (lines: readonly JournalLine[], seconds: number): boolean =>
   seconds >= Math.max(LONG_STEP.seconds, LONG_STEP.share * secondsBetween(lines[0]?.at ?? '', lines.at(-1)?.at ?? ''))
 
-/** What became of a change: the next line that says so about the same step. */
+/** Says what became of a change, from the next result of the same step. */
 const describeIntentResult = (lines: readonly JournalLine[], intent: JournalLineOf<'step.intent'>): string => {
   const next = findNextLine(lines, intent, 'step.settled', 'step.failed')
   if (next === undefined) return 'the journal does not say whether it worked'
@@ -115,6 +116,10 @@ const isReportedByIntent = (lines: readonly JournalLine[], line: StepResultLine)
 const describeFinding = (detail: string): string =>
   /^[a-z ]+: /.test(detail) ? capitalizeSentence(detail) : `Found: ${detail}`
 
+/**
+ * Returns the timeline's text for the result of a step, or null. A step that only reads is shown if it has found the
+ * failure, has verified the recovery, or took long.
+ */
 const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'step.settled'>): string | null => {
   if (isProbeOrNotify(line)) return null
   if (line.opened !== undefined) return `Opened to clients: ${describeOpenedNames(line.opened, Infinity)}`
@@ -264,19 +269,19 @@ export const computePhaseTimes = (lines: readonly JournalLine[]): readonly Phase
     if (from !== undefined) phases.get(phase)?.spans.push({ from, to: Math.max(from, to) })
     open.delete(phase)
   }
-  let last = 0
+  let lastLineAt = 0
   for (const line of lines) {
-    const now = secondsBetween(start, line.at)
+    const elapsed = secondsBetween(start, line.at)
     if (line.type === 'run.resumed' || line.type === 'run.finished')
-      for (const phase of [...open.keys()]) close(phase, line.type === 'run.finished' ? now : last)
+      for (const phase of [...open.keys()]) close(phase, line.type === 'run.finished' ? elapsed : lastLineAt)
     if (line.type === 'phase.started') {
       if (!phases.has(line.phase)) phases.set(line.phase, { title: line.title, spans: [] })
-      open.set(line.phase, now)
+      open.set(line.phase, elapsed)
     }
-    if (line.type === 'phase.finished') close(line.phase, now)
-    last = now
+    if (line.type === 'phase.finished') close(line.phase, elapsed)
+    lastLineAt = elapsed
   }
-  for (const phase of [...open.keys()]) close(phase, last)
+  for (const phase of [...open.keys()]) close(phase, lastLineAt)
   return [...phases].map(([phase, { title, spans }]) => ({ phase, title, spans }))
 }
 

@@ -39,14 +39,19 @@ const createPrecheck = (
 ): ChainPrecheck => {
   /** The topics that this process has checked in each archive. */
   const checked = new WeakMap<RestoreArchive, ReadonlySet<string> | 'all'>()
+
+  /** Returns what the request asks for, without what is verified or this process has already checked. */
   const listUnchecked = async ({ archives, topics, skipsVerified }: PrecheckRequest, signal: AbortSignal) => {
     const verified = skipsVerified ? await findVerifiedArchives(store, archives, clock.now(), signal) : new Set()
     return archives.flatMap((view) => {
-      const [archive, before] = [opened.get(view.manifest.name) as IndexedArchive, checked.get(view)]
-      if (before === 'all' || verified.has(view.manifest.name)) return []
+      const [archive, checkedTopics] = [opened.get(view.manifest.name) as IndexedArchive, checked.get(view)]
+      if (checkedTopics === 'all' || verified.has(view.manifest.name)) return []
       if (topics === 'all') return [{ view, archive, bytes: archive.backupManifest.bytes }]
-      const left = new Set(topics.filter((topic) => !before?.has(topic)))
-      return before !== undefined && left.size === 0 ? [] : [{ view, ...selectSegments(archive, view, left) }]
+      const uncheckedTopics = new Set(topics.filter((topic) => !checkedTopics?.has(topic)))
+      // An archive that was never checked is read even without a topic, because its metadata needs a check too.
+      return checkedTopics !== undefined && uncheckedTopics.size === 0
+        ? []
+        : [{ view, ...selectSegments(archive, view, uncheckedTopics) }]
     })
   }
   return {
@@ -56,8 +61,11 @@ const createPrecheck = (
       await verifyChainBytes(store, excerpts, progress, signal)
       const topics = request.topics === 'all' ? 'all' : new Set(request.topics)
       for (const { view } of excerpts) {
-        const before = checked.get(view)
-        checked.set(view, topics !== 'all' && before instanceof Set ? new Set([...before, ...topics]) : topics)
+        const checkedTopics = checked.get(view)
+        checked.set(
+          view,
+          topics !== 'all' && checkedTopics instanceof Set ? new Set([...checkedTopics, ...topics]) : topics,
+        )
       }
     },
   }
@@ -85,10 +93,10 @@ export const openArchiveSource = (
 
   return {
     release: lease.release,
-    open: async (name, _progress, signal, before) => {
+    open: async (name, _progress, signal, chosenArchives) => {
       const legacy = await openIfLegacyArchive(store, name, signal)
       if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
-      const route = await findChainRoute(store, name, signal, before)
+      const route = await findChainRoute(store, name, signal, chosenArchives)
       const archives = await openBackupChain(lease.store, name, keyring, signal, route)
       for (const archive of archives) opened.set(archive.manifest.name, archive)
       if (!dryRun) await lease.hold([...opened.keys()], signal)

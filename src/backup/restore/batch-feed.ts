@@ -51,6 +51,7 @@ const MERGED_BATCH_BYTES = 512 * KIB
 /** The memory for merged batches, shared by all partitions. */
 const mergeBuffers = new SlabPool(64 * MIB, Buffer.allocUnsafeSlow)
 
+/** Estimates a record's encoded size. It allows 24 bytes for the record's own fields, and 4 for each header. */
 const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
   (key?.length ?? 0) +
   (value?.length ?? 0) +
@@ -127,49 +128,56 @@ const createPlainBatchMerger = (segmentBytes: number) => {
   }
 }
 
-/** Yields the pieces to send from this segment, in order. Unchanged batches are views of `bytes`. */
+/**
+ * Yields the pieces to send from this segment, in order. Each batch is skipped, merged with its neighbours, sent
+ * unchanged, or re-encoded. Before a batch takes one of these ways, the other ways are flushed, so that the records
+ * keep their order. Unchanged batches are views of `bytes`.
+ */
 export const prepareSegmentBatches = function* (
   bytes: Buffer,
-  batches: number,
+  batchCount: number,
   { skip, toTime }: RecordFilter,
 ): Generator<OutgoingBatch> {
-  const average = bytes.length / Math.max(1, batches)
-  const tiny = batches > 1 && average < TINY_BATCH_BYTES
-  const small = batches > 1 && average < SMALL_BATCH_BYTES
+  const averageBatchBytes = bytes.length / Math.max(1, batchCount)
+  const tiny = batchCount > 1 && averageBatchBytes < TINY_BATCH_BYTES
+  const small = batchCount > 1 && averageBatchBytes < SMALL_BATCH_BYTES
   const merger = createPlainBatchMerger(bytes.length)
   const reencoder = new RecordReencoder()
-  let left = skip
+  let toSkip = skip
   for (const batch of walkBatches(bytes)) {
-    const partial = hasRecordsAfter(batch, toTime)
-    if (!partial && left >= batch.count) {
-      left -= batch.count
+    const hasLateRecords = hasRecordsAfter(batch, toTime)
+    if (!hasLateRecords && toSkip >= batch.count) {
+      toSkip -= batch.count
       continue
     }
-    const whole = left === 0 && !partial
+
+    const isWholeBatchNeeded = toSkip === 0 && !hasLateRecords
     // Tiny batches that have a codec are re-encoded instead of copied, so that they get compressed together. Each one
     // alone may have been too short to shrink.
     const mergeable =
-      whole &&
+      isWholeBatchNeeded &&
       small &&
       batch.bytes.length < SMALL_BATCH_BYTES &&
       (batch.codec === 0 || !tiny) &&
       isMergeableBatch(batch)
     if (mergeable) {
       yield* reencoder.flush()
+      // If the merged batch is full, send it and try again with an empty one.
       if (merger.add(batch)) continue
       yield* merger.flush()
       if (merger.add(batch)) continue
     }
     yield* merger.flush()
     // A mergeable batch that gets here has too many records to merge.
-    if (mergeable || (whole && !tiny && !hasOffsetGaps(batch) && !batch.logAppendTime)) {
+    if (mergeable || (isWholeBatchNeeded && !tiny && !hasOffsetGaps(batch) && !batch.logAppendTime)) {
       yield* reencoder.flush()
       yield { batch: batch.bytes, count: batch.count }
       continue
     }
+
     const kept = decodeRecordsUpTo(batch, toTime)
-    yield* reencoder.add(kept.slice(left), batch.codec)
-    left = Math.max(0, left - kept.length)
+    yield* reencoder.add(kept.slice(toSkip), batch.codec)
+    toSkip = Math.max(0, toSkip - kept.length)
   }
 
   yield* merger.flush()
@@ -217,15 +225,18 @@ interface OpenFeedSegment {
   readonly release: () => void
   /** The number of its pieces that are not yet acknowledged. */
   lent: number
+  /** Whether all its pieces were taken. */
   ended: boolean
 }
 
 /**
  * Groups neighbouring small segments, so that they are read and sent as one. The many small backups of kdr protect
- * leave about a hundred segments for each partition, and each would otherwise need its own request to the broker.
+ * leave about a hundred segments for each partition, and each would otherwise need its own request to the broker. Each
+ * group is called a run.
  */
 const joinSmallSegments = (segments: readonly StoredSegment[]): readonly (readonly StoredSegment[])[] => {
   const runs: StoredSegment[][] = []
+  // The room begins below zero, so that the first segment always starts a run.
   let room = -1
   for (const stored of segments) {
     if (stored.segment.bytes > room) {
@@ -240,6 +251,7 @@ const joinSmallSegments = (segments: readonly StoredSegment[]): readonly (readon
 
 const countBatches = (run: readonly StoredSegment[]): number => sumBy(run, ({ segment }) => segment.batches)
 
+/** Reads a run of segments into one buffer. A single large segment is returned without a copy. */
 const readSegmentRun = async (run: readonly StoredSegment[], signal: AbortSignal): Promise<BorrowedBuffer> => {
   const pieces: Buffer[] = []
   for (const stored of run) {
@@ -255,17 +267,20 @@ class SegmentFeed implements BatchFeed {
   readonly #runs: readonly (readonly StoredSegment[])[]
   readonly #toTime: Instant | null
   #skip: number
+  /** The index of the next run to load. */
   #next = 0
+  /** The read of that run, if it has already begun. */
   #ahead: Promise<BorrowedBuffer> | null = null
   #pieces: Iterator<OutgoingBatch> | null = null
   #current: OutgoingBatch | null = null
+  /** The loaded runs whose memory is not yet freed, oldest first. */
   readonly #open: OpenFeedSegment[] = []
   /** The functions that free each piece that was taken and is not acknowledged, in order. */
   readonly #lent: (() => void)[] = []
 
-  constructor({ segments }: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null) {
+  constructor({ segments }: Pick<StoredPartition, 'segments'>, firstRecord: number, toTime: Instant | null) {
     this.#toTime = toTime
-    const { at, within } = locateRecordInSegments(segments, from, toTime) ?? { at: segments.length, within: 0 }
+    const { at, within } = locateRecordInSegments(segments, firstRecord, toTime) ?? { at: segments.length, within: 0 }
     this.#runs = joinSmallSegments(segments.slice(at))
     this.#skip = within
   }
@@ -283,6 +298,7 @@ class SegmentFeed implements BatchFeed {
     return piece
   }
 
+  /** Keeps a segment in memory for a piece that is a view of it. Returns the function that frees the piece. */
   #lendSegment(open: OpenFeedSegment): () => void {
     open.lent += 1
     return () => {
@@ -324,6 +340,7 @@ class SegmentFeed implements BatchFeed {
     yield* prepareSegmentBatches(bytes, batches, { skip: skipping, toTime: this.#toTime })
   }
 
+  /** Moves on to the next piece of the loaded run, and marks the run as ended if it has none. */
   #advance(): void {
     const next = this.#pieces?.next()
     this.#current = next === undefined || next.done === true ? null : next.value
@@ -339,6 +356,7 @@ class SegmentFeed implements BatchFeed {
     for (const release of this.#lent.splice(0, pieces)) release()
   }
 
+  /** Frees the oldest segments, as far as all their pieces are acknowledged. */
   #free(): void {
     for (let first = this.#open[0]; first?.ended === true && first.lent === 0; first = this.#open[0]) {
       this.#open.shift()
@@ -392,6 +410,7 @@ export const openFillerFeed = (count: bigint): BatchFeed => {
     if (left <= 0n) return null
     if (left < BigInt(FILLER_BATCH_RECORDS)) return { batch: buildFillerBatch(Number(left)), count: Number(left) }
     cachedFillerBatch ??= buildFillerBatch(FILLER_BATCH_RECORDS)
+    // The sender writes its sequence number into each batch, so each piece needs its own copy.
     return { batch: Buffer.from(cachedFillerBatch), count: FILLER_BATCH_RECORDS }
   }
 
@@ -418,6 +437,7 @@ const hasTinyBatches = (run: readonly StoredSegment[]): boolean => {
   return batches > 1 && sumBy(run, ({ segment }) => segment.bytes) < batches * TINY_BATCH_BYTES
 }
 
+/** Returns whether kdr must re-encode batches of a partition. `dense` is false if some offsets have no record. */
 const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
   !dense || joinSmallSegments(segments).some(hasTinyBatches)
 

@@ -52,17 +52,18 @@ const MAX_KEPT_VALUE_BYTES = 64 * KIB
 export const keepBoundaryRecords = (stored: StoredPartition): Pick<StoredPartition, 'segments'> => {
   const [segments, kept] = [[...stored.segments], new Map<number, DecodedRecord>()]
   boundaryRecords.set(stored, kept)
-  for (const end of segments.length === 0 ? [] : [0, -1]) {
-    const inner = segments.at(end) as StoredSegment
-    const segment: StoredSegment['archive']['segment'] = async (...given) => {
-      const content = await inner.archive.segment(...given)
-      const batch = [...walkBatches(content.bytes)].at(end)
-      const record = copyRecord(batch && decodeRecords(batch).at(end))
+  // Wrap the first segment (0) and the last one (-1). The same index picks the batch, and the record in it.
+  for (const edge of segments.length === 0 ? [] : [0, -1]) {
+    const original = segments.at(edge) as StoredSegment
+    const segment: StoredSegment['archive']['segment'] = async (...args) => {
+      const content = await original.archive.segment(...args)
+      const batch = [...walkBatches(content.bytes)].at(edge)
+      const record = copyRecord(batch && decodeRecords(batch).at(edge))
       if (record !== null && (record.value?.length ?? 0) <= MAX_KEPT_VALUE_BYTES)
-        kept.set(end === 0 ? 0 : stored.records - 1, record)
+        kept.set(edge === 0 ? 0 : stored.records - 1, record)
       return content
     }
-    segments.splice(end, 1, { ...inner, archive: { ...inner.archive, segment } })
+    segments.splice(edge, 1, { ...original, archive: { ...original.archive, segment } })
   }
   return { segments }
 }
@@ -77,22 +78,23 @@ export const readBackupRecord = async (
   toTime: Instant | null,
   signal: AbortSignal,
 ): Promise<DecodedRecord | null> => {
-  const loaded = boundaryRecords.get(stored)?.get(index)
-  if (loaded !== undefined && (toTime === null || stored.maxTimestamp <= toTime)) return loaded
+  const cached = boundaryRecords.get(stored)?.get(index)
+  // The cache counts all records, so its positions are wrong if `toTime` leaves some out.
+  if (cached !== undefined && (toTime === null || stored.maxTimestamp <= toTime)) return cached
 
   const { segments } = stored
-  const whole = locateRecordInSegments(segments, index, toTime)
-  if (whole === null) return null
+  const location = locateRecordInSegments(segments, index, toTime)
+  if (location === null) return null
 
-  let left = whole.within
-  for (const segment of segments.slice(whole.at)) {
+  let toSkip = location.within
+  for (const segment of segments.slice(location.at)) {
     const { bytes, release } = await readStoredSegment(segment, signal)
     try {
       for (const batch of walkBatches(bytes)) {
         const kept = hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime) : null
         const count = kept?.length ?? batch.count
-        if (left < count) return copyRecord((kept ?? decodeRecords(batch))[left])
-        left -= count
+        if (toSkip < count) return copyRecord((kept ?? decodeRecords(batch))[toSkip])
+        toSkip -= count
       }
     } finally {
       release()
@@ -101,17 +103,18 @@ export const readBackupRecord = async (
   return null
 }
 
+/** Copies a record, so that it stays valid after the memory of its batch is freed. */
 const copyRecord = (record: DecodedRecord | undefined): DecodedRecord | null => {
   if (record === undefined) return null
-  const own = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
-  const headers = record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: own(value) }))
-  return { ...record, key: own(record.key), value: own(record.value), headers }
+  const copyBytes = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
+  const headers = record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: copyBytes(value) }))
+  return { ...record, key: copyBytes(record.key), value: copyBytes(record.value), headers }
 }
 
 const OUT_OF_RANGE_ERROR = 'OFFSET_OUT_OF_RANGE'
 
-const recordNotReadError = (at: TopicPartition, offset: bigint, why: string): KdrError =>
-  new KdrError(`kdr could not read ${formatPartition(at)} at offset ${offset}: ${why}`, {
+const recordNotReadError = (partition: TopicPartition, offset: bigint, why: string): KdrError =>
+  new KdrError(`kdr could not read ${formatPartition(partition)} at offset ${offset}: ${why}`, {
     code: 'record-not-read',
     exit: 'unknown',
     hint: advise`check the leader of this partition (${kdr('diagnose')}), then run the same command again: the loaded records stay`,
@@ -120,17 +123,17 @@ const recordNotReadError = (at: TopicPartition, offset: bigint, why: string): Kd
 /** Returns the record at this offset of the target, or null only if there is none. Throws `record-not-read`. */
 export const readTargetRecord = async (
   backup: KafkaBackupReader,
-  at: TopicPartition,
+  partition: TopicPartition,
   offset: bigint,
   signal: AbortSignal,
 ): Promise<DecodedRecord | null> => {
-  const fetched = await backup.fetchRaw(at, offset, { maxBytes: FETCH_BYTES, rack: null }, signal)
+  const fetched = await backup.fetchRaw(partition, offset, { maxBytes: FETCH_BYTES, rack: null }, signal)
   try {
     if (fetched.error === OUT_OF_RANGE_ERROR) return null
-    if (fetched.error !== null) throw recordNotReadError(at, offset, fetched.error)
+    if (fetched.error !== null) throw recordNotReadError(partition, offset, fetched.error)
     if (fetched.batches.length === 0 && offset < fetched.lastStable)
       throw recordNotReadError(
-        at,
+        partition,
         offset,
         `the broker returned no records, although the log ends at ${fetched.lastStable}`,
       )
@@ -163,6 +166,9 @@ interface ExpectedRestore {
  * - `whole`: it ends at the right offset. Kafka has deleted `gone` of its records since (retention, DeleteRecords).
  * - `purged`: it ends at the right offset but has no records, so kdr cannot tell whether it had those of the backup.
  * - `foreign`: it has other records.
+ *
+ * `base` is the offset of the first restored record, and `restored` counts the restored records. `how` says whether
+ * they have their original offsets (`preserved`) or new ones (`mapped`).
  */
 export type RestoreCheckpoint =
   | { readonly state: 'empty' | 'filling' | 'purged' }
@@ -192,12 +198,14 @@ export const isFillerRecord = ({ timestamp, key, value }: DecodedRecord): boolea
  */
 export const readRestoreCheckpoint = async (
   backup: KafkaBackupReader,
-  at: TopicPartition,
+  partition: TopicPartition,
   { start, end }: OffsetExtent,
   { stored, records, preserve, toTime }: ExpectedRestore,
   loading: boolean,
   signal: AbortSignal,
 ): Promise<RestoreCheckpoint> => {
+  // The first record may be at its original offset, or at the log start offset. After a finished restore, retention may
+  // have moved the log start, so offset 0 is possible too.
   const bases = compact([
     preserve !== null && { how: 'preserved' as const, base: preserve },
     { how: 'mapped' as const, base: start },
@@ -208,19 +216,21 @@ export const readRestoreCheckpoint = async (
     return { state: purged ? 'purged' : 'empty' }
   }
 
-  const last = await readTargetRecord(backup, at, end - 1n, signal)
+  const last = await readTargetRecord(backup, partition, end - 1n, signal)
   if (last === null) return { state: 'foreign', because: `kdr could not read its last record, at offset ${end - 1n}` }
 
   for (const { how, base } of bases) {
     const restored = Number(end - base)
     // Deleted filler records may come back: a broker that dies can forget deletions of the last minute.
     const hasReturnedFiller = how === 'preserved' && start < base
+    // Retention is off during a load, so the log must then still start at the first record.
     if (restored <= 0 || restored > records || (loading && base !== start && !hasReturnedFiller)) continue
+    // A topic that has its final settings must have all records.
     if (!loading && restored !== records) continue
     const expected = await readBackupRecord(stored, restored - 1, toTime, signal)
     if (expected === null || !isSameRecordContent(expected, last)) continue
     if (hasReturnedFiller) {
-      const first = await readTargetRecord(backup, at, start, signal)
+      const first = await readTargetRecord(backup, partition, start, signal)
       if (first === null || !isFillerRecord(first))
         return { state: 'foreign', because: `its records from offset ${start} to ${base} do not come from this backup` }
     }
@@ -228,6 +238,8 @@ export const readRestoreCheckpoint = async (
       ? { state: 'whole', how, base, restored, gone: start > base ? Number(start - base) : 0 }
       : { state: 'partial', how, base, restored }
   }
+
+  // A partition without records in the backup ends with filler records even after its load.
   if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve))
     return { state: 'filling' }
   return { state: 'foreign', because: `its last record, at offset ${end - 1n}, does not come from this backup` }

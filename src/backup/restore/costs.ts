@@ -29,6 +29,7 @@ export const MAX_FILLED_OFFSETS = 1_000_000_000n
 /** What a restore writes to one partition. `bytes` counts the records alone, without filler. */
 export interface PartitionCost extends PartitionSpaceNeed {
   readonly topic: string
+  /** The number of filler records. */
   readonly filledOffsets: number
 }
 
@@ -85,13 +86,13 @@ export interface RestoreCostInput {
 }
 
 /**
- * Returns the forecast and the notes for a plan, or a refusal if the disks are too small. `deleted` is the number of
+ * Returns the forecast and the notes for a plan, or a refusal if the disks are too small. `deletedTopics` counts the
  * topics that the restore deletes first.
  */
-export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost[], deleted: number) => {
+export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost[], deletedTopics: number) => {
   const { options, disks, areDisksPredicted } = input
   const work = sumRestoreWork(costs, input.expiredBytes ?? 0)
-  const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted })
+  const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted: deletedTopics })
   const advice = options.isTopicRecovery ? 'free disk space, or try --retained-only' : adviseOnDiskSpace(work)
   if (refused !== null && !areDisksPredicted)
     return {
@@ -124,8 +125,8 @@ export const measureChainCosts = async (
   signal: AbortSignal,
   globs: readonly string[] = [],
 ): Promise<ChainCosts> => {
-  const saved = (await archives.at(-1)?.metadata(signal))?.topics ?? []
-  const { topics } = selectTopicsToRestore(saved, { topics: globs, topicPrefix: null })
+  const backedUpTopics = (await archives.at(-1)?.metadata(signal))?.topics ?? []
+  const { topics } = selectTopicsToRestore(backedUpTopics, { topics: globs, topicPrefix: null })
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
   const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
   const costs = listStoredPartitions(archives, [...factors.keys()]).map((stored): PartitionCost => {
@@ -133,6 +134,7 @@ export const measureChainCosts = async (
     return {
       topic: stored.topic,
       bytes: stored.bytes,
+      // Above the limit, a restore writes no filler, and gives the records new offsets.
       filledOffsets: base > MAX_FILLED_OFFSETS ? 0 : Number(base),
       replicationFactor: factors.get(stored.topic) ?? 1,
       replicas: null,

@@ -42,11 +42,14 @@ export const computeLogDirFreeBytes = (
 
 /** Returns the space that the brokers would have after a complete loss, on disks like the present ones. */
 export const predictEmptyDisks = ({ brokers, members }: Survey): readonly BrokerFreeSpace[] => {
-  const byKafka = valueOr(brokers, []).map(({ id, logDirs }) => ({
+  const reportedByKafka = valueOr(brokers, []).map(({ id, logDirs }) => ({
     broker: id,
     freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value, 'totalBytes') : null,
   }))
-  if (byKafka.length > 0 && byKafka.every(({ freeBytes }) => freeBytes !== null)) return byKafka
+  if (reportedByKafka.length > 0 && reportedByKafka.every(({ freeBytes }) => freeBytes !== null)) return reportedByKafka
+
+  // Kafka does not report the size of every disk, so use the volumes that the platform shows for each broker. The free
+  // space of a blank volume, which has no Kafka data, is all that the broker can use.
   return filterNodesByRole(members, 'broker').map(({ id, volumes }, at) => {
     const dirs = volumes.map(({ path, state, usableBytes, totalBytes }) => ({
       path,
@@ -127,6 +130,7 @@ const describeShortages = (
     : short
 }
 
+/** Returns one line for each broker that has space for its certain share, but not for an even share. */
 const describeLikelyShortages = (
   needs: readonly PartitionSpaceNeed[],
   disks: readonly BrokerFreeSpace[],
@@ -147,11 +151,11 @@ export const checkRestoreDiskSpace = ({ needs, disks, deleted }: RestoreSpaceInp
   const needed = `the restore needs ${formatNeededSpace(needs)}`
   if (disks === null || disks.length === 0) return { notes: [`${needed}; the free space is unknown`], refused: null }
 
-  const kept = needs.filter(({ replaced }) => !replaced)
-  const refused = describeShortages(kept, disks)
-  if (refused.length > 0) {
+  const notReplaced = needs.filter(({ replaced }) => !replaced)
+  const shortages = describeShortages(notReplaced, disks)
+  if (shortages.length > 0) {
     const prefix = deleted === 0 ? 'the restore needs' : 'without the topics that kdr deletes first, the restore needs'
-    return { notes: [], refused: `${prefix} ${formatNeededSpace(kept)}: ${refused.join('; ')}` }
+    return { notes: [], refused: `${prefix} ${formatNeededSpace(notReplaced)}: ${shortages.join('; ')}` }
   }
 
   const unknownBrokers = disks.filter(({ freeBytes }) => freeBytes === null).map(({ broker }) => broker)

@@ -45,9 +45,9 @@ export interface RestoreForecast extends RestoreWork {
   readonly trialTopics: readonly string[]
 }
 
-type LoadMeans = Pick<RestoreOptions, 'pods' | 'shards' | 'bytesPerSecond'>
+type LoadSettings = Pick<RestoreOptions, 'pods' | 'shards' | 'bytesPerSecond'>
 
-export const countLoadWorkers = ({ pods, shards = 1 }: LoadMeans): number => pods?.workers ?? shards
+export const countLoadWorkers = ({ pods, shards = 1 }: LoadSettings): number => pods?.workers ?? shards
 
 /** Estimates how long writing this many filler records takes, at the newest measured rate. */
 export const estimateFillSeconds = (offsets: number, loads: readonly MeasuredLoad[] = []): number =>
@@ -67,25 +67,26 @@ const chooseTrialTopics = (bySize: RestoreWork['largestTopics']): readonly strin
     sum += bytes
     return sum >= MIN_TRIAL_BYTES
   })
+  // If they are too small even together, `last` is -1. The list is then empty, which means all topics.
   return bySize.slice(0, last + 1).map(({ topic }) => topic)
 }
 
 /**
- * Makes the forecast from earlier `loads`, which have the newest first. If `means` is null, it assumes as many workers
+ * Makes the forecast from earlier `loads`, which have the newest first. Without `settings`, it assumes as many workers
  * as the newest usable load had.
  */
 export const forecastRestore = (
   work: RestoreWork,
   loads: readonly MeasuredLoad[],
-  means: LoadMeans | null,
+  settings: LoadSettings | null,
 ): RestoreForecast => {
   const usable = loads.filter(({ bytes }) => bytes >= Math.min(MIN_TRIAL_BYTES, work.bytes / 2))
-  const workers = means === null ? (usable[0]?.workers ?? 1) : countLoadWorkers(means)
+  const workers = settings === null ? (usable[0]?.workers ?? 1) : countLoadWorkers(settings)
   const measured = usable.find((load) => load.workers === workers) ?? usable[0] ?? null
-  const fastest = measured && (measured.bytes / measured.seconds) * (workers / measured.workers)
+  const unlimitedRate = measured && (measured.bytes / measured.seconds) * (workers / measured.workers)
   // --rate limits each process of a restore with --shard separately, but all pods of --in-cluster together.
-  const limit = (means?.bytesPerSecond ?? Number.POSITIVE_INFINITY) * (means?.shards ?? 1)
-  const bytesPerSecond = fastest && Math.min(fastest, limit)
+  const limit = (settings?.bytesPerSecond ?? Number.POSITIVE_INFINITY) * (settings?.shards ?? 1)
+  const bytesPerSecond = unlimitedRate && Math.min(unlimitedRate, limit)
   const fillSeconds = estimateFillSeconds(work.filledOffsets, loads)
 
   return {
@@ -96,7 +97,7 @@ export const forecastRestore = (
     targetSeconds: RESTORE_RTO_MS / 1000,
     bytesPerSecond,
     workers,
-    isRateLimited: fastest !== null && limit < fastest,
+    isRateLimited: unlimitedRate !== null && limit < unlimitedRate,
     measured,
     trialTopics: chooseTrialTopics(work.largestTopics),
   }

@@ -20,8 +20,10 @@ const countInBatchesBefore = (bytes: Buffer, offset: bigint, toTime: Instant | n
   let count = 0
   for (const batch of walkBatches(bytes)) {
     if (batch.baseOffset >= offset) break
-    const whole = !hasRecordsAfter(batch, toTime) && batch.lastOffset < offset
-    count += whole ? batch.count : decodeRecordsUpTo(batch, toTime).filter((record) => record.offset < offset).length
+    const countsAllRecords = !hasRecordsAfter(batch, toTime) && batch.lastOffset < offset
+    count += countsAllRecords
+      ? batch.count
+      : decodeRecordsUpTo(batch, toTime).filter((record) => record.offset < offset).length
   }
   return count
 }
@@ -37,13 +39,15 @@ const countInChainBefore = async (
   signal: AbortSignal,
 ): Promise<number> => {
   let count = 0
-  for (const at of stored.segments) {
-    const { segment } = at
+  for (const storedSegment of stored.segments) {
+    const { segment } = storedSegment
     if (BigInt(segment.baseOffset) >= offset) break
-    const whole = BigInt(segment.lastOffset) < offset && (toTime === null || segment.maxTimestamp <= toTime)
-    count += whole
+    const countsAllRecords = BigInt(segment.lastOffset) < offset && (toTime === null || segment.maxTimestamp <= toTime)
+    count += countsAllRecords
       ? segment.records
-      : await withBorrowedBuffer(readStoredSegment(at, signal), (bytes) => countInBatchesBefore(bytes, offset, toTime))
+      : await withBorrowedBuffer(readStoredSegment(storedSegment, signal), (bytes) =>
+          countInBatchesBefore(bytes, offset, toTime),
+        )
   }
   return count
 }
@@ -59,7 +63,8 @@ interface TranslatedGroupOffset {
 
 /**
  * Returns the offset to commit in the target, which is always within the existing records. `positionArchive` is the
- * archive that has the group's offset.
+ * archive that has the group's offset. In the plan, `base` is the offset of the first restored record, and `gone`
+ * counts the restored records that Kafka has deleted since.
  */
 export const translateGroupOffset = async (
   { how, base, records, gone }: PartitionRestorePlan,
@@ -83,6 +88,6 @@ export const translateGroupOffset = async (
   }
 
   const translated = base + minOffset(maxOffset(BigInt(await countRecordsBefore()), 0n), BigInt(records))
-  const first = base + BigInt(gone)
-  return translated < first ? { offset: first, behind: translated } : { offset: translated, behind: null }
+  const logStart = base + BigInt(gone)
+  return translated < logStart ? { offset: logStart, behind: translated } : { offset: translated, behind: null }
 }

@@ -49,6 +49,7 @@ const isNeeded = (
   return key !== 'unclean.leader.election.enable' || value === 'false'
 }
 
+/** Lists the inherited settings that a topic needs. It lists none if the backup lacks the topic's own settings. */
 const listConfigsToSet = (
   topic: TopicToRestore,
   { inherited, defaults, countReplicas }: InheritanceFacts,
@@ -59,6 +60,7 @@ const listConfigsToSet = (
   return (Object.keys(INHERITED_TOPIC_CONFIGS) as InheritedKey[]).flatMap((key) => {
     const old = inherited[key]
     if (old === undefined || key in own) return []
+    // With a min.insync.replicas above its number of replicas, the topic would refuse writes.
     const value = key === 'min.insync.replicas' ? String(Math.min(Number(old), countReplicas(topic))) : old
     const differs = normalize(key, value) !== normalize(key, getTargetValue(defaults, key))
     return differs && isNeeded(key, value, effective, defaults) ? [[key, value] as const] : []

@@ -96,6 +96,7 @@ class RecordLoader {
   readonly #lanes: readonly BrokerLane[]
   /** The largest request. With a rate limit, it has no more than one second's worth. */
   readonly #maxRequestBytes: number
+  /** Ends the wait of the loop in `run`. */
   #wake: () => void = () => {}
   #failed: { readonly error: unknown } | null = null
   #inFlight = 0
@@ -108,7 +109,9 @@ class RecordLoader {
   #leaseInvalidSince: Millis | null = null
   /** Aborts all requests in flight. */
   #inFlightAbort = new AbortController()
+  /** The signal for new requests. It is replaced together with `#inFlightAbort`. */
   #sending: AbortSignal
+  /** The topics that another client has written to, and that the load has given up. */
   readonly #cancelledTopics = new Set<string>()
 
   constructor(
@@ -171,6 +174,7 @@ class RecordLoader {
     }
   }
 
+  /** Throws if the load has failed, or must stop. */
   #check(): void {
     if (this.#failed !== null) throw this.#failed.error
     this.#signal.throwIfAborted()
@@ -210,6 +214,7 @@ class RecordLoader {
         if (!this.#mayWrite(now)) return RETRY_DELAY_MS
         this.#request(lane, senders, bytes)
         if (bytesPerSecond === null) continue
+        // With a rate limit, send one request, and wait as long as its bytes take at that rate.
         this.#nextRequestAt = now + (bytes * 1000) / bytesPerSecond
         return this.#nextRequestAt - now
       }
@@ -241,6 +246,7 @@ class RecordLoader {
     }
     if (now - (this.#leaseInvalidSince ?? now) < ABORT_GRACE_MS) return
     this.#inFlightAbort.abort()
+    // The lease may become valid again, and later requests then need a signal that is not aborted.
     this.#inFlightAbort = new AbortController()
     this.#sending = this.#createSendSignal()
   }
@@ -268,27 +274,27 @@ class RecordLoader {
 
   /** Sends one request, and passes its answers to the senders. */
   #request(lane: BrokerLane, senders: readonly PartitionSender[], bytes: number): void {
-    const rows = senders.map((sender) => sender.next())
+    const batches = senders.map((sender) => sender.next())
     const aborting = this.#inFlightAbort.signal
     lane.inFlight.set(senders, this.#ports.clock.monotonic())
     this.#inFlight += 1
     this.#inFlightBytes += bytes
     for (const sender of senders) this.#load(lane, sender)
     this.#ports.restore
-      .produceRaw(rows, this.#sending)
+      .produceRaw(batches, this.#sending)
       .catch((error): readonly RawProduceResult[] => {
         // A `TransientError` means that the OAuth token server or the Kerberos KDC is down for now. It is retried like
         // a missing answer.
         if (!aborting.aborted && !hasCode(error, ...NO_RESPONSE_CODES) && !(error instanceof TransientError))
           throw error
-        return rows.map(({ topic, partition }) => ({ topic, partition, ...noAnswer(errorMessage(error)) }))
+        return batches.map(({ topic, partition }) => ({ topic, partition, ...noAnswer(errorMessage(error)) }))
       })
       .then((answers) => {
         const now = this.#ports.clock.monotonic()
         const byName = new Map(answers.map((answer) => [formatPartition(answer), answer]))
         let records = 0
         for (const [at, sender] of senders.entries()) {
-          const { batch } = rows[at] as RawProduceBatch
+          const { batch } = batches[at] as RawProduceBatch
           const answer = byName.get(sender.name) ?? noAnswer('the answer does not have this partition')
           try {
             records += sender.handleResponse(batch, answer, now)
@@ -316,6 +322,7 @@ class RecordLoader {
     this.#memory -= lane.review(sender)
   }
 
+  /** Gives up a topic that another client writes to, if the caller allows that. Throws any other error. */
   #cancelTopicOrThrow(topic: string, error: unknown): void {
     const { onForeignWrite } = this.#options
     if (onForeignWrite === undefined || !hasCode(error, 'foreign-write')) throw error
@@ -342,9 +349,9 @@ export const loadPartitions = async (
   options: RecordLoadOptions,
   signal: AbortSignal,
 ) => {
-  const open = partitions.filter(({ next, end }) => next < end)
-  if (open.length === 0) return
+  const unfinished = partitions.filter(({ next, end }) => next < end)
+  if (unfinished.length === 0) return
   limitHeapGrowth()
   const identity = options.producer ?? (await ports.restore.producer(signal))
-  await new RecordLoader(open, identity, ports, options, signal).run()
+  await new RecordLoader(unfinished, identity, ports, options, signal).run()
 }

@@ -31,7 +31,7 @@ export interface RestoreOptions {
   readonly earlier?: string
   /** What to do with topics that already have records: refuse the restore, or delete and recreate them. */
   readonly existing: 'refuse' | 'recreate'
-  /** `auto` preserves the offsets if kdr can do so exactly. */
+  /** `auto` preserves the offsets if kdr can do so exactly. `mapped` gives the records new offsets. */
   readonly offsets: 'auto' | 'mapped'
   /** Replaces the replication factor of the backup; null keeps it. */
   readonly replicationFactor: number | null
@@ -106,6 +106,7 @@ export interface RestorePodOptions {
   /** The user id of the pods. By default, it is the one that the namespace demands. */
   readonly runAs?: number | 'auto'
   readonly cpuLimit?: string
+  /** The value of --mesh, which says whether the pods get the sidecar of a service mesh. */
   readonly mesh?: string
 }
 
@@ -177,6 +178,7 @@ export interface RestoreChain {
   readonly archives: readonly RestoreArchive[]
   /** What the backup lacks if it is an archive of kafka-backup-script.sh, or null for a backup of kdr. */
   readonly lossy: string | null
+  /** The topics that come from an earlier archive because of `toTime` (see point-in-time.ts). */
   readonly rewound?: readonly RewoundTopics[]
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
   readonly unrewound?: readonly string[]
@@ -267,8 +269,8 @@ export interface RestoreReport {
   /** The applications and topics that may be in a state that they never had; missing in reports of an older kdr. */
   readonly inconsistent: readonly string[]
   /**
-   * How many of the first entries of `notRestored` were restored, but are or may be undone by a Kubernetes operator
-   * such as Strimzi. The field is missing in reports of an older kdr.
+   * A Kubernetes operator such as Strimzi may undo what kdr has restored. Such items come first in `notRestored`, and
+   * this is their number. The field is missing in reports of an older kdr.
    */
   readonly undone: number
 }

@@ -19,6 +19,7 @@ interface PermissionGaps {
   readonly unknown: readonly RequiredPermission[]
 }
 
+/** Returns whether kdr has this permission, or null if the brokers have not said. */
 const hasOperation = (
   { cluster, topics, groups }: AuthorizedOperations,
   { resource, name, operation }: RequiredPermission,
@@ -27,6 +28,7 @@ const hasOperation = (
   return granted?.known === true ? granted.value.has(operation) : null
 }
 
+/** Checks like `hasOperation`, but also accepts the permission on the cluster where that is enough. */
 const isAllowed = (authorized: AuthorizedOperations, need: RequiredPermission): boolean | null => {
   const own = hasOperation(authorized, need)
   if (own === true || need.orOnCluster !== true) return own
@@ -52,13 +54,13 @@ interface AclGrant {
 /** Groups names with the same missing permissions, to print one command for each group. */
 export const groupIntoAclGrants = (needs: readonly RequiredPermission[]): readonly AclGrant[] => {
   const byResource = groupBy(needs, ({ resource, name }) => JSON.stringify([resource, name]))
-  const single = [...byResource.values()].map((same) => ({
+  const perResource = [...byResource.values()].map((same) => ({
     ...(same[0] as RequiredPermission),
     operations: unique(same.map(({ operation }) => operation)).sort(),
   }))
-  const byOperations = groupBy(single, ({ resource, operations }) => JSON.stringify([resource, operations]))
+  const byOperations = groupBy(perResource, ({ resource, operations }) => JSON.stringify([resource, operations]))
   return [...byOperations.values()].map((same) => {
-    const { resource, operations } = same[0] as (typeof single)[number]
+    const { resource, operations } = same[0] as (typeof perResource)[number]
     return { resource, names: same.map(({ name }) => name), operations }
   })
 }

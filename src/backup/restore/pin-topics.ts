@@ -28,18 +28,19 @@ const NO_RECORDS = { records: 0, bytes: 0, minTimestamp: -1, maxTimestamp: -1, h
 
 /**
  * Returns, for a pinned topic, the index of the archive that describes it (`source`), and the empty partition rows that
- * stand for it in every later archive.
+ * stand for it in every later archive. If the archive at `pin` lacks the topic, the last archive that has it describes
+ * it, and its partitions end at offset 0.
  */
 const freezeTopic = (archives: readonly RestoreArchive[], topic: string, pin: number) => {
   const hasTopic = ({ manifest }: RestoreArchive): boolean => manifest.topics.includes(topic)
   const existed = hasTopic(archives[pin] as RestoreArchive)
   const source = existed ? pin : archives.findLastIndex(hasTopic)
-  const own = (archives[source] as RestoreArchive).manifest.partitions.filter((row) => row.topic === topic)
-  const rows = own.map((row): PartitionBackup => {
+  const sourceRows = (archives[source] as RestoreArchive).manifest.partitions.filter((row) => row.topic === topic)
+  const emptyRows = sourceRows.map((row): PartitionBackup => {
     const end = existed ? row.end : '0'
     return { ...row, ...NO_RECORDS, start: end, end, highWatermark: end }
   })
-  return { topic, pin, source, rows }
+  return { topic, pin, source, rows: emptyRows }
 }
 
 type FrozenTopic = ReturnType<typeof freezeTopic>
@@ -47,24 +48,26 @@ type FrozenTopic = ReturnType<typeof freezeTopic>
 /** Returns the manifest of archive `at`, with empty partitions for the topics that are pinned to an earlier one. */
 const pinManifest = ({ archives, chainStart, pins }: PinRequest, frozen: readonly FrozenTopic[], at: number) => {
   const { manifest } = archives[at] as RestoreArchive
-  const counts = (topic: string): boolean => {
+  const countsHere = (topic: string): boolean => {
     const pin = pins.get(topic) ?? archives.length
     return at <= pin && (at >= chainStart || pin < chainStart)
   }
 
-  const own: number[] = []
-  for (const [index, { topic }] of manifest.partitions.entries()) if (counts(topic)) own.push(index)
-  const earlier = frozen.filter(({ pin }) => pin < at)
-  const added = earlier.flatMap(({ rows }) => rows)
+  const keptIndexes: number[] = []
+  for (const [index, { topic }] of manifest.partitions.entries()) if (countsHere(topic)) keptIndexes.push(index)
+  const pinnedEarlier = frozen.filter(({ pin }) => pin < at)
+  const emptyRows = pinnedEarlier.flatMap(({ rows }) => rows)
   const rowAt = (index: number) =>
-    (index < own.length ? manifest.partitions[own[index] as number] : added[index - own.length]) as PartitionBackup
-  const restarts = manifest.restarts?.filter(({ topic }) => counts(topic))
+    (index < keptIndexes.length
+      ? manifest.partitions[keptIndexes[index] as number]
+      : emptyRows[index - keptIndexes.length]) as PartitionBackup
+  const restarts = manifest.restarts?.filter(({ topic }) => countsHere(topic))
 
   return {
     ...manifest,
     ...omitUndefined({ restarts }),
-    topics: [...manifest.topics.filter(counts), ...earlier.map(({ topic }) => topic)],
-    partitions: createLazyArray(own.length + added.length, rowAt),
+    topics: [...manifest.topics.filter(countsHere), ...pinnedEarlier.map(({ topic }) => topic)],
+    partitions: createLazyArray(keptIndexes.length + emptyRows.length, rowAt),
   }
 }
 
@@ -91,8 +94,8 @@ const pinMetadata = async (
 ): Promise<BackupMetadata> => {
   const newest = archives.length - 1
   const read = (at: number) => (archives[at] as RestoreArchive).metadata(signal)
-  const own = await read(newest)
-  const topics = own.topics.filter(({ name }) => !pins.has(name))
+  const newestMetadata = await read(newest)
+  const topics = newestMetadata.topics.filter(({ name }) => !pins.has(name))
   for (const { topic, source } of frozen)
     topics.push(...(await read(source)).topics.filter(({ name }) => name === topic))
   const ids = new Map(topics.map(({ name, id }) => [name, id]))
@@ -102,15 +105,15 @@ const pinMetadata = async (
     const metadata = await read(at)
     // Use an archive's group offsets only for a topic with the same id as the restored one, and not for a recreated
     // topic of the same name.
-    const same = metadata.topics.filter(
+    const suppliedTopics = metadata.topics.filter(
       ({ name, id }) => ids.get(name) === id && (groupsAt ?? pins.get(name) ?? newest) === at,
     )
-    lists.push({ metadata, topics: new Set(same.map(({ name }) => name)) })
+    lists.push({ metadata, topics: new Set(suppliedTopics.map(({ name }) => name)) })
   }
 
   const groups = joinGroups(lists.map(({ metadata, topics }) => ({ groups: metadata.groups, topics })))
   const shareGroups = joinGroups(lists.map(({ metadata, topics }) => ({ groups: metadata.shareGroups ?? [], topics })))
-  return { ...own, topics, groups, shareGroups }
+  return { ...newestMetadata, topics, groups, shareGroups }
 }
 
 /** Returns the archives of the chain with these topics pinned. */
@@ -120,8 +123,10 @@ export const pinTopics = async (request: PinRequest, signal: AbortSignal): Promi
   const pinned = archives.map((archive, at) => ({ ...archive, manifest: pinManifest(request, frozen, at) }))
   const metadata = await pinMetadata(request, frozen, signal)
   const newest = pinned.pop() as (typeof pinned)[number]
+
+  // The list of inconsistent applications must come from the same archive as the offsets of the groups.
   const { inconsistent = [] } = (archives[groupsAt ?? archives.length - 1] as RestoreArchive).manifest
-  const names = metadata.groups.filter(({ offsets }) => offsets.length > 0).map(({ group }) => group)
-  const manifest = { ...newest.manifest, consumer_groups: names, inconsistent }
+  const groupNames = metadata.groups.filter(({ offsets }) => offsets.length > 0).map(({ group }) => group)
+  const manifest = { ...newest.manifest, consumer_groups: groupNames, inconsistent }
   return [...pinned, { ...newest, manifest, metadata: async () => metadata }]
 }

@@ -112,7 +112,7 @@ export interface PartitionRestoreFacts {
   readonly records: number
   /** The offset for the first record if kdr can preserve the offsets, else null. */
   readonly preserve: bigint | null
-  /** How far an earlier restore came, or null if the topic does not exist or is another one. */
+  /** How far an earlier restore came (see checkpoint.ts), or null if the topic does not exist or is another one. */
   readonly checkpoint: RestoreCheckpoint | null
 }
 
@@ -140,6 +140,7 @@ interface RestorePlanInput extends RestoreCostInput {
    * the backup.
    */
   readonly isDeclared?: (topic: string) => boolean
+  /** What must differ from the usual plan on this cluster, such as a managed service that refuses some settings. */
   readonly fit?: TargetFit
   /**
    * Set for a rebuilt cluster. A topic that clients have already used is then planned as `written`, instead of making
@@ -187,10 +188,11 @@ const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicC
   const purged = withData ? facts.find(({ checkpoint }) => checkpoint?.state === 'purged') : undefined
   if (purged !== undefined) return replace(`partition ${purged.stored.partition} ${PURGED_REASON}`)
 
-  const gone = withData ? facts.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
-  if (gone !== undefined && input.options.existing === 'recreate')
+  // Find a partition in which Kafka has deleted records of an earlier restore.
+  const trimmed = withData ? facts.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
+  if (trimmed !== undefined && input.options.existing === 'recreate')
     return replace(
-      `partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.checkpoint), 'record')} ` +
+      `partition ${trimmed.stored.partition} has lost ${plural(countDeletedRecords(trimmed.checkpoint), 'record')} ` +
         'since the last restore',
     )
   if (input.fit?.unfillable != null && facts.some(({ checkpoint }) => checkpoint?.state === 'filling'))
@@ -215,6 +217,8 @@ const markClientTopic = (input: RestorePlanInput, comparison: TopicComparison): 
   if (existing === null || input.keepsClientWrites !== true || options.existing !== 'refuse') return comparison
   if (emptyTopics.has(name) || ids.get(name) === source.id) return comparison
 
+  // A topic that a client has auto-created has the brokers' defaults. Even if it is empty, kdr recreates it when it has
+  // fewer replicas than it should.
   const isAutoCreated =
     valueOr(existing.overrides, null)?.size === 0 &&
     input.isDeclared?.(name) !== true &&
@@ -225,7 +229,10 @@ const markClientTopic = (input: RestorePlanInput, comparison: TopicComparison): 
     : comparison
 }
 
-/** Returns the partitions of a topic that are incomplete in the backup, or may be. */
+/**
+ * Returns the partitions of a topic that are incomplete in the backup, or may be. A partition that the backup lacks
+ * entirely counts too: the code gives it one gap, null.
+ */
 const listIncompletePartitions = (
   { partitions, lossy }: RestorePlanInput,
   { source }: TopicToRestore,
@@ -248,18 +255,18 @@ const describeLastCopyRisk = (lossy: string | null, partitions: readonly string[
 /** Returns why the restore must be refused, or null. */
 const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicComparison[]): RestorePlanResult | null => {
   const { options } = input
-  const missing = comparisons.filter(({ was }) => was === 'missing').map(({ selected }) => selected.name)
-  if (options.what === 'data' && missing.length > 0)
+  const missingTopics = comparisons.filter(({ was }) => was === 'missing').map(({ selected }) => selected.name)
+  if (options.what === 'data' && missingTopics.length > 0)
     return {
-      refused: `the cluster lacks ${plural(missing.length, 'topic')}: ${missing.slice(0, 5).join(', ')}`,
+      refused: `the cluster lacks ${plural(missingTopics.length, 'topic')}: ${missingTopics.slice(0, 5).join(', ')}`,
       hint: advise`first run ${kdr('backup', 'restore', options.name, 'metadata')}, or restore all`,
     }
 
   const occupied = comparisons.filter(({ was, selected }) => was === 'replace' && !input.emptyTopics.has(selected.name))
-  const lacking = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
-  if (options.existing === 'recreate' && lacking.length > 0)
+  const incompletePartitions = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
+  if (options.existing === 'recreate' && incompletePartitions.length > 0)
     return {
-      refused: describeLastCopyRisk(input.lossy, lacking),
+      refused: describeLastCopyRisk(input.lossy, incompletePartitions),
       hint: '--topic-prefix restores under another name; or delete the topic yourself if you accept the loss',
     }
   if (options.existing !== 'refuse' || occupied.length === 0) return null
@@ -268,6 +275,7 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
   return { refused: reasons.join('; '), hint: adviseOnLiveTopic(occupied[0]?.selected.name ?? 'NAME') }
 }
 
+/** Chooses a topic's replication factor. It adds an item to `notRestored` if that is not the requested one. */
 const chooseReplicationFactor = (
   { options, contents, fit }: RestorePlanInput,
   { selected, existing, was }: TopicComparison,
@@ -302,6 +310,7 @@ const countUnsavedRecords = (
     const { stored, records = 0, checkpoint } = facts[at] ?? {}
     if (!extent.known || checkpoint?.state === 'whole' || checkpoint?.state === 'partial') return 0
     const { start, end } = extent.value
+    // The restore ends before the backup does, by the records that --to-time leaves out.
     const restoredEnd = isSameTopic && stored !== undefined ? stored.end - BigInt(stored.records - records) : 0n
     return Math.max(0, Number(end - maxOffset(start, restoredEnd)))
   })
@@ -325,6 +334,7 @@ export const describeUnsavedRecords = (topics: readonly TopicRestorePlan[]): Mes
       that this restore does not bring back; ${kdr('recover', 'topic', first.target)} saves them first`
 }
 
+/** Plans one topic, and adds to `notRestored` what it cannot get back. */
 const planTopic = (
   input: RestorePlanInput,
   comparison: TopicComparison,
@@ -334,22 +344,25 @@ const planTopic = (
   const { source, name } = selected
   const defaults = valueOr(input.contents.defaults, null)
   const replicationFactor = chooseReplicationFactor(input, comparison, notRestored)
-  const largest = (input.partitions.get(source.name) ?? []).reduce(
+  const largestBatch = (input.partitions.get(source.name) ?? []).reduce(
     (max, { stored }) => Math.max(max, stored.largestBatch),
     0,
   )
-  const own =
+
+  // A restore of only the data keeps the settings of an existing topic, unless they are the temporary ones of an
+  // interrupted load.
+  const existingOverrides =
     was === 'there' &&
     existing?.overrides.known === true &&
     input.options.what === 'data' &&
     !hasLoadModeConfigs(existing.overrides.value)
       ? existing.overrides.value
       : null
-  if (own === null && source.configs === null)
+  if (existingOverrides === null && source.configs === null)
     notRestored.push({ what: `topic ${name}: settings`, why: 'the backup could not read them' })
 
-  // A topic that already existed in the target keeps its own settings. Any other gets those of the backup.
-  const overrides = own === null ? (source.configs ?? {}) : Object.fromEntries(own)
+  // A topic that does not keep its own settings gets those of the backup.
+  const overrides = existingOverrides === null ? (source.configs ?? {}) : Object.fromEntries(existingOverrides)
   const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults)
   const fitted = input.fit?.topics.get(name)
   notRestored.push(...final.notRestored, ...(fitted?.notRestored ?? []))
@@ -370,11 +383,12 @@ const planTopic = (
     was,
     replaces: was === 'replace' || was === 'written' ? (input.ids.get(name) ?? null) : null,
     unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
-    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largest, defaults),
+    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults),
     final: fitted?.final ?? final.configs,
   }
 }
 
+/** Returns the log end offset of a partition in the target, or 0 if kdr creates or recreates its topic. */
 const findEndOffset = ({ contents }: RestorePlanInput, topic: TopicRestorePlan, partition: number): bigint => {
   const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[partition] : undefined
   return extent?.known === true ? extent.value.end : 0n
@@ -425,14 +439,15 @@ const findExpiringByTopic = (
     return found.records === 0 ? [] : [{ topic: target, ...found }]
   })
 
+/** Returns a note for each topic whose restored records exceed its retention. */
 const formatExpiryNotes = (
   { contents, keepOld, isDeclared }: RestorePlanInput,
   topics: readonly TopicRestorePlan[],
-  beyond: RestorePlan['beyond'],
+  expiring: RestorePlan['beyond'],
 ): readonly string[] => {
   const settings = new Map(topics.map(({ target, final }) => [target, final]))
   const defaults = valueOr(contents.defaults, null)
-  return beyond.map(({ topic, records }) => {
+  return expiring.map(({ topic, records }) => {
     const limits = describeRetention(settings.get(topic) ?? {}, defaults)
     const limitSuffix = limits === '' ? '' : ` of ${limits}`
     const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limitSuffix}`
@@ -471,12 +486,12 @@ const listShortenedPartitions = (
 ): NotRestoredItem[] =>
   plans.flatMap((plan, at) => {
     const end = plan.base + BigInt(plan.records)
-    const source = facts[at]?.stored.end ?? end
-    if (plan.how !== 'preserved' || toTime !== null || source <= end) return []
+    const sourceEnd = facts[at]?.stored.end ?? end
+    if (plan.how !== 'preserved' || toTime !== null || sourceEnd <= end) return []
     const why =
       'the backup has no records at these offsets (for example transaction markers), so new records will get them: ' +
       `if Flink or Connect has stored an offset after ${end}, set it back to ${end}`
-    return [{ what: `${formatTargetPartition(plan)} ${end} to ${source}`, why }]
+    return [{ what: `${formatTargetPartition(plan)} ${end} to ${sourceEnd}`, why }]
   })
 
 /** Returns the bytes of a partition that are still missing in the target. */
@@ -560,38 +575,40 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const withData = input.options.what !== 'metadata'
   const factsOf = ({ topic }: TopicRestorePlan) => input.partitions.get(topic) ?? []
   const loaded = withData ? topics : []
-  const rows = loaded.flatMap(factsOf)
+  const partitionFacts = loaded.flatMap(factsOf)
   const partitions = loaded.flatMap((topic) => factsOf(topic).map((one) => planPartition(input, topic, one)))
   const costs = loaded.flatMap((topic) => factsOf(topic).map((one) => computePartitionCost(input, topic, one)))
   const space = withData ? planCosts(input, costs, topics.filter(({ was }) => was === 'replace').length) : NO_COSTS
+  // A result without notes is the refusal for disks that are too small.
   if (space.notes === undefined) return space
 
-  const mapped = partitions.filter(({ how }) => how === 'mapped').length
-  const gone = listDeletedSinceRestore(partitions)
-  const beyond = findExpiringByTopic(input, loaded)
-  const moved = partitions.filter(
-    ({ how, base }, at) => how === 'preserved' && base > (rows[at]?.stored.first ?? base),
+  const mappedCount = partitions.filter(({ how }) => how === 'mapped').length
+  const deletedSinceRestore = listDeletedSinceRestore(partitions)
+  const expiring = findExpiringByTopic(input, loaded)
+  // These partitions keep their offsets, except for the records before a range that expired between two backups.
+  const movedCount = partitions.filter(
+    ({ how, base }, at) => how === 'preserved' && base > (partitionFacts[at]?.stored.first ?? base),
   ).length
-  const short = listShortenedPartitions(partitions, rows, input.options.toTime)
+  const shortened = listShortenedPartitions(partitions, partitionFacts, input.options.toTime)
 
   return {
     plan: {
       topics,
       partitions,
-      beyond: input.keepOld ? beyond : [],
+      beyond: input.keepOld ? expiring : [],
       records: sumBy(partitions, ({ records }) => records),
-      bytes: sumBy(rows, ({ stored }) => stored.bytes),
-      notRestored: [...notRestored, ...gone, ...short],
+      bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
+      notRestored: [...notRestored, ...deletedSinceRestore, ...shortened],
       notes: compact([
         ...space.notes,
         describeUnsavedRecords(topics),
-        ...formatExpiryNotes(input, topics, beyond),
-        ...gone.map(({ what, why }) => advise`${what}: ${why}`),
-        short.length > 0 && describeShortenedPartitions(short.length),
-        moved !== 0 && describeMovedRecords(moved),
+        ...formatExpiryNotes(input, topics, expiring),
+        ...deletedSinceRestore.map(({ what, why }) => advise`${what}: ${why}`),
+        shortened.length > 0 && describeShortenedPartitions(shortened.length),
+        movedCount !== 0 && describeMovedRecords(movedCount),
         ...describeUnfilled(input, loaded),
-        mapped !== 0 && describeNewOffsets(mapped, partitions.length),
-        ...explainNewOffsets(input, partitions, rows),
+        mappedCount !== 0 && describeNewOffsets(mappedCount, partitions.length),
+        ...explainNewOffsets(input, partitions, partitionFacts),
       ]),
       forecast: space.forecast,
       diskWarning: space.diskWarning,

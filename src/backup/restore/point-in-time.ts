@@ -73,26 +73,28 @@ export const findTransactionalTopics = async (
   topics: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, readonly bigint[]>> => {
-  const [found, read] = [new Map<string, readonly bigint[]>(), new Map<string, number>()]
+  const [producersByTopic, segmentsRead] = [new Map<string, readonly bigint[]>(), new Map<string, number>()]
   for (const archive of archives.toReversed())
     for (const row of archive.manifest.partitions) {
       // A partition without holes may still have a transaction, whose marker lies between the backup's end and the high
       // watermark.
       if (!topics.has(row.topic) || !(hasHoles(row) || row.highWatermark !== row.end)) continue
-      let next = -1n
+      // The newest segment has no successor. No offset equals -1, so that segment is always read.
+      let nextBaseOffset = -1n
       for (const segment of row.segments.toReversed()) {
-        if ((read.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) break
-        const dense = BigInt(segment.baseOffset) + BigInt(segment.records) === next
-        next = BigInt(segment.baseOffset)
-        if (dense) continue
-        read.set(row.topic, (read.get(row.topic) ?? 0) + 1)
+        if ((segmentsRead.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) break
+        const hasNoHole = BigInt(segment.baseOffset) + BigInt(segment.records) === nextBaseOffset
+        nextBaseOffset = BigInt(segment.baseOffset)
+        if (hasNoHole) continue
+        segmentsRead.set(row.topic, (segmentsRead.get(row.topic) ?? 0) + 1)
         const ids = await withBorrowedBuffer(archive.segment(row, segment, signal), (bytes) =>
           [...walkBatches(bytes)].flatMap(({ transactional, producerId }) => (transactional ? [producerId] : [])),
         )
-        if (ids.length > 0) found.set(row.topic, unique([...(found.get(row.topic) ?? []), ...ids]))
+        if (ids.length > 0)
+          producersByTopic.set(row.topic, unique([...(producersByTopic.get(row.topic) ?? []), ...ids]))
       }
     }
-  return found
+  return producersByTopic
 }
 
 /** Returns whether the name is that of an internal topic of Kafka Streams. */
@@ -107,9 +109,9 @@ const findApplicationTopics = async (archives: Archives, selected: ReadonlySet<s
     ...(await findTransactionalTopics(archives, selected, signal)).keys(),
     ...[...selected].filter(isStreamsTopic),
   ])
-  const owned = [...written].filter(isStreamsTopic)
+  const streamsTopics = [...written].filter(isStreamsTopic)
   const { groups } = await (archives.at(-1) as RestoreArchive).metadata(signal)
-  const streamsGroups = groups.filter(({ group }) => owned.some((topic) => topic.startsWith(`${group}-`)))
+  const streamsGroups = groups.filter(({ group }) => streamsTopics.some((topic) => topic.startsWith(`${group}-`)))
   const inputs = streamsGroups.flatMap(({ offsets }) => unique(offsets.map(({ topic }) => topic)))
   return { written, all: new Set([...written, ...inputs.filter((topic) => selected.has(topic))]) }
 }
@@ -131,9 +133,10 @@ const findArchiveBefore = async (
   )
   let at = (firstLate < 0 ? archives.length : firstLate) - 1
   // Skip an archive that is complete only together with the next one. By itself, it is no true state of the cluster.
-  const isMoment = async (archive: RestoreArchive): Promise<boolean> =>
+  // For such an archive, opening the chain has changed the status in `manifest`, but not that in `backupManifest`.
+  const isStateBeforeTime = async (archive: RestoreArchive): Promise<boolean> =>
     archive.manifest.status === archive.backupManifest.status && (await readCutTime(archive, signal)) <= time
-  while (at >= 0 && !(await isMoment(archives[at] as RestoreArchive))) at -= 1
+  while (at >= 0 && !(await isStateBeforeTime(archives[at] as RestoreArchive))) at -= 1
   return at
 }
 
@@ -148,21 +151,26 @@ const mapTopicIds = ({ manifest }: RestoreArchive): ReadonlyMap<string, string |
  * archive.
  */
 const findReplacedTopics = (archives: Archives, time: Instant, isSelected: (topic: string) => boolean): TopicPins => {
-  const before = archives.findLastIndex(({ manifest }) => parseInstant(manifest.backup_date) <= time)
+  const lastBeforeTime = archives.findLastIndex(({ manifest }) => parseInstant(manifest.backup_date) <= time)
   const pins = new Map<string, number>()
-  if (before < 0) return pins
+  if (lastBeforeTime < 0) return pins
 
-  const living = new Map([...mapTopicIds(archives[before] as RestoreArchive)].filter(([topic]) => isSelected(topic)))
-  for (const [step, archive] of archives.slice(before + 1).entries()) {
+  const survivingIds = new Map(
+    [...mapTopicIds(archives[lastBeforeTime] as RestoreArchive)].filter(([topic]) => isSelected(topic)),
+  )
+  for (const [step, archive] of archives.slice(lastBeforeTime + 1).entries()) {
     const ids = mapTopicIds(archive)
     // If the first archive after `time` has records of a topic from before that time, its version of the topic already
     // existed then, even if the id has changed.
-    const early = listTopicsWith(step === 0 ? [archive] : [], (row) => row.records > 0 && row.minTimestamp <= time)
-    for (const [topic, id] of living)
-      if (early.has(topic)) living.set(topic, ids.get(topic) ?? null)
+    const existedAtTime = listTopicsWith(
+      step === 0 ? [archive] : [],
+      (row) => row.records > 0 && row.minTimestamp <= time,
+    )
+    for (const [topic, id] of survivingIds)
+      if (existedAtTime.has(topic)) survivingIds.set(topic, ids.get(topic) ?? null)
       else if (ids.get(topic) !== id) {
-        living.delete(topic)
-        pins.set(topic, before + step)
+        survivingIds.delete(topic)
+        pins.set(topic, lastBeforeTime + step)
       }
   }
   return pins
@@ -180,12 +188,16 @@ const findTopicsToRewind = async (
 ) => {
   const application = await findApplicationTopics(archives, selected, signal)
   const at = await findArchiveBefore(archives, time, application.all, signal)
-  const later = archives.slice(at + 1)
-  const filtered = listTopicsWith(later, ({ maxTimestamp }) => maxTimestamp > time)
-  const compacted = [...listTopicsWith(later, hasHoles)].filter(
-    (topic) => selected.has(topic) && filtered.has(topic) && !application.all.has(topic),
+  const laterArchives = archives.slice(at + 1)
+  const withRecordsAfterTime = listTopicsWith(laterArchives, ({ maxTimestamp }) => maxTimestamp > time)
+  // Holes in a topic without transactions come from compaction.
+  const compacted = [...listTopicsWith(laterArchives, hasHoles)].filter(
+    (topic) => selected.has(topic) && withRecordsAfterTime.has(topic) && !application.all.has(topic),
   )
-  const changed = at < 0 ? filtered : listTopicsWith(later, ({ records }) => records > 0)
+
+  // The topics of applications are rewound all together, as soon as one has records in a later archive. If no archive
+  // is early enough, they are returned only if the filter by timestamp would cut one of them or of their inputs.
+  const changed = at < 0 ? withRecordsAfterTime : listTopicsWith(laterArchives, ({ records }) => records > 0)
   const hasChanged = [...(at < 0 ? application.all : application.written)].some((topic) => changed.has(topic))
   return { at, topics: [...(hasChanged ? application.written : []), ...compacted] }
 }
@@ -195,24 +207,26 @@ const findTopicsToRewind = async (
  * archives.
  */
 const countSkippedRecords = async (
-  [moment, ...later]: Archives,
+  [rewoundTo, ...later]: Archives,
   topics: readonly string[],
   time: Instant,
   signal: AbortSignal,
 ): Promise<number> => {
-  const findRow = createPartitionFinder(moment?.manifest.partitions ?? [])
-  const past = later.findIndex(({ manifest }) => parseInstant(manifest.backup_date) > time)
+  const findRow = createPartitionFinder(rewoundTo?.manifest.partitions ?? [])
+  const firstAfterTime = later.findIndex(({ manifest }) => parseInstant(manifest.backup_date) > time)
   let count = 0
-  for (const stored of listStoredPartitions(past < 0 ? later : later.slice(0, past + 1), topics)) {
+  for (const stored of listStoredPartitions(firstAfterTime < 0 ? later : later.slice(0, firstAfterTime + 1), topics)) {
     const row = findRow(stored)
-    const from = BigInt(row?.topicId === stored.topicId ? row.end : 0)
+    const firstSkippedOffset = BigInt(row?.topicId === stored.topicId ? row.end : 0)
     const countIn = (bytes: Buffer): number =>
-      sumBy(walkBatches(bytes), (batch) => (batch.baseOffset < from ? 0 : countRecordsUpTo(batch.bytes, time)))
-    for (const one of stored.segments) {
-      const { baseOffset, lastOffset, minTimestamp, maxTimestamp, records } = one.segment
-      if (BigInt(lastOffset) < from || minTimestamp > time) continue
-      const isWhole = BigInt(baseOffset) >= from && maxTimestamp <= time
-      count += isWhole ? records : await withBorrowedBuffer(readStoredSegment(one, signal), countIn)
+      sumBy(walkBatches(bytes), (batch) =>
+        batch.baseOffset < firstSkippedOffset ? 0 : countRecordsUpTo(batch.bytes, time),
+      )
+    for (const storedSegment of stored.segments) {
+      const { baseOffset, lastOffset, minTimestamp, maxTimestamp, records } = storedSegment.segment
+      if (BigInt(lastOffset) < firstSkippedOffset || minTimestamp > time) continue
+      const isWhole = BigInt(baseOffset) >= firstSkippedOffset && maxTimestamp <= time
+      count += isWhole ? records : await withBorrowedBuffer(readStoredSegment(storedSegment, signal), countIn)
     }
   }
   return count
@@ -245,16 +259,19 @@ export const limitChainToTime = async (
     ...replaced.keys(),
   ])
   const rewind = await findTopicsToRewind(archives, toTime, selected, signal)
-  const missing = new Set(archives[rewind.at]?.manifest.left_out.map(({ topic }) => topic) ?? rewind.topics)
-  const rewinds = rewind.topics.length > 0 && !rewind.topics.some((topic) => missing.has(topic))
-  const stateful = rewinds ? rewind.topics : []
+
+  // kdr rewinds all these topics or none. It rewinds none if there is no earlier archive, or if that leaves one out.
+  const unavailable = new Set(archives[rewind.at]?.manifest.left_out.map(({ topic }) => topic) ?? rewind.topics)
+  const canRewind = rewind.topics.length > 0 && !rewind.topics.some((topic) => unavailable.has(topic))
+  const stateful = canRewind ? rewind.topics : []
   const pins = new Map([...replaced, ...stateful.map((topic) => [topic, rewind.at] as const)])
-  const unrewound = rewinds || rewind.topics.length === 0 ? {} : { unrewound: rewind.topics }
+  const unrewound = canRewind || rewind.topics.length === 0 ? {} : { unrewound: rewind.topics }
   if (pins.size === 0) return { ...chain, ...unrewound }
 
+  // Describe the pinned topics for the operator, grouped by their archive and by the reason for the pin.
   const rewound: RewoundTopics[] = []
-  for (const same of groupBy(pins, ([topic, at]) => `${at} ${stateful.includes(topic)}`).values()) {
-    const [[topic, at], names] = [same[0] as [string, number], same.map(([one]) => one)]
+  for (const group of groupBy(pins, ([topic, at]) => `${at} ${stateful.includes(topic)}`).values()) {
+    const [[topic, at], names] = [group[0] as [string, number], group.map(([one]) => one)]
     const { name, backup_date: date } = (archives[at] as RestoreArchive).manifest
     const hasState = stateful.includes(topic)
     rewound.push({
@@ -268,7 +285,7 @@ export const limitChainToTime = async (
   }
 
   const pinned = await pinTopics(
-    { archives, chainStart: earlier.length, pins, groupsAt: rewinds ? rewind.at : null },
+    { archives, chainStart: earlier.length, pins, groupsAt: canRewind ? rewind.at : null },
     signal,
   )
   return { ...chain, archives: pinned, rewound, ...unrewound }
@@ -294,6 +311,7 @@ export const openRestoreChain = async (
   chosen: ArchiveReferences,
   signal: AbortSignal,
 ): Promise<RestoreChain> => {
+  // `chosen` has the archives of the earlier chain first, up to the backup that `options.earlier` names.
   const split = chosen.findIndex(({ name }) => name === options.earlier) + 1
   const earlier = options.earlier === undefined ? [] : (await open(options.earlier, chosen.slice(0, split))).archives
   const chain = await limitChainToTime(await open(options.name, chosen.slice(split)), earlier, options, signal)

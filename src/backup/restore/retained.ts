@@ -52,6 +52,7 @@ interface LogStartCut {
   readonly rest: { readonly segment: ArchiveSegment; readonly largestBatch: number } | undefined
 }
 
+/** Describes what remains of a segment from offset `from` on. */
 const measureRest = async (stored: StoredSegment, from: bigint, signal: AbortSignal) => {
   const bytes = await readFrom(stored, from, signal)
   const batches = [...walkBatches(bytes)]
@@ -65,6 +66,7 @@ const measureRest = async (stored: StoredSegment, from: bigint, signal: AbortSig
   return { segment, largestBatch: batches.reduce((most, batch) => Math.max(most, batch.bytes.length), 0) }
 }
 
+/** Returns a partition's row of the manifest, without the records before its log start offset. */
 const cutRow = (row: PartitionBackup, cut: LogStartCut | undefined): PartitionBackup => {
   if (cut === undefined) return row
   const { logStart, rest } = cut
@@ -82,6 +84,7 @@ const cutRow = (row: PartitionBackup, cut: LogStartCut | undefined): PartitionBa
   }
 }
 
+/** Returns a view of the archive in which each partition of `cuts` begins at its log start offset. */
 const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<LogStartCut> | undefined): RestoreArchive => {
   if (cuts === undefined) return archive
   const { partitions } = archive.manifest
@@ -127,15 +130,17 @@ export const applyLogStarts = async (
   const cuts = new Map<RestoreArchive, PartitionMap<LogStartCut>>()
   const deleted = { topics: new Set<string>(), records: 0, bytes: 0, isExact: true }
 
+  /** Counts the deleted records of a segment that begins before `logStart`, and with `retainedOnly` notes the cut. */
   const cutSegment = async (stored: StoredSegment, logStart: bigint): Promise<void> => {
     const { archive, partition, segment } = stored
     const span = Number(BigInt(segment.lastOffset) - BigInt(segment.baseOffset)) + 1
-    const share = Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / span)
-    const rest = share < 1 && retainedOnly ? await measureRest(stored, logStart, signal) : undefined
+    const deletedShare = Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / span)
+    const rest = deletedShare < 1 && retainedOnly ? await measureRest(stored, logStart, signal) : undefined
     deleted.topics.add(partition.topic)
-    deleted.records += rest === undefined ? Math.round(share * segment.records) : segment.records - rest.segment.records
-    deleted.bytes += Math.round(share * segment.bytes)
-    deleted.isExact &&= share === 1 || rest !== undefined || span === segment.records
+    deleted.records +=
+      rest === undefined ? Math.round(deletedShare * segment.records) : segment.records - rest.segment.records
+    deleted.bytes += Math.round(deletedShare * segment.bytes)
+    deleted.isExact &&= deletedShare === 1 || rest !== undefined || span === segment.records
     if (!retainedOnly) return
     if (!cuts.has(archive)) cuts.set(archive, new PartitionMap())
     cuts.get(archive)?.set(partition, { logStart, rest })

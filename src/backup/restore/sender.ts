@@ -44,6 +44,7 @@ const RETRIABLE_ERRORS: ReadonlySet<string> = new Set([
 
 interface SentBatch {
   readonly piece: OutgoingBatch
+  /** The offset at which the broker must store the batch. */
   readonly expected: bigint
   failed: { readonly error: string; readonly message: string | null } | null
   answered: boolean
@@ -77,7 +78,9 @@ export class PartitionSender {
    * are stored.
    */
   recovering = false
+  /** Whether the feed is reading the next batch. */
   loading = false
+  /** Whether the feed has no more batches. */
   ended = false
   /** Whether another client has written to the topic, so that kdr sends nothing more. */
   cancelled = false
@@ -87,15 +90,15 @@ export class PartitionSender {
   notBefore = 0
 
   constructor(
-    at: Pick<PartitionToLoad, 'topic' | 'partition' | 'next' | 'end'>,
+    toLoad: Pick<PartitionToLoad, 'topic' | 'partition' | 'next' | 'end'>,
     feed: BatchFeed,
     identity: ProducerIdentity,
   ) {
-    this.topic = at.topic
-    this.partition = at.partition
-    this.#next = at.next
-    this.#sequence = identity.countsFromZero ? 0 : Number(at.next % BigInt(SEQUENCE_MODULUS))
-    this.#end = at.end
+    this.topic = toLoad.topic
+    this.partition = toLoad.partition
+    this.#next = toLoad.next
+    this.#sequence = identity.countsFromZero ? 0 : Number(toLoad.next % BigInt(SEQUENCE_MODULUS))
+    this.#end = toLoad.end
     this.feed = feed
     this.#identity = identity
   }
@@ -177,6 +180,8 @@ export class PartitionSender {
       this.stuckSince = null
     }
 
+    // Once nothing is in flight, any batch that is still in the queue must be sent again, or waits behind one that
+    // must.
     if (this.#inFlight === 0) this.recovering = this.#sent.length > 0
     else if (this.#sent.some(({ failed }) => failed !== null)) this.recovering = true
     return records
@@ -223,7 +228,7 @@ const foreignWriteError = (name: string, expected: bigint, found: bigint): KdrEr
 // requests of a connection one after the other, so kdr collects many small partitions into one request.
 
 export interface PartitionToLoad extends TopicPartition {
-  /** The broker that leads it, if known. Partitions with the same leader share requests. */
+  /** The broker that leads it, or -1 if that is unknown. Partitions with the same leader share requests. */
   readonly leader: number
   /** The offset that its next record must get. */
   readonly next: bigint
@@ -304,10 +309,13 @@ export class BrokerLane {
     for (const sender of this.#ready) {
       const size = sender.ready(now)
       this.recovering ||= sender.recovering
+      // `review` adds the sender again after its next answer or read. A recovering one stays, because it waits for a
+      // time.
       if (size === null && !sender.recovering) this.#ready.delete(sender)
       if (size === null || (senders.length > 0 && bytes + size > maxBytes)) continue
       senders.push(sender)
       bytes += size
+      // A sender that has begun may have several batches in flight, so holding its batch back would only slow it down.
       hasMore ||= sender.begun
     }
 
@@ -315,6 +323,7 @@ export class BrokerLane {
     if (full || (this.inFlight.size > 0 && !hasMore && bytes < Math.min(MIN_PIPELINED_BYTES, maxBytes)))
       return { senders: [], bytes: 0 }
 
+    // Move the chosen senders to the end of the queue, so that every partition gets its turn.
     for (const sender of senders) {
       this.#ready.delete(sender)
       this.#ready.add(sender)

@@ -114,22 +114,22 @@ export class LoadWriteLease {
    * counts until it expires.
    */
   async tryRenew(signal: AbortSignal): Promise<boolean> {
-    const times = this.#times()
+    const startedAt = this.#times()
     const { markers, cluster } = this.#ports
     const read = await Promise.all([readShardedLoad(markers, this.id, signal), cluster(signal)]).catch(
       onKdrError(signal, () => null),
     )
     if (read === null) return false
 
-    const [load, id] = read
-    if (load === null || load.over || (id !== null && id !== this.#cluster)) this.#ended = true
+    const [load, clusterId] = read
+    if (load === null || load.over || (clusterId !== null && clusterId !== this.#cluster)) this.#ended = true
     // Keep the newer state if a renewal that began later has already finished.
-    if (load === null || times.monotonic < this.#renewedAt.monotonic) return true
+    if (load === null || startedAt.monotonic < this.#renewedAt.monotonic) return true
 
     this.#load = load
-    if (id === null) return false
+    if (clusterId === null) return false
 
-    this.#renewedAt = times
+    this.#renewedAt = startedAt
     return true
   }
 
@@ -198,7 +198,7 @@ const filterLiveWriters = async (
   signal: AbortSignal,
 ) => {
   const { own, isGone, replaces } = markers.processes
-  const isOver = (by: ProcessIdentity): boolean =>
+  const hasEnded = (by: ProcessIdentity): boolean =>
     replaces?.(by) === true || (own.boot !== '' && by.boot === own.boot && isGone(by))
   const holders = await Promise.all(
     writers.map(async (each) => ({
@@ -206,7 +206,7 @@ const filterLiveWriters = async (
       by: await readClaimOwner(markers, each.id, each.shard, each.number, signal),
     })),
   )
-  return holders.flatMap(({ each, by }) => (by !== null && isOver(by) ? [] : [each]))
+  return holders.flatMap(({ each, by }) => (by !== null && hasEnded(by) ? [] : [each]))
 }
 
 /** Returns the writers that have not released their claims, by the current markers. */
@@ -272,16 +272,18 @@ export const acquireRestoreShard = async (
   isCoordinator = false,
 ): Promise<ClaimedRestoreShard> => {
   const { markers, clock } = ports
-  const next = async () => {
+  /** Returns the next free claim number of the shard, and the earlier claims whose workers may still be writing. */
+  const findNextClaim = async () => {
     await lease.waitForRenewal(report, signal)
+    // This call only serves to throw if the load has ended.
     lease.mayWrite()
     const { last, open } = lease.load.claims.get(shard) ?? { last: 0, open: [] }
     return { number: last + 1, before: open.map((number) => ({ id: lease.id, shard, number })) }
   }
 
-  let candidate = await next()
-  while (!(await tryClaimShard(markers, lease.id, shard, candidate.number, signal))) candidate = await next()
-  const { number, before } = candidate
+  let candidate = await findNextClaim()
+  while (!(await tryClaimShard(markers, lease.id, shard, candidate.number, signal))) candidate = await findNextClaim()
+  const { number, before: earlierWriters } = candidate
 
   /**
    * Applies a change to the markers of the load, with a deadline of its own so that it also works after Ctrl-C. Returns
@@ -306,8 +308,9 @@ export const acquireRestoreShard = async (
     })
 
   try {
-    await waitForWritersToStop(ports, before, report, signal)
+    await waitForWritersToStop(ports, earlierWriters, report, signal)
     await lease.waitForRenewal(report, signal)
+    // This throws if the load has ended during the wait, or another kdr has claimed the shard.
     lease.mayWriteShard(shard, number)
   } catch (error) {
     if (isCoordinator) await end()

@@ -41,6 +41,7 @@ export interface ShardedLoadPlan {
   readonly schema: 'kdr/restore-plan/1'
   readonly run: string
   readonly by: ProcessIdentity
+  /** The number of shards. */
   readonly of: number
   readonly options: RestoreOptions
   readonly archives: readonly { readonly name: string; readonly sha256: string }[]
@@ -73,6 +74,10 @@ export const hasShardedLoadBegun = ({ claims }: ShardedLoad, { options }: Sharde
   claims.has(options.pods === undefined ? COORDINATOR_SHARD : POD_COORDINATOR_SHARD)
 
 const RESTORES_FOLDER = 'restores/'
+/**
+ * Matches the four kinds of marker: `ID.plan.json`, `ID.over.json` for the end of the load, `ID.shard-2.1.json` for
+ * claim number 1 on shard 2, and `ID.shard-2.1.left.json` for the release of that claim.
+ */
 const MARKER_NAME_PATTERN = /^(restores\/[\w-]+\.[\w-]+)\.(?:(plan|over)|shard-(\d+)\.(\d+)(\.left)?)\.json$/
 
 /** Returns the prefix of all loads into one cluster. */
@@ -94,18 +99,20 @@ export const parseLoadMarkers = (names: readonly string[]): readonly ShardedLoad
   })
   const planned = parsed.filter(({ kind }) => kind === 'plan').sort((a, b) => (a.id < b.id ? -1 : 1))
   return planned.map(({ id }) => {
-    const own = parsed.filter((file) => file.id === id)
-    const taken = own.filter(({ kind, released }) => kind === undefined && !released)
-    const stopped = new Set(own.flatMap(({ shard, number, released }) => (released ? [`${shard} ${number}`] : [])))
+    const markersOfLoad = parsed.filter((file) => file.id === id)
+    const claimMarkers = markersOfLoad.filter(({ kind, released }) => kind === undefined && !released)
+    const releasedClaims = new Set(
+      markersOfLoad.flatMap(({ shard, number, released }) => (released ? [`${shard} ${number}`] : [])),
+    )
     const claims = new Map<number, ShardClaims>()
-    for (const [shard, files] of groupBy(taken, (file) => file.shard)) {
+    for (const [shard, files] of groupBy(claimMarkers, (file) => file.shard)) {
       const numbers = files.map(({ number }) => number).sort((a, b) => a - b)
       claims.set(shard, {
         last: numbers.at(-1) ?? 0,
-        open: numbers.filter((number) => !stopped.has(`${shard} ${number}`)),
+        open: numbers.filter((number) => !releasedClaims.has(`${shard} ${number}`)),
       })
     }
-    return { id, over: own.some(({ kind }) => kind === 'over'), claims }
+    return { id, over: markersOfLoad.some(({ kind }) => kind === 'over'), claims }
   })
 }
 
@@ -182,18 +189,13 @@ export const tryClaimShard = (
   markers: LoadMarkerStore,
   id: string,
   shard: number,
-  number: number,
+  number,
   signal: AbortSignal,
 ): Promise<boolean> => writeMarker(markers, `${buildClaimName(id, shard, number)}.json`, signal)
 
 /** Writes the marker that says that the worker with this claim has stopped writing. */
-export const releaseShardClaim = (
-  markers: LoadMarkerStore,
-  id: string,
-  shard: number,
-  number: number,
-  signal: AbortSignal,
-) => writeMarker(markers, `${buildClaimName(id, shard, number)}.left.json`, signal)
+export const releaseShardClaim = (markers: LoadMarkerStore, id: string, shard: number, number, signal: AbortSignal) =>
+  writeMarker(markers, `${buildClaimName(id, shard, number)}.left.json`, signal)
 
 const claimSchema = v.object({ by: v.custom<ProcessIdentity>((by) => v.is(v.looseObject({ pid: v.number() }), by)) })
 
@@ -202,7 +204,7 @@ export const readClaimOwner = (
   { store }: LoadMarkerStore,
   id: string,
   shard: number,
-  number: number,
+  number,
   signal: AbortSignal,
 ): Promise<ProcessIdentity | null> => {
   const name = `${buildClaimName(id, shard, number)}.json`
@@ -222,8 +224,8 @@ export const removeLoadMarkers = async (
 ): Promise<void> => {
   try {
     const names = await listStoredNames(store, `${id}.`, signal)
-    const last = names.filter((name) => name.endsWith('.over.json'))
-    await store.remove([...names.filter((name) => !last.includes(name)), ...last], signal)
+    const endMarkers = names.filter((name) => name.endsWith('.over.json'))
+    await store.remove([...names.filter((name) => !endMarkers.includes(name)), ...endMarkers], signal)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
   }

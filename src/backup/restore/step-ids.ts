@@ -4,7 +4,10 @@
 export const LOAD_STEP_ID = 'load-data'
 export const PRESERVE_OFFSETS_STEP_ID = 'preserve-offsets'
 
-/** A restore repeats its steps in stages. Every stage but the main one has its own prefix for their ids. */
+/**
+ * A restore repeats its steps in stages, each for a set of topics. Every stage but the main one has its own prefix for
+ * their ids.
+ */
 const STAGE_ID_PREFIXES = ['first-', 'written-', 'last-'] as const
 export type StageIdPrefix = (typeof STAGE_ID_PREFIXES)[number]
 

@@ -66,9 +66,9 @@ const listExpiredRanges = ({
     .filter(isExpiredGap)
     .flatMap(({ from, to }) => (BigInt(from) < first ? [] : [{ from: BigInt(from), to: BigInt(to) }]))
 
-/** Returns the number of these offsets before `offset`. */
-const countExpiredBefore = (records: StoredOffsetRange, offset: bigint): bigint =>
-  listExpiredRanges(records).reduce(
+/** Returns the number of expired offsets before `offset`. */
+const countExpiredBefore = (stored: StoredOffsetRange, offset: bigint): bigint =>
+  listExpiredRanges(stored).reduce(
     (sum, { from, to }) => (offset <= from ? sum : sum + minOffset(offset, to) - from),
     0n,
   )
@@ -84,12 +84,12 @@ export const computePreservedBaseOffset = (
   records: number,
 ): bigint | null => {
   if (!stored.dense) return null
-  let next = stored.first + BigInt(records)
+  let endOffset = stored.first + BigInt(records)
   // Expired offsets right after the last restored record count only if kdr restores all records of the chain, and not
   // with --to-time.
   for (const { from, to } of listExpiredRanges(stored))
-    if (from < next || (from === next && records === stored.records)) next += to - from
-  return next - BigInt(records)
+    if (from < endOffset || (from === endOffset && records === stored.records)) endOffset += to - from
+  return endOffset - BigInt(records)
 }
 
 /**
@@ -152,6 +152,7 @@ class ChainPartition implements StoredPartition {
       this.topicId = row.topicId
       this.end = BigInt(row.end)
       if (row.gaps.length === 0) continue
+      // A gap that only says that the read was postponed is no longer a gap if the next backup has made up for it.
       const mended = isMendedBy(archive.manifest, parts[index + 1]?.archive.manifest)
       const gaps = row.gaps.filter((gap) => !(mended && isPostponedGap(gap)))
       this.gaps = [...this.gaps, ...gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
@@ -185,23 +186,23 @@ export const indexArchivePartitions = <Archive extends RestoreArchive>(
   archives: readonly Archive[],
   requested: ReadonlySet<string>,
 ) => {
-  let before = new Map<string, Map<number, ArchivePartitionRef<Archive>[]>>()
+  let previous = new Map<string, Map<number, ArchivePartitionRef<Archive>[]>>()
   for (const archive of archives) {
-    for (const { topic } of archive.manifest.restarts ?? []) before.delete(topic)
-    const current: typeof before = new Map()
+    for (const { topic } of archive.manifest.restarts ?? []) previous.delete(topic)
+    const current: typeof previous = new Map()
     for (const [at, { topic, partition }] of archive.manifest.partitions.entries()) {
       if (!requested.has(topic)) continue
       const rows = current.get(topic) ?? new Map<number, ArchivePartitionRef<Archive>[]>()
       if (rows.size === 0) current.set(topic, rows)
-      const earlier = before.get(topic)?.get(partition)
+      const earlier = previous.get(topic)?.get(partition)
       earlier?.push({ archive, at })
       // Create the array with its first item. Pushing to an empty array would make V8 allocate space for 17 items, for
       // each partition.
       rows.set(partition, earlier ?? [{ archive, at }])
     }
-    before = current
+    previous = current
   }
-  return before
+  return previous
 }
 
 /** Returns all partitions of these topics, as of the last archive, sorted by topic and number. */
@@ -223,19 +224,19 @@ export const findRestartsInChain = (
 ): readonly (TopicRestart & { readonly archive: string })[] => {
   if (archives.length < 2) return []
   const requested = new Set(topics)
-  const [seen, restarts] = [new Set<string>(), new Map<string, TopicRestart & { readonly archive: string }>()]
-  let before = new Set<string>()
+  const [inAnyEarlier, restarts] = [new Set<string>(), new Map<string, TopicRestart & { readonly archive: string }>()]
+  let inPrevious = new Set<string>()
   for (const { manifest } of archives) {
     const current = new Set<string>()
     for (const { topic } of manifest.partitions) if (requested.has(topic)) current.add(topic)
     for (const topic of current) {
-      if (seen.has(topic) && !before.has(topic))
+      if (inAnyEarlier.has(topic) && !inPrevious.has(topic))
         restarts.set(topic, { topic, why: `${topic} was deleted and recreated`, archive: manifest.name })
-      seen.add(topic)
+      inAnyEarlier.add(topic)
     }
     for (const restart of manifest.restarts ?? [])
       if (current.has(restart.topic)) restarts.set(restart.topic, { ...restart, archive: manifest.name })
-    before = current
+    inPrevious = current
   }
   return [...restarts.values()]
 }
@@ -250,11 +251,11 @@ export const locateRecordInSegments = (
   index: number,
   toTime: number | null,
 ): { readonly at: number; readonly within: number } | null => {
-  let before = 0
+  let recordsBefore = 0
   for (const [at, { segment }] of segments.entries()) {
-    const isCut = toTime !== null && segment.maxTimestamp > toTime
-    if (isCut || index < before + segment.records) return { at, within: index - before }
-    before += segment.records
+    const hasLateRecords = toTime !== null && segment.maxTimestamp > toTime
+    if (hasLateRecords || index < recordsBefore + segment.records) return { at, within: index - recordsBefore }
+    recordsBefore += segment.records
   }
   return null
 }

@@ -53,8 +53,8 @@ const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
 export const TIERING_KEYS = ['remote.storage.enable', 'local.retention.ms', 'local.retention.bytes']
 
 /**
- * The smallest segment.bytes that Kafka 4 and later accept (LogConfig). kdr recognises these versions by the absence of
- * a broker setting that older ones have.
+ * The smallest segment.bytes that Kafka 4 and later accept (LogConfig). kdr recognises these versions because they lack
+ * the broker setting log.message.downconversion.enable.
  */
 const MIN_SEGMENT_BYTES = MIB
 
@@ -89,6 +89,7 @@ const explainNoTiering = (defaults: BrokerConfigDefaults): string =>
   `${defaults === null ? 'kdr cannot see whether this cluster has' : 'this cluster has no'} tiered storage: ` +
   "all records stay on the brokers' disks"
 
+/** Returns whether the target's version of Kafka is known to lack this topic setting. */
 const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
   COMPRESSION_LEVEL_KEYS.has(key)
     ? lacksSetting(defaults, 'compression.zstd.level')
@@ -106,31 +107,31 @@ export const buildFinalTopicConfigs = (
 ) => {
   const configs: Record<string, string> = {}
   const notRestored: NotRestoredItem[] = []
-  const lost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
+  const reportLost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
   for (const [key, value] of Object.entries(overrides)) {
-    if (value === null) lost(key, 'the backup does not have its value')
-    else if (DROPPED_CONFIG_REASONS[key] !== undefined) lost(key, DROPPED_CONFIG_REASONS[key])
+    if (value === null) reportLost(key, 'the backup does not have its value')
+    else if (DROPPED_CONFIG_REASONS[key] !== undefined) reportLost(key, DROPPED_CONFIG_REASONS[key])
     else if (TIERING_KEYS.includes(key) && hasTieredStorage(defaults)) configs[key] = value
-    else if (TIERING_KEYS.includes(key)) lost(key, explainNoTiering(defaults))
-    else if (!PORTABLE_CONFIGS.has(key)) lost(key, 'kdr does not know its meaning on another cluster')
-    else if (isUnsupported(defaults, key)) lost(key, 'this cluster has no such setting')
+    else if (TIERING_KEYS.includes(key)) reportLost(key, explainNoTiering(defaults))
+    else if (!PORTABLE_CONFIGS.has(key)) reportLost(key, 'kdr does not know its meaning on another cluster')
+    else if (isUnsupported(defaults, key)) reportLost(key, 'this cluster has no such setting')
     else if (key === 'min.insync.replicas' && Number(value) > replicas) {
       configs[key] = String(replicas)
-      lost(key, `${value} is more than the ${replicas} replicas, so kdr sets ${replicas}`)
+      reportLost(key, `${value} is more than the ${replicas} replicas, so kdr sets ${replicas}`)
     } else if (
       key === 'segment.bytes' &&
       Number(value) < MIN_SEGMENT_BYTES &&
       lacksSetting(defaults, 'log.message.downconversion.enable')
     ) {
       configs[key] = String(MIN_SEGMENT_BYTES)
-      lost(key, `this cluster accepts at least ${MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`)
+      reportLost(key, `this cluster accepts at least ${MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`)
     } else configs[key] = value
   }
 
   const defaultMinIsr = Number(defaults?.get('min.insync.replicas') ?? 1)
   if (configs['min.insync.replicas'] === undefined && defaultMinIsr > replicas) {
     configs['min.insync.replicas'] = String(replicas)
-    lost(
+    reportLost(
       'min.insync.replicas',
       `the default of this cluster, ${defaultMinIsr}, is more than the ${replicas} replicas, ` +
         `so kdr sets ${replicas} for this topic`,
@@ -162,6 +163,7 @@ export const buildLoadModeConfigs = (
     ...pick(final, ['min.insync.replicas', ...TIERING_KEYS]),
     'cleanup.policy': 'delete',
     'compression.type': 'producer',
+    // This odd value marks the topic, so that a later kdr recognises an interrupted load.
     [LOAD_MARKER.key]: LOAD_MARKER.value,
     'max.message.bytes': String(maxMessageBytes),
     'message.timestamp.type': 'CreateTime',
@@ -198,14 +200,14 @@ export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerCo
 
 /** Returns the brokers' default retention, which is negative for forever. If it is unknown, Kafka's 7 days count. */
 export const getDefaultRetentionMs = (defaults: BrokerConfigDefaults): number => {
-  const given = (key: string, unit: number): number | null => {
+  const readMillis = (key: string, unit: number): number | null => {
     const value = defaults?.get(key)
     return value === undefined || value === null || value === '' ? null : Number(value) * unit
   }
   return (
-    given('log.retention.ms', 1) ??
-    given('log.retention.minutes', minutes(1)) ??
-    given('log.retention.hours', hours(1)) ??
+    readMillis('log.retention.ms', 1) ??
+    readMillis('log.retention.minutes', minutes(1)) ??
+    readMillis('log.retention.hours', hours(1)) ??
     days(7)
   )
 }
@@ -256,10 +258,10 @@ const findSegmentsOverSize = (
   maxBytes: number | null,
 ): readonly StoredSegment[] => {
   if (maxBytes === null) return []
-  let left = bytes
+  let remainingBytes = bytes
   return segments.filter(({ segment }) => {
-    left -= segment.bytes
-    return left >= maxBytes
+    remainingBytes -= segment.bytes
+    return remainingBytes >= maxBytes
   })
 }
 

@@ -23,10 +23,12 @@ import {
 } from './route-records.ts'
 import type { TopicPart } from './topic-sources.ts'
 
+/** The inputs of every function that combines the incarnations into one topic. */
 export interface CombineContext {
   readonly request: {
     readonly topic: string
     readonly toTime: Instant | null
+    /** The groups' offsets in the original topic, from a snapshot that is newer than the topic's backup. */
     readonly laterOffsets: readonly SavedGroup[]
   }
   readonly rewrite: SegmentRewriter
@@ -49,7 +51,7 @@ interface AppendedReads {
 export const indexGroupsByTopic = (metadata: BackupMetadata): ReadonlyMap<string, readonly GroupBackup[]> => {
   const byTopic = new Map<string, GroupBackup[]>()
   for (const group of listGroupsWithOffsets(metadata))
-    for (const [topic, offsets] of groupBy(group.offsets, (at) => at.topic))
+    for (const [topic, offsets] of groupBy(group.offsets, (row) => row.topic))
       pushToGroup(byTopic, topic, { ...group, offsets })
   return byTopic
 }
@@ -57,6 +59,7 @@ export const indexGroupsByTopic = (metadata: BackupMetadata): ReadonlyMap<string
 export const listTopicGroups = async (stored: StoredTopic | null, topic: string, signal: AbortSignal) =>
   (stored && indexGroupsByTopic(await stored.archive.metadata(signal)).get(topic)) ?? []
 
+/** A later incarnation. `part.interrupted` says that a restore was loading it and did not finish. */
 export interface LaterTopic {
   readonly part: Pick<TopicPart, 'interrupted'>
   readonly stored: StoredTopic
@@ -71,36 +74,39 @@ const createPartitionChooser = async (
   { request: { topic }, warnings, signal }: CombineContext,
   combined: readonly CombinedPartition[],
   { partitions }: StoredTopic,
-): Promise<(record: DecodedRecord, from: number) => number> => {
+): Promise<(record: DecodedRecord, sourcePartition: number) => number> => {
   const count = combined.length
-  if (partitions.length === count) return (_, from) => from
+  if (partitions.length === count) return (_, sourcePartition) => sourcePartition
 
-  let found = await detectPartitioner(
+  let detected = await detectPartitioner(
     combined.map(({ segments }) => segments),
     signal,
   )
 
-  if (found === 'any' && count > 1)
-    found = await detectPartitioner(
+  // `any` means that the original topic has no keys to judge by, so judge by those of the later incarnation.
+  if (detected === 'any' && count > 1)
+    detected = await detectPartitioner(
       partitions.map(({ segments }) => segments.map(toUnchangedSegment)),
       signal,
     )
 
-  const partitioner = typeof found === 'string' ? partitionByMurmur2 : found
-  const doubt =
+  // A string means that no partitioner was recognised.
+  const partitioner = typeof detected === 'string' ? partitionByMurmur2 : detected
+  const warning =
     `no partitioner that kdr knows explains the keys of ${topic}: it places the appended records as the Java client ` +
     'would, so a key may now be in two partitions'
 
-  return ({ key }, from) => {
-    if (key === null) return from % count
-    if (typeof found === 'string' && count > 1 && !warnings.includes(doubt)) warnings.push(doubt)
+  return ({ key }, sourcePartition) => {
+    if (key === null) return sourcePartition % count
+    if (typeof detected === 'string' && count > 1 && !warnings.includes(warning)) warnings.push(warning)
     return partitioner(key, count)
   }
 }
 
 /**
  * Appends one incarnation. Returns the number of appended records, and of those that were skipped because an
- * interrupted restore had loaded them.
+ * interrupted restore had loaded them. It advances `ends`, the next offset of each partition, and notes in `progress`
+ * what each group has read.
  */
 const appendLaterTopic = async (
   context: CombineContext,
@@ -111,25 +117,30 @@ const appendLaterTopic = async (
 ): Promise<{ readonly count: number; readonly loaded: number }> => {
   const { request, rewrite, warnings, signal } = context
   const choose = await createPartitionChooser(context, combined, stored)
-  const earlier = combined.map(({ segments }) => [...segments])
+  const earlierSegments = combined.map(({ segments }) => [...segments])
   let [count, loaded] = [0, 0]
   for (const source of stored.partitions) {
-    const loadable = stored.partitions.length === earlier.length ? (earlier[source.partition] ?? []) : earlier.flat()
-    const fromLoad = part.interrupted ? await findLoadedRecords(source, loadable, signal) : null
-    loaded += fromLoad?.count ?? 0
+    const loadable =
+      stored.partitions.length === earlierSegments.length
+        ? (earlierSegments[source.partition] ?? [])
+        : earlierSegments.flat()
+    const alreadyLoaded = part.interrupted ? await findLoadedRecords(source, loadable, signal) : null
+    loaded += alreadyLoaded?.count ?? 0
     const isKept = ({ timestamp, offset }: DecodedRecord): boolean =>
-      (request.toTime === null || timestamp <= request.toTime) && fromLoad?.has(offset) !== true
+      (request.toTime === null || timestamp <= request.toTime) && alreadyLoaded?.has(offset) !== true
     if (source.gaps.some(isGapBackupFault))
       warnings.push(`${stored.archive.manifest.name} lacks records of ${formatPartition(source)}`)
+
     const readers = Array.from(progress, ([name, state]) => {
       const committed = groups
         .find(({ group }) => group === name)
-        ?.offsets.find((at) => at.partition === source.partition)
+        ?.offsets.find((row) => row.partition === source.partition)
       // Ignore a committed offset beyond the end of this incarnation. A consumer that kept running through the deletion
-      // may have committed its offset in the earlier topic.
+      // may have committed its offset in the earlier topic. With -1, every record counts as unread.
       const next = BigInt(committed?.offset ?? -1)
       return { ...state, next: next > source.end ? -1n : next }
     })
+
     const onRecord = (sourceOffset: bigint, partition: number, offset: bigint): void => {
       count += 1
       for (const { next, firstUnread, read } of readers) {
@@ -143,6 +154,7 @@ const appendLaterTopic = async (
         read.set(partition, counts)
       }
     }
+
     const choosePartition = (record: DecodedRecord) => (isKept(record) ? choose(record, source.partition) : null)
     for (const [partition, segment] of await appendPartition(
       rewrite,
@@ -171,18 +183,19 @@ const placeGroup = (
   const surveyed = laterOffsets.find((each) => each.group === group.group)?.offsets ?? []
   let repeats = 0
   const offsets = combined.flatMap(({ segments, end }, partition) => {
-    const backedUp = old?.offsets.find((at) => at.partition === partition)
-    const known = surveyed.find((at) => at.partition === partition)?.offset ?? backedUp?.offset
+    const backedUp = old?.offsets.find((row) => row.partition === partition)
+    const knownOffset = surveyed.find((row) => row.partition === partition)?.offset ?? backedUp?.offset
     const newEnd = ends[partition] ?? end
     // A group that reads only some partitions stays without an offset in the others.
-    if (known === undefined && old !== undefined && newEnd === end) return []
+    if (knownOffset === undefined && old !== undefined && newEnd === end) return []
 
-    const committed = BigInt(known ?? segments[0]?.segment.baseOffset ?? end)
-    const lastOld = segments.findLast(({ segment }) => BigInt(segment.baseOffset) < end)?.segment.lastOffset
-    const hasUnreadOld = lastOld !== undefined && committed <= BigInt(lastOld)
+    // A group without a known offset begins at the first record.
+    const committed = BigInt(knownOffset ?? segments[0]?.segment.baseOffset ?? end)
+    const lastOriginalOffset = segments.findLast(({ segment }) => BigInt(segment.baseOffset) < end)?.segment.lastOffset
+    const hasUnreadOriginal = lastOriginalOffset !== undefined && committed <= BigInt(lastOriginalOffset)
     const { all = 0, leading = 0 } = progress.read.get(partition) ?? {}
-    repeats += hasUnreadOld ? all : all - leading
-    const offset = hasUnreadOld ? committed : (progress.firstUnread.get(partition) ?? newEnd)
+    repeats += hasUnreadOriginal ? all : all - leading
+    const offset = hasUnreadOriginal ? committed : (progress.firstUnread.get(partition) ?? newEnd)
     const metadata = backedUp?.metadata ?? ''
     return [{ topic, partition, offset: String(offset), leaderEpoch: -1, metadata, archivedIndex: null }]
   })

@@ -80,6 +80,7 @@ interface ClientWrites {
   readonly topics: readonly { readonly topic: string; readonly copies: readonly TopicCopy[] }[]
 }
 
+/** Returns the `count` partitions of a topic as the restored backup has them, up to `toTime`. */
 const listOldPartitions = async (
   { rewrite, signal }: CombineContext,
   count: number,
@@ -127,18 +128,18 @@ export const appendClientWrites = async (
   signal: AbortSignal,
 ) => {
   const archive = chain.archives.at(-1) as RestoreArchive
-  const described = await archive.metadata(signal)
+  const metadata = await archive.metadata(signal)
   const copiesByTopic = new Map(topics.map(({ topic, copies }) => [topic, copies]))
-  const shapes = described.topics.filter(({ name }) => copiesByTopic.has(name))
-  const old = groupBy(listStoredPartitions(chain.archives, [...copiesByTopic.keys()]), ({ topic }) => topic)
+  const topicsWithCopies = metadata.topics.filter(({ name }) => copiesByTopic.has(name))
+  const oldPartitions = groupBy(listStoredPartitions(chain.archives, [...copiesByTopic.keys()]), ({ topic }) => topic)
   const shared = { rewrite: createSegmentRewriter(), warnings: [] as string[], signal }
   const openCopy = cacheCopyOpener(opened, [...copiesByTopic.keys()], signal)
-  const oldGroups = indexGroupsByTopic(described)
+  const oldGroups = indexGroupsByTopic(metadata)
   const results = []
 
-  for (const { name: topic, partitions } of shapes) {
+  for (const { name: topic, partitions } of topicsWithCopies) {
     const context = { ...shared, request: { topic, toTime: null, laterOffsets: [] } }
-    const combined = await listOldPartitions(context, partitions, old.get(topic) ?? [], toTime)
+    const combined = await listOldPartitions(context, partitions, oldPartitions.get(topic) ?? [], toTime)
     const later: LaterTopic[] = []
     for (const { backup } of copiesByTopic.get(topic) ?? []) {
       const copy = await openCopy(backup)
@@ -146,11 +147,13 @@ export const appendClientWrites = async (
       // Ignore the offsets that groups committed in the copy. A consumer that kept running through the loss commits its
       // old position or jumps to the end, so its offset does not show what it has read.
       const groups = (copy.groups.get(topic) ?? []).map((group) => ({ ...group, offsets: [] }))
+      // An earlier attempt may have loaded records into the topic. `interrupted` keeps those from being appended again.
       later.push({ part: { interrupted: true }, stored, groups })
     }
     results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups.get(topic) ?? [])) })
   }
 
+  // A group may read several of these topics, so join its new offsets in all of them.
   const placed = results.flatMap((result) => result.placed.map((each) => each.placed))
   const groups = Array.from(groupBy(placed, ({ group }) => group).values(), (same) => ({
     ...(same[0] as GroupBackup),
@@ -163,7 +166,7 @@ export const appendClientWrites = async (
     archive: buildCombinedArchive(
       identity,
       archive.manifest,
-      buildCombinedMetadata(shapes, groups, described),
+      buildCombinedMetadata(topicsWithCopies, groups, metadata),
       combined,
     ),
     segments: combined.flat().flatMap(({ segments }) => segments),

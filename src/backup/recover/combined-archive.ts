@@ -85,31 +85,32 @@ const listNextStarts = (base: StoredTopic | null, topic: string): ReadonlyMap<nu
  */
 const combineOriginal = async (
   { request: { topic, toTime }, rewrite, warnings, signal }: CombineContext,
-  count: number,
+  partitionCount: number,
   base: StoredTopic | null,
   continuation: StoredTopic | null,
 ): Promise<readonly CombinedPartition[]> => {
   const starts = listNextStarts(base, topic)
   const combined: CombinedPartition[] = []
   const unordered: string[] = []
-  for (let partition = 0; partition < count; partition += 1) {
-    const [old, later] = [findPartition(base, partition), findPartition(continuation, partition)]
-    const segments = (old?.segments ?? []).map(toUnchangedSegment)
-    const largestBatch = Math.max(old?.largestBatch ?? 0, later?.largestBatch ?? 0)
-    if (later === undefined || toTime === null) {
-      combined.push({ segments, gaps: old?.gaps ?? [], largestBatch, end: old?.end ?? 0n })
+  for (let partition = 0; partition < partitionCount; partition += 1) {
+    const [inBase, inContinuation] = [findPartition(base, partition), findPartition(continuation, partition)]
+    const segments = (inBase?.segments ?? []).map(toUnchangedSegment)
+    const largestBatch = Math.max(inBase?.largestBatch ?? 0, inContinuation?.largestBatch ?? 0)
+    if (inContinuation === undefined || toTime === null) {
+      combined.push({ segments, gaps: inBase?.gaps ?? [], largestBatch, end: inBase?.end ?? 0n })
       continue
     }
-    const from = starts.get(partition) ?? later.first
-    const { kept, inOrder } = await cutPartitionAtTime(rewrite, later, { from, toTime }, signal)
-    if (!inOrder) unordered.push(formatPartition(later))
+
+    const from = starts.get(partition) ?? inContinuation.first
+    const { kept, inOrder } = await cutPartitionAtTime(rewrite, inContinuation, { from, toTime }, signal)
+    if (!inOrder) unordered.push(formatPartition(inContinuation))
     const end = BigInt(kept.at(-1)?.segment.lastOffset ?? from - 1n) + 1n
     const gaps = [
-      ...(old?.gaps ?? []),
-      ...later.gaps.filter((gap) => BigInt(gap.from) >= from && BigInt(gap.from) <= end),
+      ...(inBase?.gaps ?? []),
+      ...inContinuation.gaps.filter((gap) => BigInt(gap.from) >= from && BigInt(gap.from) <= end),
     ]
-    const before = segments.filter(({ segment }) => BigInt(segment.baseOffset) < from)
-    combined.push({ segments: [...before, ...kept], gaps, largestBatch, end })
+    const baseSegments = segments.filter(({ segment }) => BigInt(segment.baseOffset) < from)
+    combined.push({ segments: [...baseSegments, ...kept], gaps, largestBatch, end })
   }
 
   if (unordered.length > 0)
@@ -187,26 +188,31 @@ export const combineTopic = async (
   const context: CombineContext = { request, rewrite: createSegmentRewriter(), warnings: [], signal }
   const topics = new Map<string, StoredTopic>()
 
+  /** Opens the backup of a part, once. A part without a backup is the live topic, and stands for its saved copy. */
   const open = async (part: Pick<TopicPart, 'backup'> | null): Promise<StoredTopic | null> => {
     const name = part === null ? null : (part.backup?.name ?? request.saved)
     if (name !== null && !topics.has(name)) topics.set(name, await openStoredTopic(opened, name, topic, signal))
     return topics.get(name ?? '') ?? null
   }
 
-  const [whole, continuation] = [await open(sources.base), await open(sources.continuation)]
-  const { archives, deleted } = await applyLogStarts(whole?.chain ?? [], new Set([topic]), request, signal)
-  const base = whole && { ...whole, partitions: listStoredPartitions(archives, [topic]) }
+  // Take the records of the original topic. With --retained-only, `base` lacks those that Kafka had deleted.
+  const [untrimmedBase, continuation] = [await open(sources.base), await open(sources.continuation)]
+  const { archives, deleted } = await applyLogStarts(untrimmedBase?.chain ?? [], new Set([topic]), request, signal)
+  const base = untrimmedBase && { ...untrimmedBase, partitions: listStoredPartitions(archives, [topic]) }
   const [original, saved] = [await open(sources.original), await open({ backup: null })]
-  const described = await (original ?? continuation ?? base)?.archive.metadata(signal)
-  const shape = (original === null ? request.live : described?.topics.find(({ name }) => name === topic)) as TopicBackup
-  const combined = await combineOriginal(context, shape.partitions, base, continuation)
+  const sourceMetadata = await (original ?? continuation ?? base)?.archive.metadata(signal)
+  const topicDescription = (
+    original === null ? request.live : sourceMetadata?.topics.find(({ name }) => name === topic)
+  ) as TopicBackup
+  const combined = await combineOriginal(context, topicDescription.partitions, base, continuation)
   const restored = sumBy(combined, ({ segments }) => countCombinedRecords(segments))
-  const unread = [
+  const segmentsToCheck = [
     ...combined.flatMap(({ segments }) => segments),
     ...(saved?.partitions ?? []).flatMap(({ segments }) => segments.map(toUnchangedSegment)),
   ]
 
-  const transactional = await readAllSegments(unread, onProgress, signal)
+  // Read every segment, and open the later incarnations.
+  const transactional = await readAllSegments(segmentsToCheck, onProgress, signal)
   const later: LaterTopic[] = []
   for (const part of sources.appended) {
     const stored = await open(part)
@@ -216,6 +222,9 @@ export const combineTopic = async (
   const oldGroups = await listTopicGroups(original ?? continuation ?? base, topic, signal)
   const { counts, placed } = await appendLaterTopics(context, combined, later, oldGroups)
   const appended = sumBy(counts, ({ count }) => count)
+
+  // Count the records of the saved copy that do not come back. If the copy is a later incarnation, they are those that
+  // were neither appended nor loaded by an earlier restore. If it is the original topic, kdr must compare the offsets.
   let removed =
     sumBy(saved?.partitions ?? [], ({ records }) => records) -
     sumBy(counts, ({ stored, count, loaded }) => (stored === saved ? count + loaded : 0))
@@ -224,11 +233,11 @@ export const combineTopic = async (
     context.warnings.push(`${plural(removed, 'record')} of the replaced topic are only in ${request.saved}`)
 
   const metadata = buildCombinedMetadata(
-    [shape],
+    [topicDescription],
     placed.map((each) => each.placed),
-    described,
+    sourceMetadata,
   )
-  const groupsUnread = compact([original, ...later.map(({ stored }) => stored)]).flatMap(({ archive: { manifest } }) =>
+  const groupWarnings = compact([original, ...later.map(({ stored }) => stored)]).flatMap(({ archive: { manifest } }) =>
     listUnreadGroupReasons(manifest).map((why) => `${manifest.name}: ${why}`),
   )
 
@@ -246,7 +255,7 @@ export const combineTopic = async (
       removed,
       groups: placed.map(({ placed: { group }, repeats }) => ({ group, repeats })),
       transactional,
-      warnings: [...context.warnings, ...groupsUnread],
+      warnings: [...context.warnings, ...groupWarnings],
     },
   }
 }

@@ -45,6 +45,7 @@ type CombinedIdentity = {
   readonly saved: string | null
 }
 
+/** Builds a partition's row of the manifest. The path of each segment is `PARTITION/INDEX`, by which it is read. */
 const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, partition: number): PartitionBackup => {
   const segments = combined.segments.map(({ segment }, at) => ({ ...segment, path: `${partition}/${at}` }))
   const [start, end] = [segments[0]?.baseOffset ?? String(combined.end), String(combined.end)]
@@ -95,7 +96,7 @@ export const buildCombinedMetadata = (
 
 /** Builds the archive in memory. `combined` has the partitions of each topic of `metadata`, in the same order. */
 export const buildCombinedArchive = (
-  request: CombinedIdentity,
+  identity: CombinedIdentity,
   source: ArchiveManifest | null,
   metadata: BackupMetadata,
   combined: readonly (readonly CombinedPartition[])[],
@@ -108,7 +109,7 @@ export const buildCombinedArchive = (
     partitions.flatMap((row) => row.gaps.filter(isGapBackupFault).map(({ why }) => `${formatPartition(row)}: ${why}`)),
   )
   const manifest: ArchiveManifest = {
-    backup_date: source?.backup_date ?? formatInstant(request.toTime ?? 0),
+    backup_date: source?.backup_date ?? formatInstant(identity.toTime ?? 0),
     backup_type: 'full',
     kafka_brokers: '',
     topics_count: byTopic.size,
@@ -137,8 +138,8 @@ export const buildCombinedArchive = (
 
   // The digest identifies the combined records. A resumed run builds the archive again, and compares the digest to be
   // sure that it has the same ones.
-  const shape = [request.base, request.saved, partitions.map(({ start, records }) => [start, records])]
-  const sha256 = createHash('sha256').update(JSON.stringify(shape)).digest('hex')
+  const fingerprint = [identity.base, identity.saved, partitions.map(({ start, records }) => [start, records])]
+  const sha256 = createHash('sha256').update(JSON.stringify(fingerprint)).digest('hex')
 
   return {
     manifest,

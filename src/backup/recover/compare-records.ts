@@ -45,13 +45,15 @@ const hashRecord = ({ timestamp, key, value }: DecodedRecord): string =>
 
 /** Returns a search for these records in segments. Each record of a segment can match only one of them. */
 const createRecordSearch = (records: readonly DecodedRecord[]) => {
+  // Equal records are matched in their order. Each list is reversed, so that a match is removed from its end.
   const missing = new Map(Array.from(groupBy(records, hashRecord), ([hash, same]) => [hash, same.toReversed()]))
   const listMissing = () => [...missing.values()].flat()
   const findEarliest = () =>
     listMissing().reduce((least, { timestamp }) => Math.min(least, Number(timestamp), MAX_INSTANT), Infinity)
   let earliest = findEarliest()
 
-  const strike = (record: DecodedRecord): boolean => {
+  /** Removes one equal record from those that are still sought, and returns whether there was one. */
+  const markFound = (record: DecodedRecord): boolean => {
     const same = missing.get(hashRecord(record)) ?? []
     const at = same.findLastIndex((other) => isSameRecordContent(record, other))
     if (at >= 0) same.splice(at, 1)
@@ -67,7 +69,7 @@ const createRecordSearch = (records: readonly DecodedRecord[]) => {
     const found = await withBorrowedBuffer(read(signal), (bytes) =>
       [...walkBatches(bytes)]
         .filter(({ maxTimestamp }) => maxTimestamp >= earliest)
-        .map((batch) => decodeRecords(batch).filter(strike).length)
+        .map((batch) => decodeRecords(batch).filter(markFound).length)
         .some((count) => count > 0),
     )
     if (found) earliest = findEarliest()
@@ -83,6 +85,7 @@ const createRecordSearch = (records: readonly DecodedRecord[]) => {
 export const hasAnyRecord = async (earlier: StoredRecords, firsts: readonly FirstRecord[], signal: AbortSignal) => {
   const search = createRecordSearch(firsts.map(({ record }) => record).filter((record) => !isFillerRecord(record)))
   const all = earlier.partitions.flatMap(({ segments }) => segments)
+  // Begin with the segments in which a record would lie if it had kept its partition.
   const likely = all.filter(({ partition: { partition }, segment }) =>
     firsts.some((first) => first.partition === partition && segment.minTimestamp <= first.record.timestamp),
   )
@@ -111,8 +114,8 @@ export const findLoadedRecords = async (
       const at = (first + step) % loadable.length
       if (await search.searchIn(loadable[at] as CombinedSegment, signal)) resumeAt = at
     }
-    const foreign = new Set(search.listMissing())
-    for (const { offset } of records.filter((record) => !foreign.has(record))) {
+    const notLoaded = new Set(search.listMissing())
+    for (const { offset } of records.filter((record) => !notLoaded.has(record))) {
       const last = ranges.at(-1)
       if (last?.to === offset) last.to += 1n
       else ranges.push({ from: offset, to: offset + 1n })

@@ -61,15 +61,16 @@ export const listUsableBackups = async (store: BackupStoreReader, clusterId: str
     ...listing.damaged.map(({ name, why }) => [name, why] as const),
     ...linkBackups(listing).broken,
   ])
-  const own = listClusterHistory(listing.backups, clusterId)
-  const backups = own.filter(({ name }) => !unusable.has(name))
+  const clusterBackups = listClusterHistory(listing.backups, clusterId)
+  const backups = clusterBackups.filter(({ name }) => !unusable.has(name))
+  // A merged archive and the last backup in it restore the same moment, which is lost only if both are unusable.
   const usableMoments = new Set(backups.map((backup) => getOriginal(backup).name))
   const listed = new Set(listing.backups.map(({ name }) => name))
 
   // Backups with an invalid manifest file are listed as unusable too. They may be of any cluster, and their date comes
   // from their name.
   const lost = [
-    ...own.filter((backup) => !usableMoments.has(getOriginal(backup).name)),
+    ...clusterBackups.filter((backup) => !usableMoments.has(getOriginal(backup).name)),
     ...listing.damaged.filter(({ name }) => !listed.has(name)).map(({ name }) => ({ name, date: parseNameDate(name) })),
   ]
   return { backups, unusable: lost.map(({ name, date }) => ({ name, date, why: unusable.get(name) ?? '' })) }
@@ -81,6 +82,7 @@ export const listUsableBackups = async (store: BackupStoreReader, clusterId: str
  */
 type TopicKeyLookup = (backup: BackupManifest, topic: string) => Promise<string | undefined>
 
+/** The start of the key of a topic that has no id. */
 export const NO_ID_PREFIX = '?'
 
 /**
@@ -134,15 +136,17 @@ export async function* listIncarnations(
   lookup: TopicKeyLookup,
 ): AsyncGenerator<StoredIncarnation> {
   const keyAt = (at: number) => lookup(backups[at] as BackupManifest, topic)
-  const seen = new Set<string>()
+  const yieldedKeys = new Set<string>()
   for (let at = backups.length - 1; at >= 0; at -= 1) {
     const last = backups[at] as BackupManifest
     const key = await keyAt(at)
-    if (key !== undefined && !seen.has(key)) yield { key, last }
-    if (key !== undefined) seen.add(key)
-    const isOther = (other: BackupManifest, index: number) =>
+    if (key !== undefined && !yieldedKeys.has(key)) yield { key, last }
+    if (key !== undefined) yieldedKeys.add(key)
+
+    // Bisect to the oldest backup with the same key, so that the loop continues before it.
+    const isEarlierAndUnlike = (other: BackupManifest, index: number) =>
       index < at && (other.topics !== last.topics || other.chain.id !== last.chain.id)
-    let low = key === undefined ? backups.findLastIndex(isOther) + 1 : 0
+    let low = key === undefined ? backups.findLastIndex(isEarlierAndUnlike) + 1 : 0
     if ((await keyAt(low)) === key) at = low
     while (at - low > 1) {
       const middle = Math.floor((low + at) / 2)

@@ -45,6 +45,7 @@ interface OffsetSearch {
   readonly toTime: Instant | null
   /** The backup or survey that the operator has named. */
   readonly backup: string | null
+  /** The offsets that the group has now. */
   readonly current: readonly PastOffset[]
 }
 
@@ -71,7 +72,7 @@ const readOffsets = async (
     const ids = new Map(survey.topics.map((topic) => [topic.name, topic.id]))
     const offsets = survey.clusterId === clusterId ? survey.groups?.find((each) => each.group === group)?.offsets : []
     return {
-      offsets: (offsets ?? []).map((at) => ({ ...at, metadata: null, topicId: ids.get(at.topic) ?? null })),
+      offsets: (offsets ?? []).map((row) => ({ ...row, metadata: null, topicId: ids.get(row.topic) ?? null })),
       leftOut: [],
     }
   }
@@ -79,8 +80,8 @@ const readOffsets = async (
   const archive = await openArchive(store, name, keyring, signal)
   if (toTime !== null && (await readCutTime(archive, signal)) > toTime) return NO_CONTENT
 
-  const content = await archive.metadata(signal)
-  const [{ topics }, groups] = [content, listGroupsWithOffsets(content)]
+  const backupMetadata = await archive.metadata(signal)
+  const [{ topics }, groups] = [backupMetadata, listGroupsWithOffsets(backupMetadata)]
   const ids = new Map(topics.map((topic) => [topic.name, topic.id]))
   const found = groups.find((each) => each.group === group)
   const offsets = (found?.offsets ?? []).map(({ topic, partition, offset, metadata }) => ({
@@ -104,17 +105,20 @@ const STEP_GROWTH = 1.25
  * Returns tests that compare past offsets with the group's present ones. Topics that were recreated since are ignored.
  */
 const createComparison = (current: readonly PastOffset[]) => {
-  const now = new Map(current.map((at) => [formatPartition(at), at]))
+  const currentByPartition = new Map(current.map((present) => [formatPartition(present), present]))
+  /** Returns by how much each past offset exceeds the present one, or null where the group has no offset now. */
   const listDistances = (offsets: readonly PastOffset[]) =>
     offsets.flatMap((past) => {
-      const at = now.get(formatPartition(past))
-      if (at === undefined) return [null]
-      return at.topicId === past.topicId ? [past.offset - at.offset] : []
+      const present = currentByPartition.get(formatPartition(past))
+      if (present === undefined) return [null]
+      return present.topicId === past.topicId ? [past.offset - present.offset] : []
     })
   return {
-    isAhead: (offsets: readonly PastOffset[]) => listDistances(offsets).some((by) => by !== null && by > 0n),
-    isBehind: (offsets: readonly PastOffset[]) => listDistances(offsets).some((by) => by !== null && by < 0n),
-    differs: (offsets: readonly PastOffset[]) => listDistances(offsets).some((by) => by !== 0n),
+    isAhead: (offsets: readonly PastOffset[]) =>
+      listDistances(offsets).some((distance) => distance !== null && distance > 0n),
+    isBehind: (offsets: readonly PastOffset[]) =>
+      listDistances(offsets).some((distance) => distance !== null && distance < 0n),
+    differs: (offsets: readonly PastOffset[]) => listDistances(offsets).some((distance) => distance !== 0n),
   }
 }
 
@@ -168,6 +172,7 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
    */
   const findContent = async (test: (content: SnapshotContent) => boolean, from = 0): Promise<number> => {
     const passes = (index: number) => readAt(index).then((content) => content.offsets.length > 0 && test(content))
+    // Step back until a snapshot passes. Then bisect between it (`older`) and the last one that failed (`newer`).
     let newer = from - 1
     while (newer < all.length - 1) {
       const step = newer - from < DENSE_SNAPSHOTS ? 1 : Math.ceil((newer - from) * (STEP_GROWTH - 1))
@@ -187,32 +192,36 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
 
   // Find out which topics the group reads. A deleted group no longer has offsets that show them, but a snapshot of the
   // whole cluster does.
-  const whole = await findContent(({ leftOut }) => leftOut.length === 0)
+  const clusterWideIndex = await findContent(({ leftOut }) => leftOut.length === 0)
   const topics = new Set(
-    [...search.current, ...(whole < 0 ? [] : (await readAt(whole)).offsets)].map(({ topic }) => topic),
+    [...search.current, ...(clusterWideIndex < 0 ? [] : (await readAt(clusterWideIndex)).offsets)].map(
+      ({ topic }) => topic,
+    ),
   )
 
   /** Finds the newest snapshot that passes the test, and skips backups that leave out a topic of the group. */
   const findNewest = (test: (offsets: readonly PastOffset[]) => boolean, from = 0): Promise<number> =>
     findContent(({ offsets, leftOut }) => !leftOut.some((topic) => topics.has(topic)) && test(offsets), from)
 
+  /** Returns the snapshot at `index` as the result, with warnings about snapshots that kdr could not read. */
   const choose = async (index: number, because: string, doubt: string | false = false): Promise<OffsetChoice> => {
     const [snapshot, content] = [all[index] as SnapshotName, await readAt(index)]
-    const damaged = unusable
+    const laterDamage = unusable
       .filter(({ date }) => parseInstant(date) > snapshot.at && parseInstant(date) <= (search.toTime ?? Infinity))
       .map(({ name, why }) => `kdr cannot use the later backup ${name}: ${why}`)
     const warnings = compact([
       doubt,
       topics.size === 0 && describeLeftOutTopics(snapshot.name, content),
-      ...[...skipped, ...damaged].slice(0, 3),
+      ...[...skipped, ...laterDamage].slice(0, 3),
     ])
     return { snapshot: { ...snapshot, offsets: content.offsets }, because, warnings }
   }
 
+  /** Explains that no snapshot has all offsets of the group, and names a backup that has some, if there is one. */
   const explainNone = async (): Promise<OffsetChoice> => {
     const when = search.toTime === null ? '' : ` from before ${formatInstant(search.toTime)}`
-    const partial = all[await findContent(() => true)]?.name
-    const what = `${partial === undefined ? '' : 'all '}offsets of group ${search.group}`
+    const partialBackup = all[await findContent(() => true)]?.name
+    const what = `${partialBackup === undefined ? '' : 'all '}offsets of group ${search.group}`
 
     return {
       blocked: [
@@ -220,9 +229,9 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
         ...skipped.slice(0, 3),
       ].join('; '),
       hint:
-        partial === undefined
+        partialBackup === undefined
           ? advise`${kdrNext('backup', 'show', 'latest')} lists the groups`
-          : `--backup ${partial} sets the offsets in the topics of that backup`,
+          : `--backup ${partialBackup} sets the offsets in the topics of that backup`,
     }
   }
 
@@ -281,8 +290,8 @@ export const chooseOffsetSnapshot = async (
 
   const { isAhead, isBehind, differs } = createComparison(search.current)
   const ahead = await history.findNewest(isAhead)
-  const found = ahead >= 0 ? ahead : await history.findNewest(differs)
-  if (found < 0)
+  const candidate = ahead >= 0 ? ahead : await history.findNewest(differs)
+  if (candidate < 0)
     return {
       blocked: `no backup or saved state has other offsets of group ${group} in its topics than it has now`,
       hint: askForTime(),
@@ -290,9 +299,12 @@ export const chooseOffsetSnapshot = async (
 
   // Refuse if the group has had its present offsets before, with others in between. That is what an earlier recovery
   // leaves behind: the offsets in between are the wrong ones, and going back to them would repeat the disaster.
-  const earlier = await history.findNewest(createComparison(await history.readAt(found)).differs, found + 1)
-  if (earlier >= 0 && search.current.length > 0 && !differs(await history.readAt(earlier))) {
-    const [then, between] = [earlier, found].map((index) => formatInstant(history.all[index]?.at ?? 0))
+  const beforeCandidate = await history.findNewest(
+    createComparison(await history.readAt(candidate)).differs,
+    candidate + 1,
+  )
+  if (beforeCandidate >= 0 && search.current.length > 0 && !differs(await history.readAt(beforeCandidate))) {
+    const [then, between] = [beforeCandidate, candidate].map((index) => formatInstant(history.all[index]?.at ?? 0))
     return {
       blocked:
         `group ${group} has the offsets that it had at ${then}, and had others at ${between}: ` +
@@ -300,10 +312,10 @@ export const chooseOffsetSnapshot = async (
       hint: askForTime(),
     }
   }
-  if (ahead >= 0) return history.choose(found, 'the newest one with higher offsets than now')
+  if (ahead >= 0) return history.choose(candidate, 'the newest one with higher offsets than now')
 
   // No snapshot is ahead of the group, so the reset may have moved it forward, which looks like ordinary reading. If
   // the group has moved forward more than once, kdr can only guess which move was the reset.
-  const isGuess = earlier >= 0 && isBehind(await history.readAt(found))
-  return history.choose(found, 'the newest one with different offsets', isGuess && describeGuess(group))
+  const isGuess = beforeCandidate >= 0 && isBehind(await history.readAt(candidate))
+  return history.choose(candidate, 'the newest one with different offsets', isGuess && describeGuess(group))
 }

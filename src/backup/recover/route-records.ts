@@ -21,18 +21,20 @@ const MURMUR_FACTOR = 0x5bd1e995
 /** The default partitioner of the Java client, of Kafka Streams and of Connect. */
 export const partitionByMurmur2: Partitioner = (key, partitions) => {
   let hash = 0x9747b28c ^ key.length
-  const whole = key.length & ~3
-  for (let at = 0; at < whole; at += 4) {
+  const alignedLength = key.length & ~3
+  for (let at = 0; at < alignedLength; at += 4) {
     const word = Math.imul(key.readInt32LE(at), MURMUR_FACTOR)
     hash = Math.imul(hash, MURMUR_FACTOR) ^ Math.imul(word ^ (word >>> 24), MURMUR_FACTOR)
   }
-  if (whole < key.length) hash = Math.imul(hash ^ key.readUIntLE(whole, key.length - whole), MURMUR_FACTOR)
+  if (alignedLength < key.length)
+    hash = Math.imul(hash ^ key.readUIntLE(alignedLength, key.length - alignedLength), MURMUR_FACTOR)
   hash = Math.imul(hash ^ (hash >>> 13), MURMUR_FACTOR)
   return ((hash ^ (hash >>> 15)) & 0x7fffffff) % partitions
 }
 
 /**
  * The default partitioners of Java, of librdkafka (with its Python, .NET and Go clients), and of Sarama and kafka-go.
+ * They hash with murmur2, CRC-32 and FNV-1a.
  */
 const PARTITIONERS: readonly Partitioner[] = [
   partitionByMurmur2,
@@ -229,6 +231,7 @@ export const appendPartition = async (
       for (const [partition, share] of groupBy(records, choosePartition)) {
         if (partition === null) continue
         const start = starts.get(partition) ?? ends[partition] ?? 0n
+        // The router runs again whenever the segment is rebuilt. Only its first run takes offsets and reports records.
         if (!starts.has(partition)) {
           starts.set(partition, start)
           ends[partition] = start + BigInt(share.length)

@@ -69,6 +69,7 @@ interface TopicSearch {
   readonly toTime: Instant | null
   /** The backup that the operator has named. */
   readonly backup: string | null
+  /** The live topic with the first records of some partitions, or null if no topic has this name now. */
   readonly live: {
     readonly id: string | null
     readonly interrupted: boolean
@@ -82,13 +83,15 @@ type SearchResult = { readonly target: TopicSources } | { readonly blocked: stri
 /** An incarnation that came and went within this time belongs to the same incident as the one before it. */
 const INCIDENT_WINDOW_MS = hours(24)
 
-/** An incarnation that the search has opened. */
+/** An incarnation that the search has opened. `at` is the date of its last backup, or now for the live topic. */
 interface Candidate {
+  /** The topic id, or on a Kafka without topic ids a substitute that begins with `NO_ID_PREFIX`. */
   readonly key: string
   /** The last backup with this incarnation, or null for the live topic. */
   readonly last: BackupManifest | null
   readonly at: Instant
   readonly interrupted: boolean
+  /** Reads the first record of some partitions. They show whether the topic was restored from an earlier one. */
   readonly firsts: () => Promise<readonly FirstRecord[]>
   readonly stored: StoredTopic | null
 }
@@ -134,11 +137,14 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
       if (found.key !== current?.key) yield await open(found)
   }
 
+  /** Returns `TopicPart.deletedBy` for the incarnation whose last backup this is. */
   const findDeletionTime = (last: BackupManifest): Instant | null => {
     const at = parseInstant(last.date)
     // A saved copy has lost nothing, because kdr deletes a topic only if its copy has all its records.
     if (isSavedCopy(last) || (toTime !== null && at >= toTime)) return null
 
+    // Find the next backup that would have the topic if it still existed: one of the same chain, or one of the whole
+    // cluster. Only chains of the whole cluster have a number (generation) above 0.
     const isReadable = (other: BackupManifest) => !unusable.some(({ name }) => name === other.name)
     const next = backups.find(
       (other) =>
@@ -147,12 +153,16 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
         isReadable(other),
     )
 
+    // If a later backup has only the topic's settings, the topic still existed then, and may have until now.
     return Math.min(
       next === undefined || findExcluding(at) !== undefined ? now : parseInstant(next.date),
       toTime ?? now,
     )
   }
 
+  /**
+   * Describes an incarnation as a part. `isLast` is false for a copy that a later one continues, or that continues one.
+   */
   const toPart = (
     { key, last, interrupted }: Pick<Candidate, 'key' | 'last' | 'interrupted'>,
     isLast = true,
@@ -184,8 +194,11 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     return false
   }
 
+  /** Returns whether `later` begins with a record that the other incarnation has. */
   const hasRecordOf = async (later: Candidate, { stored }: Candidate): Promise<boolean> =>
     stored !== null && hasAnyRecord(stored, await later.firsts(), signal)
+
+  /** Returns whether a finished restore has built `later` from `earlier`. */
   const isRestoredFrom = async (later: Candidate, earlier: Candidate): Promise<boolean> =>
     !later.interrupted && hasRecordOf(later, earlier)
 
@@ -218,7 +231,7 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
   }
 }
 
-type OpenSearch = Awaited<ReturnType<typeof openSearch>>
+type IncarnationFinder = Awaited<ReturnType<typeof openSearch>>
 
 const describeOlderTopic = (topic: string, { last }: Candidate): string =>
   `the store has a still older topic ${topic}; to begin with that one, add --backup ${last?.name}`
@@ -241,55 +254,62 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
  * Collects the incarnations of one incident, newest first. It stops at one that was restored from an earlier one, or
  * where the next older one ended more than `INCIDENT_WINDOW_MS` earlier.
  */
-const collectIncident = async (found: OpenSearch, topic: string) => {
+const collectIncident = async (finder: IncarnationFinder, topic: string) => {
   const parts: Candidate[] = []
   // `lost` is the oldest incarnation so far that may be the topic to bring back. The live topic cannot be that one, nor
   // can a topic that an unfinished recovery has loaded, or has saved and deleted.
   let lost: Candidate | undefined
-  for await (const earlier of found.listCandidates()) {
+  for await (const earlier of finder.listCandidates()) {
     for (const [at, later] of parts.entries())
-      if (await found.isRestoredFrom(later, earlier)) return { parts: parts.slice(0, at + 1), notes: [] }
+      if (await finder.isRestoredFrom(later, earlier)) return { parts: parts.slice(0, at + 1), notes: [] }
     if (lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS)
       return { parts, notes: [describeOlderTopic(topic, earlier)] }
     parts.push(earlier)
-    if (earlier.last !== null && !earlier.interrupted && !(await found.wasSaved(earlier))) lost = earlier
+    if (earlier.last !== null && !earlier.interrupted && !(await finder.wasSaved(earlier))) lost = earlier
   }
   return { parts, notes: [] }
 }
 
-const toSources = (found: OpenSearch, old: Candidate, later: readonly Candidate[], notes: readonly string[]) => ({
-  base: found.toPart(old),
+/** Builds the sources of a recovery without --to-time. `later` has the newest incarnation first. */
+const toSources = (
+  finder: IncarnationFinder,
+  original: Candidate,
+  later: readonly Candidate[],
+  notes: readonly string[],
+) => ({
+  base: finder.toPart(original),
   continuation: null,
-  original: found.toPart(old),
-  appended: later.toReversed().map((each) => found.toPart(each)),
-  damage: found.listDamage(old.at),
+  original: finder.toPart(original),
+  appended: later.toReversed().map((each) => finder.toPart(each)),
+  damage: finder.listDamage(original.at),
   notes,
 })
 
 /** Chooses the sources for --backup. It refuses if a later incarnation already has the records of that backup. */
 const chooseNamedSources = async (
-  found: OpenSearch,
+  finder: IncarnationFinder,
   search: TopicSearch,
   last: BackupManifest,
 ): Promise<SearchResult> => {
   const { topic, live } = search
-  const key = await found.lookup(last, topic)
+  const key = await finder.lookup(last, topic)
   if (key === undefined)
     return { blocked: `${last.name} has no topic ${topic}`, hint: kdr('backup', 'show', last.name) }
 
-  const old = await found.open({ key, last })
+  const original = await finder.open({ key, last })
+  // Collect the incarnations that are newer than the named backup.
   const later: Candidate[] = []
-  for await (const each of found.listCandidates()) {
+  for await (const each of finder.listCandidates()) {
     if (each.key === key && each.last !== null) break
-    if (each.at < old.at) break
-    if (key === live?.id || (await found.isRestoredFrom(each, old)))
+    if (each.at < original.at) break
+    if (key === live?.id || (await finder.isRestoredFrom(each, original)))
       return {
         blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
         hint: advise`leave out --backup; to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}`,
       }
     later.push(each)
   }
-  return { target: toSources(found, old, later, []) }
+  return { target: toSources(finder, original, later, []) }
 }
 
 /** How many backups right after --to-time kdr opens to find the first one with the topic. */
@@ -305,10 +325,15 @@ const MAX_COMPARED_INCARNATIONS = 8
  * Returns whether `later` begins with records of an incarnation that is older than `first`. It does if an earlier
  * recovery built it, because a recovery puts the oldest incarnation at the start.
  */
-const hasRecordsFromBefore = async (found: OpenSearch, later: Candidate, first: Candidate): Promise<boolean> => {
+const hasRecordsFromBefore = async (
+  finder: IncarnationFinder,
+  later: Candidate,
+  first: Candidate,
+): Promise<boolean> => {
+  // The count stays null until the list, which has the newest first, has passed `first`.
   let compared: number | null = null
-  for await (const each of found.listCandidates()) {
-    if (compared !== null && (await found.hasRecordOf(later, each))) return true
+  for await (const each of finder.listCandidates()) {
+    if (compared !== null && (await finder.hasRecordOf(later, each))) return true
     if (compared !== null) compared += 1
     else if (each.key === first.key) compared = 0
     if (compared === MAX_COMPARED_INCARNATIONS) break
@@ -323,55 +348,62 @@ const explainUnfinishedRecovery = (topic: string): SearchResult => ({
 
 /** Chooses the sources for --to-time, or returns null if the topic has no incarnation. */
 const chooseSourcesAtTime = async (
-  found: OpenSearch,
+  finder: IncarnationFinder,
   { topic }: TopicSearch,
   toTime: Instant,
 ): Promise<SearchResult | null> => {
-  const before = await found.findLastBefore(toTime)
-  const since: Candidate[] = []
-  for await (const each of found.listCandidates()) {
-    since.unshift(each)
-    if (each.key === before?.key) break
+  // List the incarnations from the last one before --to-time up to the newest, oldest first.
+  const lastBeforeTime = await finder.findLastBefore(toTime)
+  const incarnations: Candidate[] = []
+  for await (const each of finder.listCandidates()) {
+    incarnations.unshift(each)
+    if (each.key === lastBeforeTime?.key) break
   }
-  if (since.length === 0) return null
+  if (incarnations.length === 0) return null
 
-  let original = since[0] as Candidate
+  // Choose the original among them. A later incarnation takes its place if it belongs to another incident, or if a
+  // finished recovery has built it from the earlier ones, so that it already has their records. Any other is appended.
+  let original = incarnations[0] as Candidate
   let appended: Candidate[] = []
-  for (const next of since.slice(1)) {
+  for (const next of incarnations.slice(1)) {
     // Stop at the incarnation that still existed at --to-time. All later ones were created after that time.
     if ((appended.at(-1) ?? original).at >= toTime) break
+
     const isAnotherIncident: boolean = toTime - original.at > INCIDENT_WINDOW_MS
-    let hasParts = false
+    let hasRecordsOfParts = false
     for (const part of isAnotherIncident ? [] : [original, ...appended])
-      hasParts ||= await found.hasRecordOf(next, part)
-    const hasOlder: boolean = !isAnotherIncident && !hasParts && (await hasRecordsFromBefore(found, next, original))
-    if (next.interrupted && hasOlder) return explainUnfinishedRecovery(topic)
-    if (isAnotherIncident || (!next.interrupted && (hasParts || hasOlder))) {
+      hasRecordsOfParts ||= await finder.hasRecordOf(next, part)
+    const hasOlderRecords: boolean =
+      !isAnotherIncident && !hasRecordsOfParts && (await hasRecordsFromBefore(finder, next, original))
+    if (next.interrupted && hasOlderRecords) return explainUnfinishedRecovery(topic)
+    if (isAnotherIncident || (!next.interrupted && (hasRecordsOfParts || hasOlderRecords))) {
       original = next
       appended = []
     } else appended.push(next)
   }
 
   const { key } = original
-  const base = before?.key === key ? { ...original, last: before.last } : null
+  const base = lastBeforeTime?.key === key ? { ...original, last: lastBeforeTime.last } : null
   // The records between the base and --to-time come from the first copy after that time, because compaction and
   // retention have removed least from it.
   let continuation = base === null || base.last.name !== original.last?.name ? original : null
-  for (const last of found.backups
+  for (const last of finder.backups
     .filter(({ date }) => parseInstant(date) > toTime)
     .slice(0, MAX_CONTINUATION_PROBES)
     .reverse())
-    if ((await found.lookup(last, topic)) === key) continuation = { ...original, last }
+    if ((await finder.lookup(last, topic)) === key) continuation = { ...original, last }
 
-  const coveredAt = appended.length === 0 && continuation?.last != null ? parseInstant(continuation.last.date) : 0
+  // Unless incarnations are appended, damaged backups after the continuation hide nothing from before --to-time.
+  const continuationDate =
+    appended.length === 0 && continuation?.last != null ? parseInstant(continuation.last.date) : 0
   const target = {
-    base: base && found.toPart(base, continuation === null),
-    continuation: continuation && found.toPart(continuation, false),
-    original: found.toPart(original),
-    appended: appended.map((each) => found.toPart(each)),
-    damage: found.listDamage(
+    base: base && finder.toPart(base, continuation === null),
+    continuation: continuation && finder.toPart(continuation, false),
+    original: finder.toPart(original),
+    appended: appended.map((each) => finder.toPart(each)),
+    damage: finder.listDamage(
       base === null ? 0 : parseInstant(base.last.date),
-      coveredAt > toTime ? coveredAt : undefined,
+      continuationDate > toTime ? continuationDate : undefined,
     ),
     notes: [],
   }
@@ -387,19 +419,22 @@ export const chooseTopicSources = async (
   search: TopicSearch,
   signal: AbortSignal,
 ): Promise<SearchResult> => {
-  const found = await openSearch(opened, search, signal)
+  const finder = await openSearch(opened, search, signal)
   const { topic, toTime, backup } = search
-  const nothingFound = () => explainNoOldTopic(search, opened.store.location, found.listDamage(0))
+  const nothingFound = () => explainNoOldTopic(search, opened.store.location, finder.listDamage(0))
   if (backup !== null)
-    return chooseNamedSources(found, search, await findClusterBackup(opened.store, backup, search.clusterId, signal))
-  if (toTime !== null) return (await chooseSourcesAtTime(found, search, toTime)) ?? nothingFound()
+    return chooseNamedSources(finder, search, await findClusterBackup(opened.store, backup, search.clusterId, signal))
+  if (toTime !== null) return (await chooseSourcesAtTime(finder, search, toTime)) ?? nothingFound()
 
-  const { parts, notes } = await collectIncident(found, topic)
-  const at = parts.findLastIndex(({ interrupted }) => !interrupted)
-  const old = parts[at]
-  if (old?.last != null) return { target: toSources(found, old, parts.slice(0, at), notes) }
+  const { parts, notes } = await collectIncident(finder, topic)
+  // The original is the oldest incarnation of the incident that is not the result of an interrupted restore.
+  const originalIndex = parts.findLastIndex(({ interrupted }) => !interrupted)
+  const original = parts[originalIndex]
+  if (original?.last != null) return { target: toSources(finder, original, parts.slice(0, originalIndex), notes) }
 
-  const all = search.live === null ? [] : await findTruncatedTopics(opened.store, found.backups, Infinity, signal)
-  const truncated = all.find((each) => each.topic === topic && each.topicId === search.live?.id)
+  // There is no earlier incarnation to bring back. If the live topic was truncated, say so, and name its backup.
+  const truncations =
+    search.live === null ? [] : await findTruncatedTopics(opened.store, finder.backups, Infinity, signal)
+  const truncated = truncations.find((each) => each.topic === topic && each.topicId === search.live?.id)
   return truncated ? { blocked: describeTruncation(truncated), hint: formatRestoreBeside(truncated) } : nothingFound()
 }

@@ -84,10 +84,12 @@ export const outlineArchive = ({ backupManifest, manifest }: ParentBackup, cache
   const cached = cache.outlines.get(backupManifest.manifest.sha256)
   if (cached !== undefined) return cached
 
-  const before = cache.lastOutline?.topics
-  const isSame = before?.size === manifest.topics.length && manifest.topics.every((topic) => before.has(topic))
+  const previousTopics = cache.lastOutline?.topics
+  const hasSameTopics =
+    previousTopics?.size === manifest.topics.length && manifest.topics.every((topic) => previousTopics.has(topic))
   const outline = {
-    topics: isSame ? before : new Set(manifest.topics),
+    topics: hasSameTopics ? previousTopics : new Set(manifest.topics),
+    // With `same_log`, kdr has only read an unchanged topic again, so that restart does not count.
     restartsTopics: manifest.restarts?.some(({ same_log }) => same_log !== true) === true,
     inconsistent: manifest.inconsistent !== undefined,
     keys: joinRecipients(manifest.encryption),
@@ -113,6 +115,7 @@ export const readOutline = async (
 
 type ObjectsByName = ReadonlyMap<string, StoredObject>
 
+/** Removes the backups from the cache that are no longer in the store. */
 const forgetDeleted = (cache: CatalogCache, stored: ObjectsByName): void => {
   for (const [file, { content }] of cache.manifestFiles) {
     if (stored.has(file)) continue
@@ -167,6 +170,7 @@ export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly 
   )
 }
 
+/** Returns for each manifest file what `readManifestFile` does, from the cache where the file is unchanged. */
 const readManifestFiles = async (
   store: BackupStoreReader,
   objects: readonly StoredObject[],
@@ -227,7 +231,10 @@ export const scanBackupStore = async (
   return { backups: orderBackups(backups).map(({ backup }) => backup), damaged, loose: filterUnlistedParts(objects) }
 }
 
-/** Lists the store if it has merged archives. Returns null if it has none, or if kdr may not list it. */
+/**
+ * Lists the store if it has merged archives. Returns null if it has none, or if kdr may not list it. Without merged
+ * archives, each backup names the one before it, and the caller needs no listing.
+ */
 export const scanIfMerged = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreListing | null> => {
   const names = await listStoredNames(store, '', signal).catch(onCode([], 'store-denied'))
   return names.some((name) => MERGED_FILE_PATTERN.test(name)) ? scanBackupStore(store, signal) : null
@@ -242,12 +249,12 @@ export const findStandInName = async (store: BackupStoreReader, name: string, si
   const listing = (await headManifestFile(store, name, signal)) === 'nothing' ? await scanIfMerged(store, signal) : null
   if (listing === null) return name
   const standIn = findArchiveOrStandIn(name, listing, linkBackups(listing))
-  const later = findMergedInto(name, listing.backups)
-  if (standIn !== undefined || later === undefined) return standIn?.name ?? name
+  const mergedInto = findMergedInto(name, listing.backups)
+  if (standIn !== undefined || mergedInto === undefined) return standIn?.name ?? name
   throw noSuchBackupError(
-    `there is no backup ${name} in ${store.location}: the backups of that time were merged into ${later.name}`,
+    `there is no backup ${name} in ${store.location}: the backups of that time were merged into ${mergedInto.name}`,
     store.location,
-    advise`${later.name} restores the moment ${later.date}; ${kdr('backup', 'list')} shows the earlier ones`,
+    advise`${mergedInto.name} restores the moment ${mergedInto.date}; ${kdr('backup', 'list')} shows the earlier ones`,
   )
 }
 

@@ -38,12 +38,14 @@ const parseChainId = ({ chain }: Chained) => {
 export const getGeneration = (backup: Chained): number => parseChainId(backup).generation
 
 /** Returns the id that the cluster had before it was rebuilt, or null if its chains name none. */
-export const findFormerClusterId = (own: readonly Chained[]): string | null =>
-  compact(own.map((backup) => parseChainId(backup).former)).at(-1) ?? null
+export const findFormerClusterId = (clusterBackups: readonly Chained[]): string | null =>
+  compact(clusterBackups.map((backup) => parseChainId(backup).former)).at(-1) ?? null
 
 /**
  * Returns the sort key of a backup. The old chain gets further incremental backups while a new full backup runs, and
- * these have newer records. So a full backup is sorted right after the backup that was the last one at its start.
+ * these have newer records. So a full backup is sorted right after the backup that was the last one at its start. The
+ * key is a generation and a sequence number, and for a full backup then its own generation. Sequence 0 is a full
+ * backup.
  */
 const getPosition = (backup: Chained): readonly [number, number, number] => {
   const { generation, after } = parseChainId(backup)
@@ -78,13 +80,14 @@ const assignTimes = (backups: readonly BackupManifest[]) => {
       const [a, b] = [one.position, other.position]
       return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || one.at - other.at || compareNames(one, other)
     })
-  const end = inOrder.at(-1)?.at ?? 0
+  const lastDate = inOrder.at(-1)?.at ?? 0
   const dates = inOrder.map(({ at }) => at).sort((one, other) => one - other)
-  const lead = dates.filter((at) => at > end).length
+  const datesAfterLast = dates.filter((at) => at > lastDate).length
 
   return inOrder.map(({ backup }, rank) => {
-    const latest = lead === 0 ? end : end - (inOrder.length - 1 - rank)
-    return { backup, at: Math.min(dates[rank] ?? end, latest), rank }
+    // If a clock was ahead, several dates are capped. Keep those times 1 ms apart, so that they still show the order.
+    const latest = datesAfterLast === 0 ? lastDate : lastDate - (inOrder.length - 1 - rank)
+    return { backup, at: Math.min(dates[rank] ?? lastDate, latest), rank }
   })
 }
 

@@ -64,6 +64,7 @@ const findLinkProblem = (child: BackupArchive, parent: BackupArchive): string | 
   if (cluster !== parent.manifest.cluster_id)
     return `they come from different clusters, ${parent.manifest.cluster_id ?? 'unknown'} and ${cluster ?? 'unknown'}`
 
+  // Each partition must continue the parent's, unless the child reads its topic again from the start (`restarts`).
   const findInParent = createPartitionFinder(parent.manifest.partitions)
   const findNextStart = createNextStartFinder(parent.manifest)
   const restarted = new Set(child.manifest.restarts?.map(({ topic }) => topic))
@@ -166,21 +167,23 @@ export const openBackupChain = async (
 
   // Open the known archives in parallel, and ignore errors here. The loop below reports them in the order of the chain.
   await mapConcurrently(known, PARALLEL_ARCHIVES, (archive) => open(archive).catch(() => null))
-  let first = await open(last)
-  const chain = [first]
-  for (let next = findParent(first.manifest); next !== undefined; next = findParent(first.manifest)) {
-    const [childName, parentName] = [first.manifest.name, next]
+
+  // Walk back from the requested backup to the full one.
+  let oldest = await open(last)
+  const chain = [oldest]
+  for (let next = findParent(oldest.manifest); next !== undefined; next = findParent(oldest.manifest)) {
+    const [childName, parentName] = [oldest.manifest.name, next]
     const parent = await open(parentName).catch((error: unknown) => {
       throw hasCode(error, 'no-such-backup')
         ? brokenChainError(`${childName} continues ${parentName}, which is not in ${store.location}`, error)
         : error
     })
-    requireLink(first, parent)
-    chain.unshift(applyMending(parent, first))
-    first = parent
+    requireLink(oldest, parent)
+    chain.unshift(applyMending(parent, oldest))
+    oldest = parent
   }
 
-  const full = first.manifest
+  const full = oldest.manifest
   if (full.backup_type !== 'full' || getFirstSequence(full) !== 0)
     throw brokenChainError(`${full.name} begins its chain but is not a full backup`)
   return chain
@@ -206,6 +209,7 @@ export const verifyChainBytes = async (
   let done = 0
   let damaged = false
   const problems = await mapConcurrently(chain, PARALLEL_ARCHIVES, async ({ archive, segments, bytes }) => {
+    // One problem is enough to refuse the chain, so start no further archive.
     if (damaged) return []
     let counted = 0
     const count = (bytesRead: number): void => {
@@ -230,7 +234,7 @@ export const openVerifiedChain = async (
   signal: AbortSignal,
 ): Promise<readonly BackupArchive[]> => {
   const chain = await openBackupChain(store, name, keyring, signal)
-  const whole = chain.map((archive) => ({ archive, bytes: archive.backupManifest.bytes }))
-  await verifyChainBytes(store, whole, progress, signal)
+  const excerpts = chain.map((archive) => ({ archive, bytes: archive.backupManifest.bytes }))
+  await verifyChainBytes(store, excerpts, progress, signal)
   return chain
 }

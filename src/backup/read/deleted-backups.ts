@@ -33,7 +33,8 @@ interface BackupLifetime {
   readonly expires: Instant
 }
 
-const getEnd = ({ deleted }: StoredVersion): Instant =>
+/** Returns when a version was deleted. It is infinite if the version still exists, or the store does not tell. */
+const getDeletionTime = ({ deleted }: StoredVersion): Instant =>
   typeof deleted === 'number' ? deleted : Number.POSITIVE_INFINITY
 
 /** Lists when each backup with this prefix was written and deleted, oldest first. */
@@ -49,6 +50,7 @@ const listLifetimes = async (
 
   versions.sort((one, other) => one.modified - other.modified)
   const lifetimes = [...groupBy(versions, ({ name }) => name.slice(0, name.indexOf('.')))].flatMap(([name, all]) => {
+    // A backup counts as written when its manifest file first appeared. Its files are the versions of that time.
     const written = all.find((one) => parseManifestFileName(one.name) === name)?.modified
     if (written === undefined) return []
     const files = new Map(all.filter(({ modified }) => modified <= written).map((one) => [one.name, one]))
@@ -57,7 +59,7 @@ const listLifetimes = async (
       (file) => !all.some((one) => one.name === file.name && one.deleted === null && one.bytes === file.bytes),
     )
     const expires = Math.min(...lost.flatMap((file) => file.expires ?? []))
-    return [{ name, written, expires, until: Math.min(...lost.map(getEnd)), isWhole: lost.length === 0 }]
+    return [{ name, written, expires, until: Math.min(...lost.map(getDeletionTime)), isWhole: lost.length === 0 }]
   })
   return lifetimes.sort((one, other) => one.written - other.written)
 }
@@ -88,19 +90,27 @@ export const findDeletedBackups = async (
   signal: AbortSignal,
 ): Promise<DeletedBackups | null> => {
   const fulls = await listLifetimes(store, FULL_PREFIX, signal)
-  const lost = fulls.findLast(({ isWhole }) => !isWhole)
-  if (lost === undefined) return null
+  const deletedFull = fulls.findLast(({ isWhole }) => !isWhole)
+  if (deletedFull === undefined) return null
 
-  const next = fulls.find(({ isWhole, written }) => isWhole && written >= lost.written && written < lost.until)
-  const needsRecord = store.lacksDeletionTimes && !Number.isFinite(lost.until)
-  if (next !== undefined && (!needsRecord || (await wasPruned(store, lost.name, signal)))) return null
+  // The deletion was kdr's own if a newer full backup existed by then. Where the store does not tell the time of a
+  // deletion, only the marker of `recordPrunedBackup` shows that.
+  const successor = fulls.find(
+    ({ isWhole, written }) => isWhole && written >= deletedFull.written && written < deletedFull.until,
+  )
+  const needsPruneMarker = store.lacksDeletionTimes && !Number.isFinite(deletedFull.until)
+  if (successor !== undefined && (!needsPruneMarker || (await wasPruned(store, deletedFull.name, signal)))) return null
 
-  const end = next === undefined ? lost.until : next.written - 1
+  // Find the last backup before the deletion. If its time is unknown, assume that it came just before the successor.
+  const lastIntactTime = successor === undefined ? deletedFull.until : successor.written - 1
   const all = [...fulls, ...(await listLifetimes(store, 'incremental_backup_', signal))]
-  const newest = all.reduce((last, one) => (one.written >= last.written && one.written <= end ? one : last), lost)
+  const newest = all.reduce(
+    (last, one) => (one.written >= last.written && one.written <= lastIntactTime ? one : last),
+    deletedFull,
+  )
   const existing = all.filter(({ written, until }) => written <= newest.written && until >= newest.written)
-  const found = { full: lost.name, newest: newest.name, asOf: newest.written, count: existing.length }
-  const expires = Math.min(lost.expires, newest.expires)
+  const found = { full: deletedFull.name, newest: newest.name, asOf: newest.written, count: existing.length }
+  const expires = Math.min(deletedFull.expires, newest.expires)
   if (store.softDelete === undefined || !Number.isFinite(expires)) return found
 
   const command = store.softDelete.formatUndeleteCommand(newest.written)

@@ -66,19 +66,21 @@ export const linkBackups = ({ backups, damaged }: BackupListing): ChainLinks => 
   const [parents, broken] = [new Map<string, BackupManifest>(), new Map<string, string>()]
   const isUsable = (name: string): boolean => !unusable.has(name) && !broken.has(name)
 
+  /** Prefers a usable archive, and then the one that reaches furthest back, which makes the chain shortest. */
   const chooseBest = (archives: readonly BackupManifest[] = []): BackupManifest | undefined =>
     archives.toSorted(
       (one, other) =>
         Number(isUsable(other.name)) - Number(isUsable(one.name)) || getFirstSequence(one) - getFirstSequence(other),
     )[0]
 
-  const link = (child: BackupManifest, wanted: string): string | undefined => {
-    const named = byOriginal.get(wanted)
-    const parent = chooseBest(named?.filter((one) => isParentOf(one, child)))
+  /** Records the parent of `child`. Returns why the chain of `child` is broken, or undefined if it is not. */
+  const link = (child: BackupManifest, parentName: string): string | undefined => {
+    const candidates = byOriginal.get(parentName)
+    const parent = chooseBest(candidates?.filter((one) => isParentOf(one, child)))
     if (parent !== undefined) parents.set(child.name, parent)
-    const name = parent?.name ?? wanted
+    const name = parent?.name ?? parentName
     if (unusable.has(name)) return `its chain needs ${name}, which is corrupted`
-    if (named === undefined) return `its chain needs ${name}, which is not in the store`
+    if (candidates === undefined) return `its chain needs ${name}, which is not in the store`
     return parent === undefined ? `${name} is not the backup that its chain needs` : broken.get(name)
   }
 
@@ -158,13 +160,13 @@ export const findArchiveOrStandIn = (
  * restores the same records as before.
  */
 export const chooseChainToRestore = (last: BackupManifest, listing: BackupListing): readonly BackupManifest[] => {
-  const isExact = (one: BackupManifest): boolean =>
+  const keepsSameRecords = (one: BackupManifest): boolean =>
     one === last ||
     one.merged === undefined ||
     one.merged.dropped_records === 0 ||
     parseInstant(one.merged.at) < parseInstant(last.date)
-  const exact = linkBackups({ ...listing, backups: listing.backups.filter(isExact) })
-  return listChain(last, exact.broken.has(last.name) ? linkBackups(listing) : exact)
+  const oldLinks = linkBackups({ ...listing, backups: listing.backups.filter(keepsSameRecords) })
+  return listChain(last, oldLinks.broken.has(last.name) ? linkBackups(listing) : oldLinks)
 }
 
 const getNameTime = (name: string): string => /_(\d{8}_\d+)/.exec(name)?.[1] ?? ''
@@ -175,9 +177,9 @@ const getNameTime = (name: string): string => /_(\d{8}_\d+)/.exec(name)?.[1] ?? 
  */
 export const findMergedInto = (name: string, backups: readonly BackupManifest[]): BackupManifest | undefined =>
   backups.find(
-    ({ merged, chain, name: own }) =>
+    ({ merged, chain, name: mergedName }) =>
       merged !== undefined &&
       chain.parent !== null &&
       getNameTime(chain.parent.name) < getNameTime(name) &&
-      getNameTime(name) <= getNameTime(own),
+      getNameTime(name) <= getNameTime(mergedName),
   )

@@ -77,21 +77,23 @@ class ManifestEntryParser {
 
   /** Reads the next bytes of the entry. Throws ArchiveDamageError. */
   push(piece: Buffer): void {
-    const from = this.#position
+    const pieceStart = this.#position
     this.#position += piece.length
-    const head = clamp(TAR_BLOCK_BYTES - from, 0, piece.length)
-    if (head > 0) piece.copy(this.#head, from, 0, head)
+    // A piece may have the rest of the tar header, then text, then padding.
+    const headerBytes = clamp(TAR_BLOCK_BYTES - pieceStart, 0, piece.length)
+    if (headerBytes > 0) piece.copy(this.#head, pieceStart, 0, headerBytes)
     if (this.#position < TAR_BLOCK_BYTES) return
 
-    if (head > 0) this.bytes = readTarEntrySize(this.#head, MANIFEST_ENTRY_PATH)
+    if (headerBytes > 0) this.bytes = readTarEntrySize(this.#head, MANIFEST_ENTRY_PATH)
     if (typeof this.bytes !== 'number') return
     if (this.#position > TAR_BLOCK_BYTES + this.bytes + computeTarPadding(this.bytes))
       throw new ArchiveDamageError(`its gzip member has more than the ${this.bytes} bytes in its tar header`)
 
-    const end = clamp(TAR_BLOCK_BYTES + this.bytes - from, head, piece.length)
-    if (piece.subarray(end).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
+    const textEnd = clamp(TAR_BLOCK_BYTES + this.bytes - pieceStart, headerBytes, piece.length)
+    if (piece.subarray(textEnd).some((byte) => byte !== 0))
+      throw new ArchiveDamageError('there is data after its content')
 
-    this.#pushText(piece.subarray(head, end))
+    this.#pushText(piece.subarray(headerBytes, textEnd))
   }
 
   #pushText(text: Buffer): void {
@@ -297,14 +299,14 @@ export const loadManifestPair = async (
   const text = await readManifestFileText(store, name, signal)
   const backupManifest = parseBackupManifest(text, where)
   for (const what of findBackupNameProblems(backupManifest, name)) throw corruptArchiveError({ where, what })
-  const sizes = await checkPartSizes(store, backupManifest, signal)
+  const sizeProblems = await checkPartSizes(store, backupManifest, signal)
   // The manifest is at the end of the last part, so it is unreadable if that part is cut off. In that case, report the
   // wrong size, which is the better explanation.
   const manifest = await readFinalManifest(store, backupManifest, signal).catch((error: unknown) => {
-    throw sizes[0] === undefined ? error : corruptArchiveError(sizes[0], error)
+    throw sizeProblems[0] === undefined ? error : corruptArchiveError(sizeProblems[0], error)
   })
   const { index, problems } = checkManifestConsistency(text, backupManifest, manifest)
-  return { backupManifest, manifest, index, problems: [...sizes, ...problems] }
+  return { backupManifest, manifest, index, problems: [...sizeProblems, ...problems] }
 }
 
 /**
@@ -331,7 +333,7 @@ export const openArchive = async (
     })
   }
 
-  const text = (path: string, signal: AbortSignal): Promise<string> =>
+  const readText = (path: string, signal: AbortSignal): Promise<string> =>
     withBorrowedBuffer(borrowEntry(path, signal), decodeJsonText).catch((error: unknown) => {
       throw addDamageLocation(error, `${manifest.name}: ${path}`)
     })
@@ -340,7 +342,8 @@ export const openArchive = async (
     const keys = (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]).filter(
       (key) => !OPTIONAL_METADATA_KEYS.has(key) || index.find(METADATA_ENTRY_PATHS[key]) !== undefined,
     )
-    const texts = await Promise.all(keys.map(async (key) => [key, await text(METADATA_ENTRY_PATHS[key], signal)]))
+    const texts = await Promise.all(keys.map(async (key) => [key, await readText(METADATA_ENTRY_PATHS[key], signal)]))
+    // An archive without the entry for the brokers' settings gets the JSON value null for them.
     return parseBackupMetadata({ brokerSettings: 'null', ...Object.fromEntries(texts) }, manifest.name)
   }
 

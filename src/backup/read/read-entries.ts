@@ -46,12 +46,13 @@ const extractEntry = async (
   const { path, bytes, sha256 } = entry
   const tar = await readGzipMember(member, computeTarEntryBytes(path, bytes), how)
   checkTarHeader(tar, entry, mtime)
-  const head = computeTarHeaderBytes(path)
-  if (tar.subarray(head + bytes).some((byte) => byte !== 0))
+  const headerBytes = computeTarHeaderBytes(path)
+  if (tar.subarray(headerBytes + bytes).some((byte) => byte !== 0))
     throw new ArchiveDamageError('there is data after its content')
-  const content = tar.subarray(head, head + bytes)
-  const found = await computeSha256InWorker([content])
-  if (found !== sha256) throw new ArchiveDamageError(`its SHA-256 is ${found}; the manifest says ${sha256}`)
+  const content = tar.subarray(headerBytes, headerBytes + bytes)
+  const actualSha256 = await computeSha256InWorker([content])
+  if (actualSha256 !== sha256)
+    throw new ArchiveDamageError(`its SHA-256 is ${actualSha256}; the manifest says ${sha256}`)
   return content
 }
 
@@ -218,8 +219,10 @@ export const openEntryReader = (
 
   const checkCrc = (entry: ManifestEntry, signal: AbortSignal): Promise<void> =>
     withMember(entry, signal, (member) => checkEntryCrc(member, entry, mtime))
+
   let unlocking: Promise<EntryDecrypter> | null = null
 
+  /** Opens the archive's key. An archive with a passphrase has its own private key (identity) as an entry. */
   const unlock = async (signal: AbortSignal): Promise<EntryDecrypter> => {
     if (keyring === null) throw missingArchiveKeyError(manifest.name, manifest.encryption?.recipients ?? [])
     const identity = index.find(IDENTITY_ENTRY_PATH)?.entry

@@ -47,18 +47,19 @@ export const createReadLease = (
   getOwner: ReadLeaseOwner = () => null,
 ): ReadLease => {
   const leasedArchives = new Set<string>()
-  let own: string | null = null
+  let currentFile: string | null = null
   let renewAt = Number.POSITIVE_INFINITY
 
+  /** Writes a new lease file, and then removes the previous one and all that have expired. */
   const write = async (signal: AbortSignal): Promise<void> => {
-    const [now, before] = [clock.now(), own]
+    const [now, previousFile] = [clock.now(), currentFile]
     const file = `${LEASE_FOLDER}until-${Math.floor(now + LEASE_MS)}-${clock.randomHex(4)}.json`
     await putIfAbsent(store, file, `${JSON.stringify({ archives: [...leasedArchives], owner: getOwner() })}\n`, signal)
-    own = file
+    currentFile = file
     const files = await listStoredNames(store, LEASE_FOLDER, signal)
     await removeIfPermitted(
       store,
-      files.filter((one) => one === before || parseLeaseEnd(one) < now),
+      files.filter((one) => one === previousFile || parseLeaseEnd(one) < now),
       signal,
     )
   }
@@ -84,7 +85,7 @@ export const createReadLease = (
     },
     release: async (signal) => {
       renewAt = Number.POSITIVE_INFINITY
-      if (own !== null) await store.remove([own], signal).catch(onKdrError(signal, () => {}))
+      if (currentFile !== null) await store.remove([currentFile], signal).catch(onKdrError(signal, () => {}))
     },
   }
 }
@@ -105,6 +106,7 @@ const listLeases = async (
 ): Promise<readonly StoredLease[]> => {
   const leases: StoredLease[] = []
   for (const object of await listStoredObjects(store, LEASE_FOLDER, signal)) {
+    // The negated test also skips files that are no leases, whose end is NaN.
     if (!(parseLeaseEnd(object.name) >= now)) continue
     const text = await readWholeObject(store, object, signal).catch(onCode(null, 'no-such-object'))
     // The lease's file has disappeared, because its owner has just renewed or released it. So list the leases again.

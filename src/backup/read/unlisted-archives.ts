@@ -110,12 +110,19 @@ export const readFinalManifestOfPart = async (
   if (end < TAR_BLOCK_BYTES || !(await store.read(name, { start: end, end: bytes }, signal)).equals(PART_END_MEMBER))
     return 'unclear'
 
+  // A gzip member ends with the size of its content, in 4 bytes.
   const size = (await store.read(name, { start: end - 4, end }, signal)).readUInt32LE()
-  const stored = end - computeStoredMemberBytes(size)
+  const storedMemberStart = end - computeStoredMemberBytes(size)
   // The manifest is always deflated, so a stored member is not one.
   if (
-    stored >= 0 &&
-    isStoredMemberStart(await store.read(name, { start: stored, end: Math.min(end, stored + TAR_BLOCK_BYTES) }, signal))
+    storedMemberStart >= 0 &&
+    isStoredMemberStart(
+      await store.read(
+        name,
+        { start: storedMemberStart, end: Math.min(end, storedMemberStart + TAR_BLOCK_BYTES) },
+        signal,
+      ),
+    )
   )
     return 'none'
 
@@ -189,6 +196,10 @@ const classifyPartStart = async (
 
 type ArchivePartGroup = Pick<UnlistedArchive, 'name' | 'parts'>
 
+/**
+ * Classifies an archive by the beginnings of its parts, as `classifyPartStart` does. It is `archived` if a part is in a
+ * storage class that cannot be read now, and `listed` if it has a manifest file after all.
+ */
 const classifyByStart = async (store: BackupStoreReader, { name, parts }: ArchivePartGroup, signal: AbortSignal) => {
   if (parts.some(({ archived }) => archived !== undefined))
     return /^(?:full|incremental)_backup_/.test(name) ? 'archived' : 'foreign'

@@ -29,7 +29,9 @@ const headerSchema = v.object({
   format: v.literal(COPY_FORMAT, 'a later kdr may have written it'),
   /** Who wrote the last turn, as `user@host`. */
   by: v.string(),
+  /** The line with which the last turn begins. */
   turn: lineSchema,
+  /** The last line of the journal. */
   last: lineSchema,
   /** Whether the process of the last turn has ended, so that the copy has everything that it wrote. */
   complete: v.boolean(),
@@ -49,10 +51,12 @@ export type JournalCopyHeader = v.InferOutput<typeof headerSchema>
 export interface RunTurn {
   readonly run: string
   readonly process: ProcessIdentity
+  /** The turn's first line in the journal. */
   readonly begins: JournalPosition
   readonly targets: readonly TargetIdentity[]
   /** The Kafka cluster id that the run has seen for each of the clusters that it works on. */
   readonly clusterIds?: readonly { readonly target: TargetIdentity; readonly id: string }[]
+  /** The run whose lock this one may take, from --take-over. */
   readonly takeOver: string | null
 }
 
@@ -116,12 +120,13 @@ export const compareWithCopy = (
   lines: readonly string[],
   copy: JournalCopyHeader | null,
 ): 'same' | 'ahead' | 'behind' => {
-  const turn = lines.findLastIndex(isTurnLine)
-  if (turn < 0) return 'behind'
-  if (turn > (copy?.turn.seq ?? -1) && isRefusedTurn(lines)) return compareWithCopy(lines.slice(0, turn), copy)
+  const lastTurnSeq = lines.findLastIndex(isTurnLine)
+  if (lastTurnSeq < 0) return 'behind'
+  if (lastTurnSeq > (copy?.turn.seq ?? -1) && isRefusedTurn(lines))
+    return compareWithCopy(lines.slice(0, lastTurnSeq), copy)
   if (copy === null) return 'ahead'
   if (hasJournalLine(lines, copy.last)) return lines.length === copy.last.seq + 1 ? 'same' : 'ahead'
-  return hasJournalLine(lines, copy.turn) && turn > copy.turn.seq && !copy.final ? 'ahead' : 'behind'
+  return hasJournalLine(lines, copy.turn) && lastTurnSeq > copy.turn.seq && !copy.final ? 'ahead' : 'behind'
 }
 
 /** Builds the content of a copy, and returns it with its header. */
@@ -171,6 +176,7 @@ export const decodeJournalCopy = async (
   return lines
 }
 
+/** Returns no lines if the content could not be decrypted or unpacked. The caller reports that as damage. */
 const unpackLines = (packed: Buffer | null): readonly string[] => {
   try {
     return String(gunzipSync(packed ?? '', { maxOutputLength: MAX_JOURNAL_BYTES }))

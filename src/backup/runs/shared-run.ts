@@ -46,6 +46,7 @@ export class SharedRun {
   readonly #firstSeen = new Map<string, number>()
   readonly #lockQueue = createSerialQueue()
   readonly #journalQueue = createSerialQueue()
+  /** Whether the last check of the locks allows this run to send its journal. */
   #maySend = false
   /** Whether another process is working on this same run. Its journal then counts, and this one is not sent. */
   #hasRival = false
@@ -80,12 +81,14 @@ export class SharedRun {
   }
 
   async #holdLocks(isChanging: boolean, signal: AbortSignal): Promise<RunConflict | null> {
+    // Before a resumed run claims its first lock, check that no other machine has continued it.
     if (this.#claimed.size === 0 && this.#turn.begins.seq > 0) {
       const header = (await this.#team.readCopy(this.#turn.run, signal))?.header ?? null
       if (header !== null && compareWithCopy(this.#team.readTurn(this.#turn), header) === 'behind')
         return toContinued(header)
     }
 
+    // A stale lock does not stop a run that has begun its changes, so such a run still claims its other locks.
     let stale: RunConflict | null = null
     for (const claim of listLockClaims(this.#turn)) {
       const conflict = await this.#holdLock(claim, isChanging, signal)
@@ -95,6 +98,7 @@ export class SharedRun {
     return stale
   }
 
+  /** Claims or renews one lock. It tries again if another kdr writes the lock at the same moment. */
   async #holdLock(
     { name, cluster, platform, aliasOf }: TeamLockClaim,
     isChanging: boolean,
@@ -120,20 +124,23 @@ export class SharedRun {
 
   /** Returns the conflict with the present holder of a lock, or null if this run may write the lock. */
   async #judgeHolder(
-    found: VersionContent,
+    storedLock: VersionContent,
     platform: string,
     isChanging: boolean,
     signal: AbortSignal,
   ): Promise<RunConflict | null> {
-    const { name, version } = found
-    const { run, process } = parseTeamLock(this.#team.parts.store, found)
+    const { name, version } = storedLock
+    const { run, process } = parseTeamLock(this.#team.parts.store, storedLock)
     if (run === this.#turn.run && isSameProcess(process, this.#turn.process)) return null
+    // This run has had the lock, and another process has written it since.
     if (this.#claimed.has(name)) return { kind: 'taken-over', run, by: `${process.user}@${process.host}` }
-    const judged = await this.#team.judgeLock(found, signal)
+
+    const judged = await this.#team.judgeLock(storedLock, signal)
     if (judged === null) return null
-    const first = this.#firstSeen.get(name) ?? version
-    this.#firstSeen.set(name, first)
-    const lock = judged.alive === 'unknown' && version > first ? { ...judged, alive: true } : judged
+
+    const firstSeenVersion = this.#firstSeen.get(name) ?? version
+    this.#firstSeen.set(name, firstSeenVersion)
+    const lock = judged.alive === 'unknown' && version > firstSeenVersion ? { ...judged, alive: true } : judged
     if (mayTakeTeamLock(lock, { ...this.#turn, platform }) || (isChanging && lock.alive === false)) return null
     return { kind: lock.alive === true || run === this.#turn.run ? 'locked' : 'stale-lock', lock }
   }
@@ -143,9 +150,9 @@ export class SharedRun {
     return this.#journalQueue(async () => {
       const { length } = this.#team.readTurn(this.#turn)
       if (!this.#maySend || this.#isEnding || length === this.#sentLines) return null
-      const other = await raceAbort(this.#team.sendJournal(this.#turn, false, signal), signal)
+      const continuedCopy = await raceAbort(this.#team.sendJournal(this.#turn, false, signal), signal)
       this.#sentLines = length
-      return toContinued(other)
+      return toContinued(continuedCopy)
     })
   }
 

@@ -24,6 +24,10 @@ import type { TeamWorker } from './worker-calls.ts'
 
 /** The store counts as prompt if one of its last three answers took less than this. */
 const PROMPT_MS: Millis = 300
+/**
+ * How long the run waits for the worker to start, for an answer about the lock, and for the last upload. `beforeNote`
+ * is the further time after which kdr tells the operator that the store does not answer.
+ */
 const WAIT_MS = { worker: seconds(10), lock: seconds(1), end: seconds(2), beforeNote: seconds(4) } as const
 const INTERVAL_MS = { lock: seconds(1), journal: seconds(0.5), afterFailure: seconds(3) } as const
 
@@ -60,6 +64,7 @@ export const teamLockedError = (lock: TeamLock, code: ErrorCode = 'locked'): Kdr
   return new KdrError(describeTeamLock(lock), { code, exit: 'locked', hint })
 }
 
+/** Returns the error for a run that has lost its lock. */
 const toLostError = (conflict: RunConflict, run: string): KdrError => {
   if ('lock' in conflict) return teamLockedError(conflict.lock, 'lock-lost')
   const other = conflict.kind === 'taken-over' ? conflict.run : run
@@ -71,6 +76,10 @@ const toLostError = (conflict: RunConflict, run: string): KdrError => {
 }
 
 interface RunSharingSetup {
+  /**
+   * `where` is the store's location. `owed` keeps the turns whose journal the store may still lack. A turn is the part
+   * of a run that one process performs.
+   */
   readonly team: { readonly where: string; readonly owed: { write(name: string, turn: RunTurn): void } }
   readonly worker: TeamWorker
   readonly clock: Clock
@@ -94,12 +103,14 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
   let begun: { readonly run: string; readonly note: (text: string) => void } | null = null
   let firstAnswer: Promise<unknown> = Promise.resolve()
   let turn: RunTurn | null = null
+  /** Whether the run has begun to change the cluster. */
   let isChanging = false
 
   /** How long the last answers about the lock took; empty after a failure or a silence. */
   let answerTimes: readonly Millis[] = []
   const isPrompt = (): boolean => answerTimes.some((time) => time < PROMPT_MS)
   const problems = new Map<'lock' | 'journal', string>()
+  /** The other run whose stale lock kdr has already reported. */
   let staleRun: string | null = null
 
   /**
@@ -110,11 +121,13 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     const wasLocal = problems.size > 0
     if (problem === null) problems.delete(part)
     else problems.set(part, problem)
+    // Print a note only when the run becomes local, or stops being local.
     if (stopped.aborted || wasLocal === problems.size > 0) return
     const local = `this run is local, and colleagues cannot follow it until kdr catches up: ${problem}`
     begun?.note(wasLocal ? `${team.where} answers: colleagues can follow this run` : local)
   }
 
+  /** Stops the run for a conflict. A lock that is no longer renewed only causes a note, once changes have begun. */
   const onConflict = (conflict: RunConflict | null): void => {
     if (conflict === null || begun === null || stopped.aborted) return
     if (conflict.kind !== 'stale-lock' || !isChanging) lost.abort(toLostError(conflict, begun.run))
@@ -136,12 +149,14 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     }
   }
 
+  /** Waits briefly for an answer about the lock, and returns whether it came. Without one, the store is not prompt. */
   const awaitAnswer = async (asking: Promise<void>): Promise<boolean> => {
     const hasAnswered = await endsWithin(clock, asking, WAIT_MS.lock)
     if (!hasAnswered) answerTimes = []
     return hasAnswered
   }
 
+  /** Waits for one answer about the lock, and reports a store that takes too long. */
   const watchLock = async (asking = holdLock()): Promise<void> => {
     if (!(await awaitAnswer(asking)) && !(await endsWithin(clock, asking, WAIT_MS.beforeNote)))
       report('lock', `${team.where} does not answer`)
@@ -158,6 +173,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     poll(clock, work, { until: () => stopped.aborted, every, signal: stopped }).catch(() => {})
   }
 
+  /** Saves the record of the turn on this machine, and passes it to the worker. */
   const sendTurn = (next: RunTurn): void => {
     turn = next
     try {
@@ -169,16 +185,19 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     calls.begin(turn).catch(() => {})
   }
 
-  const lockClusterIds: RunSharing['lockClusterIds'] = ({ target: seen, clusterId, pair }) => {
+  const lockClusterIds: RunSharing['lockClusterIds'] = ({ target: surveyed, clusterId, pair }) => {
+    // A failover works on two clusters, and its survey has that of the source cluster too.
     if (pair !== undefined) lockClusterIds(pair.source)
     if (turn === null || !clusterId.known || stopped.aborted) return
     const { targets, clusterIds = [] } = turn
-    const target = targets.find(({ identity }) => identity === seen.identity)
+    const target = targets.find(({ identity }) => identity === surveyed.identity)
     if (target === undefined || clusterIds.some(({ id }) => id === clusterId.value)) return
     sendTurn({ ...turn, clusterIds: [...clusterIds, { target, id: clusterId.value }] })
+    // If the store is prompt, claim the new lock at once. A run that has not started yet waits for that answer too.
     firstAnswer = firstAnswer.then(() => isPrompt() && awaitAnswer(holdLock()))
   }
 
+  /** Claims the locks, and starts the loops that renew them and send the journal. */
   const start = async (): Promise<void> => {
     await endsWithin(clock, worker.ready, WAIT_MS.worker)
     const claiming = holdLock()

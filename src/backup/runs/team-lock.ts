@@ -39,12 +39,13 @@ export interface TeamLockClaim extends Pick<TargetIdentity, 'platform' | 'cluste
  */
 export const listLockClaims = ({ targets, clusterIds = [] }: RunTurn): readonly TeamLockClaim[] => {
   const byName = (one: TeamLockClaim, other: TeamLockClaim) => (one.name < other.name ? -1 : 1)
-  const own = targets.map((target) => ({ ...target, name: toTeamLockName(target) }))
+  const mainLocks = targets.map((target) => ({ ...target, name: toTeamLockName(target) }))
   const aliases = clusterIds.map(({ target, id }) => {
+    // The lock of a cluster id has the name that a run with only --bootstrap would use as its main lock.
     const alias = { cluster: target.cluster, platform: 'process', identity: toKafkaIdentity(id) } as const
     return { ...alias, name: toTeamLockName(alias), aliasOf: toTeamLockName(target) }
   })
-  return [...own.sort(byName), ...aliases.filter(({ name, aliasOf }) => name !== aliasOf).sort(byName)]
+  return [...mainLocks.sort(byName), ...aliases.filter(({ name, aliasOf }) => name !== aliasOf).sort(byName)]
 }
 
 const recordSchema = v.object({
@@ -92,6 +93,7 @@ export const toTeamLock = (
   const { user, host, pid, processStart } = process
   const isGone = state === 'crashed' || processes.isGone(process)
   const alive = !isGone && (Math.abs(age) < SILENCE_MS || 'unknown')
+  // A lock in the store has no fencing token (`fence`), so that is always 0.
   return { name, cluster, holder: { run, user, host, pid, processStart, since, fence: 0 }, alive }
 }
 

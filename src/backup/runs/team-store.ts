@@ -112,8 +112,11 @@ export class TeamStore {
   async judgeLock(found: VersionContent, signal: AbortSignal): Promise<TeamLock | null> {
     const { store, clock, processes } = this.parts
     const record = parseTeamLock(store, found)
-    const own = this.#listOwedTurns().find((turn) => isSameProcess(turn.process, record.process))
-    if (own !== undefined && findTurnEnd(this.readTurn(own)) !== null) return null
+    // If a run on this machine has ended without reaching the store, its lock is only waiting to be released.
+    const ownTurn = this.#listOwedTurns().find((turn) => isSameProcess(turn.process, record.process))
+    if (ownTurn !== undefined && findTurnEnd(this.readTurn(ownTurn)) !== null) return null
+
+    // The lock of a cluster id counts only while the same process has the main lock that `aliasOf` names.
     if (record.aliasOf !== undefined && record.state !== 'released') {
       const main = await readVersion(store, await findLatestVersion(store, record.aliasOf, signal), signal)
       const holder = main && parseTeamLock(store, main)
@@ -134,6 +137,10 @@ export class TeamStore {
     for (const run of cache.list()) if (!fetched.includes(run)) cache.remove(run)
   }
 
+  /**
+   * Returns whether the cache is up to date for a run. A copy that could not be read is fetched again, unless it is
+   * encrypted and this machine still has no key.
+   */
   #isCached(run: string, found: ObjectVersion): boolean {
     const { cache, runs, keys } = this.parts
     const cached = cache.read(run)
@@ -177,6 +184,7 @@ export class TeamStore {
     return compact(owed.list().map((name) => owed.read(name)))
   }
 
+  /** Returns the lines of the local journal, up to the end of this turn. */
   readTurn({ run, begins }: RunTurn): readonly string[] {
     return cutAfterTurn(readLocalLines(this.parts.runs, run), begins)
   }
@@ -198,7 +206,8 @@ export class TeamStore {
 
   /**
    * Sends the journal of a turn that has ended, and then releases its locks. In that order, a colleague who sees the
-   * free lock can also read how the run ended. The locks are released even if the journal cannot be sent.
+   * free lock can also read how the run ended. The locks are released even if the journal cannot be sent. The second
+   * wait for `sending` then throws its error, and the turn stays owed.
    */
   async closeTurn(turn: RunTurn, sendsJournal: boolean, signal: AbortSignal): Promise<void> {
     const { store, owed } = this.parts
@@ -256,14 +265,15 @@ export class TeamStore {
    */
   async #chooseEncrypter(copy: StoredJournalCopy | null, signal: AbortSignal): Promise<ArchiveEncrypter | null> {
     const { keys } = this.parts
-    const before = copy?.header.recipients ?? []
-    if (this.#encrypter || (this.#encrypter === null && before.length === 0)) return this.#encrypter
+    const copyRecipients = copy?.header.recipients ?? []
+    // Reuse the earlier choice. A choice of no encryption (null) holds only while the run's copy is not encrypted.
+    if (this.#encrypter || (this.#encrypter === null && copyRecipients.length === 0)) return this.#encrypter
     if (keys.recipients.length > 0 || keys.passphrase !== null) {
       this.#encrypter = await createArchiveEncrypter(keys)
       return this.#encrypter
     }
 
-    const used = before.length > 0 ? before : await this.#readBackupRecipients(signal)
+    const used = copyRecipients.length > 0 ? copyRecipients : await this.#readBackupRecipients(signal)
     const recipients = used.filter((each) => each !== 'passphrase')
     if (recipients.length === 0 && (used.length > 0 || keys.missing !== null))
       throw new KdrError(`its journal must be encrypted, but ${keys.missing ?? 'kdr has no passphrase'}`, {

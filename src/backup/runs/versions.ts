@@ -81,6 +81,7 @@ export const writeNextVersion = async (
   // version, replaced it and deleted it meanwhile.
   const latest = await findLatestVersion(store, name, signal)
   if (latest?.version !== version) return null
+  // `hide` makes the removal work under Object Lock too.
   await store.remove(latest.older, signal, { hide: true }).catch(onKdrError(signal, () => {}))
   return latest
 }

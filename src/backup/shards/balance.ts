@@ -37,8 +37,8 @@ const sum = (values: Float64Array): number => sumBy(values, (value) => value)
 const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null) => {
   const sizes = Float64Array.from(items, ({ bytes }) => bytes)
   const total = sum(sizes)
-  const floor = total === 0 ? 1 : (EMPTY_PARTITION_COST * total) / items.length
-  const costs = sizes.map((bytes) => Math.max(bytes, floor))
+  const minCost = total === 0 ? 1 : (EMPTY_PARTITION_COST * total) / items.length
+  const costs = sizes.map((bytes) => Math.max(bytes, minCost))
   const order = Uint32Array.from(costs.keys()).sort((a, b) => (costs[b] as number) - (costs[a] as number) || a - b)
   const loads = new Float64Array(shards)
   const bytesByShard = new Float64Array(shards)
@@ -49,14 +49,14 @@ const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: R
   for (const item of order) {
     const [cost, bytes] = [costs[item] as number, sizes[item] as number]
     const preferred = affinity === null ? -1 : findLeastLoaded(loads, affinity(item))
-    const next = findLeastLoaded(loads, all)
+    const leastLoaded = findLeastLoaded(loads, all)
     const fits =
       preferred >= 0 &&
       (loads[preferred] as number) + cost <= maxCost &&
       (bytesByShard[preferred] as number) + bytes <= maxBytes
     // A very large partition exceeds the limit in every shard. It still stays in its rack if a shard there is among the
     // least loaded.
-    const shard = fits || (preferred >= 0 && loads[preferred] === loads[next]) ? preferred : next
+    const shard = fits || (preferred >= 0 && loads[preferred] === loads[leastLoaded]) ? preferred : leastLoaded
     shardOf[item] = shard
     loads[shard] = (loads[shard] as number) + cost
     bytesByShard[shard] = (bytesByShard[shard] as number) + bytes
@@ -77,8 +77,10 @@ export const assignShardsBySize = (
   if (affinity === null) return assignment.shardOf
   const [total, largest] = items.reduce(([sum, most], { bytes }) => [sum + bytes, Math.max(most, bytes)], [0, 0])
   if (assignment.most <= Math.max((MAX_IMBALANCE_RATIO * total) / shards, largest)) return assignment.shardOf
-  const plain = assignGreedily(items, shards, null)
-  return plain.most < assignment.most ? plain.shardOf : assignment.shardOf
+
+  // The racks have made the shards uneven. Try without them, and take the result whose largest shard is smaller.
+  const withoutRacks = assignGreedily(items, shards, null)
+  return withoutRacks.most < assignment.most ? withoutRacks.shardOf : assignment.shardOf
 }
 
 /**
@@ -88,11 +90,11 @@ export const assignShardsBySize = (
 export const splitIntoShards = <Plan>(
   plans: readonly Plan[],
   bytesOf: (plan: Plan) => number,
-  of: number,
+  shardCount: number,
 ): readonly (readonly Plan[])[] => {
-  const shards = Array.from({ length: of }, (): Plan[] => [])
+  const shards = Array.from({ length: shardCount }, (): Plan[] => [])
   const sizes = plans.map((plan) => ({ bytes: bytesOf(plan) }))
-  const shardOf = assignShardsBySize(sizes, of)
+  const shardOf = assignShardsBySize(sizes, shardCount)
   for (const [at, plan] of plans.entries()) shards[shardOf[at] as number]?.push(plan)
   return shards
 }

@@ -75,20 +75,20 @@ export const readRackAffinity = async (
   if (racks.every((rack) => rack === null)) return null
   const cluster = await ports.backup.topics(topics, signal)
   const rackAware = await findRackAwareBrokers(ports, cluster, signal)
-  const shardsIn = new Map(
+  const shardsByBroker = new Map(
     cluster.brokers.map(({ id, rack }) => [
       id,
-      rack === null ? [] : racks.flatMap((own, shard) => (own === rack ? [shard] : [])),
+      rack === null ? [] : racks.flatMap((shardRack, shard) => (shardRack === rack ? [shard] : [])),
     ]),
   )
-  if ([...shardsIn.values()].every((shards) => shards.length === 0)) return null
+  if ([...shardsByBroker.values()].every((shards) => shards.length === 0)) return null
 
   // Cache the list of shards for each set of replicas, because many partitions have the same replicas.
   const lists = new Map<string, readonly number[]>()
 
-  const listOf = (brokers: readonly number[]): readonly number[] => {
+  const listShardsNear = (brokers: readonly number[]): readonly number[] => {
     const key = brokers.join()
-    const known = lists.get(key) ?? unique(brokers.flatMap((id) => shardsIn.get(id) ?? []))
+    const known = lists.get(key) ?? unique(brokers.flatMap((id) => shardsByBroker.get(id) ?? []))
     lists.set(key, known)
     return known
   }
@@ -98,7 +98,7 @@ export const readRackAffinity = async (
     for (const { partition, leader, replicas } of partitions)
       shardsByPartition.set(
         formatPartition({ topic: name, partition }),
-        listOf(rackAware.has(leader) ? replicas : [leader]),
+        listShardsNear(rackAware.has(leader) ? replicas : [leader]),
       )
 
   const shardsByPlan = plans.map((plan) => shardsByPartition.get(formatPartition(plan)) ?? [])
@@ -114,6 +114,7 @@ const SIZE_MARGIN_RATIO = 1.1
 export interface BackupShardPlan {
   readonly schema: 'kdr/shard-plan/1'
   readonly shard: number
+  /** The number of shards. */
   readonly of: number
   /**
    * The provisional manifest, which is the first entry of each part. It describes the backup, but lists no records yet.
@@ -163,9 +164,13 @@ const estimatePartitionBytes = async (
 ) => {
   const sizes = await backup.sizes?.(signal).catch(unlessAborted(signal, () => undefined))
   return plans.map((plan) => {
-    const [all, toRead] = [Number(plan.highWatermark - plan.logStart), Number(plan.end - plan.start)]
+    const [offsetsInLog, offsetsToRead] = [Number(plan.highWatermark - plan.logStart), Number(plan.end - plan.start)]
     const bytes = sizes?.get(formatPartition(plan))
-    return { bytes: bytes === undefined || all <= 0 ? Math.max(0, toRead) : (bytes * toRead) / all }
+    // Without a size, the number of offsets serves as the weight.
+    return {
+      bytes:
+        bytes === undefined || offsetsInLog <= 0 ? Math.max(0, offsetsToRead) : (bytes * offsetsToRead) / offsetsInLog,
+    }
   })
 }
 
@@ -173,7 +178,7 @@ const estimatePartitionBytes = async (
 const writePlans = async (
   { options, ports, report, signal }: BackupContext,
   { name, plan, provisional }: PreparedBackup,
-  of: number,
+  shardCount: number,
   racks: ShardRacks,
 ) => {
   const { store, backup } = ports
@@ -188,29 +193,30 @@ const writePlans = async (
   })
 
   const weights = await estimatePartitionBytes(backup, plans, signal)
-  const shardOf = assignShardsBySize(weights, of, affinity)
+  const shardOf = assignShardsBySize(weights, shardCount, affinity)
   const committed = indexCommittedOffsets(groups)
-  const sums = new Float64Array(of)
+  const bytesByShard = new Float64Array(shardCount)
   for (const [at, { bytes }] of weights.entries())
-    sums[shardOf[at] as number] = (sums[shardOf[at] as number] as number) + bytes
-  let first = 1
+    bytesByShard[shardOf[at] as number] = (bytesByShard[shardOf[at] as number] as number) + bytes
+  let firstPart = 1
 
-  for (let index = 0; index < of; index += 1) {
-    const count = Math.max(
+  // Each shard gets its own range of part numbers, enough for its bytes at the store's size limit for one file.
+  for (let index = 0; index < shardCount; index += 1) {
+    const partCount = Math.max(
       1,
-      Math.ceil(((sums[index] as number) * SIZE_MARGIN_RATIO) / (store.partLimit ?? Number.POSITIVE_INFINITY)),
+      Math.ceil(((bytesByShard[index] as number) * SIZE_MARGIN_RATIO) / (store.partLimit ?? Number.POSITIVE_INFINITY)),
     )
-    const own = omitUndefined({ parts: { first, count }, rack: racks[index] ?? undefined })
+    const placement = omitUndefined({ parts: { first: firstPart, count: partCount }, rack: racks[index] ?? undefined })
     const head: BackupShardPlan = {
       schema: 'kdr/shard-plan/1',
       shard: index + 1,
-      of,
+      of: shardCount,
       provisional,
       topics,
       schemasTopic: options.schemasTopic,
-      ...own,
+      ...placement,
     }
-    first += count
+    firstPart += partCount
     function* rows(): Generator<BackupShardPlanRow> {
       for (const [at, plan] of plans.entries())
         if (shardOf[at] === index) yield { plan, committed: committed.get(formatPartition(plan)) ?? [] }
@@ -219,15 +225,15 @@ const writePlans = async (
   }
 
   const { deployment, ...metadata } = plan.metadata
-  const whole: ShardedBackupPlan = {
+  const overallPlan: ShardedBackupPlan = {
     schema: 'kdr/shards/1',
-    of,
+    of: shardCount,
     provisional,
     seen: { ...rest, metadata, chosen: chain },
-    parts: first - 1,
+    parts: firstPart - 1,
     ...(deployment && { deployment: await encodeDeployment(deployment, options) }),
   }
-  await writeChecksummedLines(store, toShardedPlanName(name), whole, () => groups, signal)
+  await writeChecksummedLines(store, toShardedPlanName(name), overallPlan, () => groups, signal)
 }
 
 interface ShardPlanningOptions {

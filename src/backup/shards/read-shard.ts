@@ -102,26 +102,39 @@ export const requireSameRecipients = (
   )
 }
 
-const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupShardRef): Promise<BackupShardResult> => {
+/** Reads a shard's partitions into its parts, and then writes its `rows` file and its `done` file. */
+const writeShard = async (
+  context: BackupContext<ShardReadOptions>,
+  ref: BackupShardRef,
+): Promise<BackupShardResult> => {
   const { options, ports, signal } = context
   const { store } = ports
-  if (await hasShardFile(store, at.name, at.shard, 'done', signal))
-    throw usageError(`shard ${at.shard} of ${at.name} is already stored`, kdr('backup', 'seal', at.name), 'shard-done')
+  if (await hasShardFile(store, ref.name, ref.shard, 'done', signal))
+    throw usageError(
+      `shard ${ref.shard} of ${ref.name} is already stored`,
+      kdr('backup', 'seal', ref.name),
+      'shard-done',
+    )
 
-  const { head, plans, committed } = await readShardPlan(ports, at, signal)
+  const { head, plans, committed } = await readShardPlan(ports, ref, signal)
   // Refuse if the backup is already finished. If kdr was killed while it cleaned up after that, this shard's plan may
   // remain without its `done` file. Reading the shard again would delete parts of the finished backup.
-  if (await hasObject(store, toManifestFileName(at.name), signal))
-    throw usageError(`${at.name} is already sealed`, kdr('backup', 'verify', at.name), 'shard-done')
+  if (await hasObject(store, toManifestFileName(ref.name), signal))
+    throw usageError(`${ref.name} is already sealed`, kdr('backup', 'verify', ref.name), 'shard-done')
 
+  // The provisional manifest describes the backup as it was planned, without any records.
   const { provisional, parts } = head
   requireSameRecipients(options, provisional)
   // Removes what a killed worker left of this shard, also under Object Lock.
-  const old = Array.from({ length: parts.count }, (_, index) => toPartFileName(at.name, parts.first + index))
-  await store.remove([toShardFileName(at.name, at.shard, 'rows'), ...old], signal, { hide: true })
-  const writer = openArchiveWriter({ store, name: at.name, provisional, encryption: options.encryption, parts }, signal)
+  const leftoverParts = Array.from({ length: parts.count }, (_, index) => toPartFileName(ref.name, parts.first + index))
+  await store.remove([toShardFileName(ref.name, ref.shard, 'rows'), ...leftoverParts], signal, { hide: true })
+  const writer = openArchiveWriter(
+    { store, name: ref.name, provisional, encryption: options.encryption, parts },
+    signal,
+  )
 
   try {
+    // The counters find the number of records before each offset that a group has committed.
     const counters = createShardPositionCounters(committed, plans)
     const incomplete: string[] = []
     const inconsistent: InconsistentApplication[] = []
@@ -131,17 +144,18 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
       compression: provisional.compression,
       schemasTopic: head.schemasTopic,
     }
-    const own = new Set(plans.map(({ topic }) => topic))
-    const topics = head.topics.filter((topic) => own.has(topic))
+    const shardTopics = new Set(plans.map(({ topic }) => topic))
+    const topics = head.topics.filter((topic) => shardTopics.has(topic))
     const rows = await readRecordsIntoArchive(
       { ...context, options: reading },
       { topics, plans, counters, incomplete, onCutLost: (application) => inconsistent.push(application) },
       writer,
     )
+
     const written = await writer.finishParts()
     const checksum = new JsonChecksum()
     const text = serializeArchiveManifest({ ...provisional, partitions: rows, entries: written.entries })
-    await store.put(toShardFileName(at.name, at.shard, 'rows'), tapChecksum(text, checksum), signal)
+    await store.put(toShardFileName(ref.name, ref.shard, 'rows'), tapChecksum(text, checksum), signal)
     const [records, bytes] = rows.reduce(([sum, size], one) => [sum + one.records, size + one.bytes], [0, 0])
     const done: BackupShardResult = {
       schema: 'kdr/shard/1',
@@ -153,11 +167,12 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
       bytes,
       rows: checksum.end(),
     }
+
     function* positions(): Generator<ShardPositionRow> {
       for (const [key, offsets] of committed)
         yield { place: key, indexes: offsets.map((offset) => [offset, counters.get(key)?.indexOf(offset) ?? null]) }
     }
-    await writeChecksummedLines(store, toShardFileName(at.name, at.shard, 'done'), done, positions, signal)
+    await writeChecksummedLines(store, toShardFileName(ref.name, ref.shard, 'done'), done, positions, signal)
     return done
   } catch (error) {
     await writer.abandon(error).catch(() => {})
@@ -172,12 +187,16 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
 export const backUpShard = (
   options: ShardReadOptions,
   ports: CreateBackupPorts,
-  at: BackupShardRef,
+  ref: BackupShardRef,
   report: BackupEventListener,
   signal: AbortSignal,
 ) => {
   const context = { options, ports, report, signal: createSharedSignal(signal) }
-  const write = () => writeShard(context, at)
-  const lock = { key: `shard-${at.shard}-of-${at.name}`, holder: options.holder, wait: { clock: ports.clock, report } }
-  return at.alone === true ? write() : withStoreLock(ports.store, lock, context.signal, write)
+  const write = () => writeShard(context, ref)
+  const lock = {
+    key: `shard-${ref.shard}-of-${ref.name}`,
+    holder: options.holder,
+    wait: { clock: ports.clock, report },
+  }
+  return ref.alone === true ? write() : withStoreLock(ports.store, lock, context.signal, write)
 }

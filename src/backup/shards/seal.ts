@@ -107,6 +107,7 @@ class CollectedShards {
   readonly inconsistent: InconsistentApplication[] = []
   readonly entries = createEntryRows()
   readonly partitions = new PartitionBackupRows()
+  /** For each partition, the committed offsets of the groups, each with the number of records before it. */
   readonly positions = new Map<string, ShardPositionRow['indexes']>()
   readonly name: string
   readonly plan: ShardedBackupPlan
@@ -138,6 +139,7 @@ class CollectedShards {
     return partition < (this.#topics.get(topic)?.count ?? 0)
   }
 
+  /** Adds the results of one shard, from its `done` file and its `rows` file. */
   async add(store: BackupStoreReader, shard: number, signal: AbortSignal): Promise<void> {
     const [doneFile, rowsFile] = [toShardFileName(this.name, shard, 'done'), toShardFileName(this.name, shard, 'rows')]
     const take = ({ place: key, indexes }: ShardPositionRow): void => void this.positions.set(key, indexes)
@@ -154,6 +156,7 @@ class CollectedShards {
     this.inconsistent.push(...(done.inconsistent ?? []))
 
     const { partitions, entries, ...manifest } = await readShardManifest(store, rowsFile, done, signal)
+    // Apart from its rows, a shard's manifest must equal the provisional one, with which the plan describes the backup.
     if (!isSameJson({ ...manifest, partitions: [], entries: [] }, this.plan.provisional))
       throw damagedShardsError(this.name, `${rowsFile} and ${toShardedPlanName(this.name)} describe different backups`)
 
@@ -205,9 +208,9 @@ class CollectedShards {
   }
 
   #findTopicMismatch(): string | null {
-    const { provisional, seen } = this.plan
+    const { provisional, seen: planned } = this.plan
     const agree = isSameJson(
-      [seen.topics, [...this.#topics.keys()], seen.leftOut],
+      [planned.topics, [...this.#topics.keys()], planned.leftOut],
       [provisional.topics, provisional.topics, provisional.left_out],
     )
     return agree ? null : `the lists of topics in ${toShardedPlanName(this.name)} differ`
@@ -314,6 +317,7 @@ const verifyParts = async (
   const problems = await verifyArchiveFiles(store, name, null, ignoreProgress, signal)
   if (checksummed || problems.length > 0) return problems
   const archive = await openArchive(store, name, null, signal)
+  // The seal opens the archive without a key, so it cannot compare encrypted records.
   return archive.backupManifest.encrypted
     ? []
     : (await verifyArchiveRecords(archive, ignoreProgress, signal)).found.flatMap((found) => found.problems)
@@ -323,6 +327,10 @@ const throwOnProblem = (name: string, [problem]: readonly ArchiveProblem[]): voi
   if (problem !== undefined) throw damagedShardsError(name, formatArchiveProblem(problem))
 }
 
+/**
+ * Writes the last part, with the metadata and the final manifest. It then verifies the archive, and writes the manifest
+ * file. In the plan, `seen` has what the planning worker read from the cluster.
+ */
 const writeLastPart = async (
   options: SealOptions,
   { store, clock }: SealPorts,
@@ -330,15 +338,15 @@ const writeLastPart = async (
   signal: AbortSignal,
 ): Promise<CreateBackupResult> => {
   const { name, plan, groups } = collected
-  const { provisional, seen, deployment } = plan
-  const incomplete = [...seen.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
+  const { provisional, seen: planned, deployment } = plan
+  const incomplete = [...planned.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
 
   const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({
     indexOf: (offset: bigint) => indexes.get(offset) ?? null,
   })
 
   const counters = new Map([...collected.positions].map(([key, indexes]) => [key, counterOf(new Map(indexes))]))
-  checkNewMetadata(name, seen.metadata, buildGroupBackups(groups, counters))
+  checkNewMetadata(name, planned.metadata, buildGroupBackups(groups, counters))
   const { inconsistent } = collected
   const manifest = buildFinalManifest(
     provisional,
@@ -346,16 +354,19 @@ const writeLastPart = async (
     collected.partitions.list(),
     clock.now(),
   )
-  throwOnProblem(name, findMetadataProblems(manifest, { ...seen.metadata, groups: [] }))
+  throwOnProblem(name, findMetadataProblems(manifest, { ...planned.metadata, groups: [] }))
 
   const parts = { first: plan.parts + 1, count: null }
   // Removes what a killed seal left.
   await store.remove([toPartFileName(name, parts.first)], signal, { hide: true })
-  const before = { parts: collected.parts, entries: collected.entries.list() }
-  const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption, parts, before }, signal)
+  const writtenByShards = { parts: collected.parts, entries: collected.entries.list() }
+  const writer = openArchiveWriter(
+    { store, name, provisional, encryption: options.encryption, parts, before: writtenByShards },
+    signal,
+  )
 
   try {
-    await writeMetadataEntries(writer, seen)
+    await writeMetadataEntries(writer, planned)
     if (deployment) await writer.addRaw(METADATA_ENTRY_PATHS.deployment, Buffer.from(deployment.entry, 'base64'))
     await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
     const publish = async (text: string): Promise<void> => {
@@ -368,7 +379,7 @@ const writeLastPart = async (
     return buildBackupResult(
       manifest,
       await writer.finish(manifest, publish),
-      seen.chosen.forcedFull,
+      planned.chosen.forcedFull,
       deployment?.summary,
     )
   } catch (error) {
@@ -418,15 +429,15 @@ const sealUnderLock = async (
   signal: AbortSignal,
 ): Promise<SealResult> => {
   const { store } = ports
-  const before = await readSealedResult(ports, name, signal)
-  if (before === null && !(await hasObject(store, toShardedPlanName(name), signal)))
+  const alreadySealed = await readSealedResult(ports, name, signal)
+  if (alreadySealed === null && !(await hasObject(store, toShardedPlanName(name), signal)))
     throw new KdrError(`there is no backup ${name} in ${store.location} that waits to be sealed`, {
       code: 'no-such-backup',
       exit: 'noSuchStore',
       hint: advise`${kdrNext('backup', 'create', '--shard', '1/4')} begins one`,
     })
 
-  const result = before ?? (await sealShards(options, ports, name, signal))
+  const result = alreadySealed ?? (await sealShards(options, ports, name, signal))
   // The plan is removed last, so that a kdr which is killed here can continue.
   await removeIfPermitted(store, await listShardFiles(store, name, signal), signal)
   return result
@@ -445,6 +456,7 @@ export const sealBackup = (
 ) =>
   withStoreLock(ports.store, { ...lock, holder: options.holder }, signal, async () => {
     const result = await sealUnderLock(options, ports, name, signal)
+    // In a store with Object Lock, the earlier backups of the chain must stay locked as long as the new one.
     await extendChainLock({ ports, report, signal }, result)
     return result
   })

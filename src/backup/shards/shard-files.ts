@@ -184,6 +184,7 @@ export const findBackupAwaitingShard = async (
   for (const { name, since } of await listPendingShardedBackups(store, signal)) {
     if (since < now - JOIN_WINDOW_MS) continue
     const has = (number: number, what: 'plan' | 'done') => hasShardFile(store, name, number, what, signal)
+    // The backup has exactly `of` shards if there is a plan for that shard, and none for the next.
     if ((await has(of, 'plan')) && !(await has(of + 1, 'plan')) && !(await has(shard, 'done'))) return name
   }
   return null
@@ -240,6 +241,7 @@ export const removeStaleJobBindings = async (
  */
 export type ShardDiscardResult = 'deleted' | 'unsealed' | 'backup'
 
+/** Returns whether the overall plan exists, and every planned shard has finished. */
 const hasAllShards = (name: string, files: readonly string[]): boolean => {
   const plans = files.filter((file) => /\.shard-\d+\.plan\.json$/.test(file))
   return (

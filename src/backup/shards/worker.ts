@@ -89,6 +89,7 @@ export interface BackupWorker {
   /** A token that is unique to the Job. */
   readonly jobToken: string
   readonly shard: number
+  /** The number of shards, and so of workers. */
   readonly of: number
 }
 
@@ -171,16 +172,18 @@ export const runBackupWorker = async (
   const { store, clock } = ports
   const { jobToken, shard, of } = worker
   const context = { options, ports, report, signal }
-  const planned = await (shard === 1 ? findJobBackup(store, jobToken, signal) : waitForPlan(context, worker))
-  if (planned !== null) onNamed(planned)
-  const name = planned ?? (await planNewBackup(context, worker, onNamed))
+
+  // Only worker 1 plans the backup. After a restart, it finds the one that it has already planned.
+  const plannedName = await (shard === 1 ? findJobBackup(store, jobToken, signal) : waitForPlan(context, worker))
+  if (plannedName !== null) onNamed(plannedName)
+  const name = plannedName ?? (await planNewBackup(context, worker, onNamed))
   const isSealed = () => hasObject(store, toManifestFileName(name), signal)
-  const stored = (await isSealed()) || (await hasShardFile(store, name, shard, 'done', signal))
+  const isShardStored = (await isSealed()) || (await hasShardFile(store, name, shard, 'done', signal))
 
   // Fail early if no broker answers. Otherwise the shard would be stored with every partition missing, although a later
   // attempt may succeed.
-  if (!stored) await ports.backup.topics([], signal)
-  const done = stored ? null : await backUpShard(options, ports, { name, shard, alone: true }, report, signal)
+  if (!isShardStored) await ports.backup.topics([], signal)
+  const done = isShardStored ? null : await backUpShard(options, ports, { name, shard, alone: true }, report, signal)
   if (!(await isSealed()) && !(await areAllShardsDone(store, name, of, signal))) return { name, done, result: null }
 
   return {

@@ -35,7 +35,10 @@ type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'observe' 
 /** Rewords a hint so that a repair by hand comes first. None of its commands is then shown as the next one. */
 const afterRepair = (hint: Message): Message => advise`repair the cause above, then ${hint}`
 
-/** Returns the advice to resume the run, or null if a resume makes no sense after this exit. */
+/**
+ * Returns the advice to resume the run, or null if a resume makes no sense after this exit. `past` is the state that
+ * the journal had when this process began.
+ */
 const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): Message | null => {
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
   const resume = kdr('runs', 'resume', past.run)
@@ -52,11 +55,11 @@ const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): Messa
  * whether that is this run's own command, and any repair that a person must make.
  */
 const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) => {
-  const { next, instead, verdict } = diagnose(now)
+  const { next, instead: manualRepair, verdict } = diagnose(now)
   return {
     command: next.length === 0 ? null : formatKdrCommand(nameNextCommand(next, now)),
     isThisRun: next.length > 0 && scenario.isOwnCommand?.(next, options) === true,
-    byHand: next.length === 0 && verdict !== 'unknown' ? instead : null,
+    byHand: next.length === 0 && verdict !== 'unknown' ? manualRepair : null,
   }
 }
 
@@ -93,6 +96,7 @@ export const adviseAfterRefusal = async (deps: AdviceDeps, hint: Message | null)
 /** Returns the hint for a run that has ended, or null if there is nothing to advise. */
 export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<Message | null> => {
   const { deps, world, failure, surveyMemory } = context
+  // A second failure is one that this run is not about, such as another broker that dies during the recovery.
   const isSecondFailure = failure?.isSecondFailure === true
   if (end.outcome === 'refused' && !isSecondFailure) {
     const advice = await overruleRefusalHint(deps, end.hint)
@@ -104,7 +108,8 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
   }
 
   const fallback = end.hint ?? adviseResume(context, end)
-  // A step that could not read something does not know why. The cause may be a second failure.
+  // A step that could not read something only refers to `kdr doctor`, and does not know why. The cause may be a second
+  // failure.
   const lacksData = failure !== null && getReferral(end.hint) === 'doctor'
   if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || (namesRepair(end.hint) && !lacksData))
     return fallback
@@ -122,6 +127,9 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
   if (now === null) return fallback
 
   const { command, isThisRun, byHand } = askDiagnosis(deps, now)
+
+  // The diagnosis wins if it names another command. If it names this run's own, a resume is better than a new run,
+  // except after a second failure.
   if (command !== null && (isSecondFailure || !isThisRun)) return command
   if (isRecovered) return fallback
   if (byHand !== null) return byHand
@@ -145,10 +153,12 @@ const isOwnCommand = (
 ): boolean => {
   const advised = omitFlags(words, SELECTING_FLAGS)
   if (resumed !== null) return ['runs resume', `runs resume ${resumed}`].includes(advised.join(' '))
-  const own = omitFlags(typed?.words ?? [], SELECTING_FLAGS).filter((word) => !['--dry-run', '-n', '-v'].includes(word))
+  const typedWords = omitFlags(typed?.words ?? [], SELECTING_FLAGS).filter(
+    (word) => !['--dry-run', '-n', '-v'].includes(word),
+  )
   // A further flag, such as --gone, makes it a different command.
   const isPlainRecovery = advised[0] === 'recover' && omitBrokerFlags(advised).length === 2
-  return advised.join() === own.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
+  return advised.join() === typedWords.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
 }
 
 /**
@@ -178,13 +188,15 @@ const MAX_GROUP_NOTES = 3
 const noteLosses = ({ journal }: RunContext, { gates }: ApprovalMissingError): void => {
   const losses = gates.filter(({ effect }) => effect === 'lose-data')
   // The last line of a question is about the consumer groups, if any is affected. It must not be cut off.
-  const warnings = unique(losses.flatMap(({ groups, text }) => (groups === undefined ? [] : text.slice(-1))))
-  const lines = losses.flatMap(({ text }) => text.filter((line) => !warnings.includes(line)).map((line) => line.trim()))
-  const more = lines.length - MAX_LOSS_NOTES
+  const groupWarnings = unique(losses.flatMap(({ groups, text }) => (groups === undefined ? [] : text.slice(-1))))
+  const lines = losses.flatMap(({ text }) =>
+    text.filter((line) => !groupWarnings.includes(line)).map((line) => line.trim()),
+  )
+  const omittedCount = lines.length - MAX_LOSS_NOTES
   const shown = compact([
     ...lines.slice(0, MAX_LOSS_NOTES),
-    more > 0 && `and ${more} more lines, which a terminal shows`,
-    ...warnings.slice(0, MAX_GROUP_NOTES),
+    omittedCount > 0 && `and ${omittedCount} more lines, which a terminal shows`,
+    ...groupWarnings.slice(0, MAX_GROUP_NOTES),
   ])
   for (const line of shown) journal.tryRecord({ type: 'note', text: `to approve: ${line}` })
 }
@@ -215,14 +227,16 @@ export const concludeAdvice = (context: RunContext, end: JudgedRun, error: unkno
     (end.outcome === 'stopped' && (failure?.kind === 'refused' || failure?.kind === 'blocked'))
   // After a second, unrelated failure, the same command is good advice, because a new run would handle that failure
   // too.
-  const own = isRefusal && failure?.isSecondFailure !== true ? avoidOwnCommand(deps, end.hint, context) : end.hint
+  const runHint = isRefusal && failure?.isSecondFailure !== true ? avoidOwnCommand(deps, end.hint, context) : end.hint
 
   const approval =
     error instanceof ApprovalMissingError && getReferral(end.hint) === 'approval'
       ? adviseApproval(context, error)
       : null
-  const { hint, advice } = approval ?? { hint: own, advice: own === null ? null : toAdviceRecord(own) }
+  const { hint, advice } = approval ?? { hint: runHint, advice: runHint === null ? null : toAdviceRecord(runHint) }
 
-  const isMove = deps.selection?.cluster?.pair !== undefined
-  return { hint, advice: advice !== null && isMove ? pinAdvice(advice, deps.selection) : advice }
+  // A failover works on two clusters, so its advice stores the flags that select the cluster together with each
+  // command.
+  const isFailover = deps.selection?.cluster?.pair !== undefined
+  return { hint, advice: advice !== null && isFailover ? pinAdvice(advice, deps.selection) : advice }
 }

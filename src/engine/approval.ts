@@ -128,14 +128,16 @@ interface GateRequest {
  * Returns the sentence that begins the question about a loss. `byForce` lists the partitions that the forced guards
  * protect.
  */
-const describeLoss = (own: PossibleLosses | undefined, byForce: readonly string[]): string => {
+const describeLoss = (stepLosses: PossibleLosses | undefined, byForce: readonly string[]): string => {
   const forced = byForce.length > 0 && `With --force, records of ${joinTruncated(byForce)} may be lost.`
-  return compact([own?.headline, forced]).join(' ') || 'This step may lose records.'
+  return compact([stepLosses?.headline, forced]).join(' ') || 'This step may lose records.'
 }
 
 /** Builds the question that must be answered before the step acts. Returns null if the step needs none. */
 export const buildGate = ({ step, target, preview, forced, cluster, selection }: GateRequest): Gate | null => {
   const effect = computeStepEffect(step, target, forced)
+  // A team's own step (`own`) needs no question if it is only shown and not run (`withheld`). If it is an instruction,
+  // the operator types `done` after carrying it out.
   if (step.own?.withheld !== undefined) return null
   if (step.own !== undefined && 'instruction' in step.own.action) {
     const [text, flags] = [
@@ -154,18 +156,19 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   }
 
   if (isHarmlessEffect(effect)) return null
+
   const stepLosses = spellCommands(step.losses?.(target), selection)
-  const byForce = forced.flatMap((refusal) => refusal.force?.partitions ?? [])
-  const losses = [...(stepLosses?.partitions ?? []), ...byForce]
+  const forcedPartitions = forced.flatMap((refusal) => refusal.force?.partitions ?? [])
+  const losses = [...(stepLosses?.partitions ?? []), ...forcedPartitions]
   const losesAll = effect === 'lose-data' && stepLosses?.allPartitions === true
 
   const flags = [`--allow ${effect}`]
   if (isDestructiveEffect(effect)) flags.push(`--confirm ${shellQuote(cluster)}`)
   if (step.ownFlag !== undefined) flags.push(step.ownFlag(target))
   if (effect === 'lose-data')
-    flags.push(...(losesAll ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
+    flags.push(...(losesAll ? [ALL_PARTITIONS, ...forcedPartitions] : losses).map(formatAcceptLossFlag))
 
-  const loss = effect === 'lose-data' ? describeLoss(stepLosses, byForce) : undefined
+  const loss = effect === 'lose-data' ? describeLoss(stepLosses, forcedPartitions) : undefined
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...compact([loss]), ...preview.changes]
   for (const line of stepLosses?.statement ?? []) text.push(line)
   for (const refusal of forced)
@@ -174,7 +177,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
       ...(refusal.force?.partitions ?? []).map((name) => `  may lose records: ${name}`),
     )
 
-  const passed = step.guards
+  const passedGuards = step.guards
     .filter(({ name }) => !forced.some(({ guard }) => guard === name))
     .map(({ name }) => getGuardName(name))
   const routine = forced.length === 0 && !isDestructiveEffect(effect) ? preview.routine : undefined
@@ -182,10 +185,11 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
     text,
     flags,
     commands: preview.commands,
-    passed: unique(passed),
+    passed: unique(passedGuards),
     ...omitUndefined({ loss, routine }),
   }
 
+  // A restart or a change needs only a yes. For anything riskier, the operator must type a text (the challenge).
   if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', ...details }
   if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
   const lossDetails = omitUndefined({
@@ -265,6 +269,7 @@ export const createGrantApprover = (
     const missing = listMissingFlags(gate, grants, cluster)
     if (missing.length > 0 && gate.optional === true)
       return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
+    // The plan begins with this gate. Add its later ones, so that one error names all missing flags.
     const gates = [gate, ...(plan?.changes ?? []).slice(1).map((change) => change.gate)]
     if (missing.length > 0) throw new ApprovalMissingError(listRequiredFlags(gates, grants, cluster), gates)
     return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
@@ -329,6 +334,7 @@ export const approveStep = async (
     const { deps, world, surveyMemory } = context
     const warned = await addLossWarning(deps.scenario, world, surveyMemory.last, { step, target, forced, gate })
     const change = { key, sentence: preview.sentence, gate: warned.gate }
+    // Some approvals also confirm a fact that only a person can know. If that is not confirmed, the run goes on.
     if (step.needsConfirmation?.(target) === true) {
       if (!(await askForConfirmation(context, step, change))) return undefined
     } else if (!(await askAtGate(context, step, change))) return skipDeclinedStep(context, step, key, preview)
@@ -384,9 +390,9 @@ const runGuardsWithRetry = async (
   const { ports, force, pace, interrupt } = context.deps
   // Without guards, only the identity of the cluster matters, so a quick survey will do. However, a quick survey keeps
   // the previous identity if the platform does not answer, which is not enough for a destructive step.
-  const quick = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
+  const isQuickSurveyEnough = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
   const check = async (attempt: number) => {
-    const now = await context.world.survey(quick ? [] : undefined)
+    const now = await context.world.survey(isQuickSurveyEnough ? [] : undefined)
     return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }
   const timeout = step.guardTimeout ?? GUARD_RETRY_TIMEOUT_MS
@@ -478,8 +484,10 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
  */
 const askForConfirmation = async (context: RunContext, step: WriteStep<unknown> & Step, change: PlannedChange) => {
   const { isResumed, stoppedAt } = context.past
-  const { confirmationRequestedBy: request } = step
-  const isConfirmedByResume = isResumed && (request === undefined || stoppedAt.has(request))
+  const { confirmationRequestedBy: requestingStep } = step
+  const isConfirmedByResume = isResumed && (requestingStep === undefined || stoppedAt.has(requestingStep))
+  // Only an approver without a terminal has `missingFlags`. Its flags confirm the fact only at a resume, because those
+  // of the first command were typed before the question arose.
   const canConfirm = context.deps.approver.missingFlags === undefined || isConfirmedByResume
   if (canConfirm && (await askAtGate(context, { ...step, optional: true }, change))) return true
   const why = 'left for a resume: the operator has not confirmed it'

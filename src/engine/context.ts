@@ -91,39 +91,42 @@ export type ClusterSampler = ReturnType<typeof createSampler>
  */
 export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void) => {
   let previous: Pick<Survey, 'partitions' | 'rights' | 'contents' | 'members'> | null = null
-  let now: ClusterSample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
+  let sample: ClusterSample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
   // This initial value lacks `outage`, so the first survey is always journalled, even if it shows no numbers.
-  let recorded = JSON.stringify(now)
-  let next = Number.NEGATIVE_INFINITY
+  let recorded = JSON.stringify(sample)
+  let nextRecordAt = Number.NEGATIVE_INFINITY
   const flush = (): void => {
-    const text = JSON.stringify(now)
+    const text = JSON.stringify(sample)
     if (text === recorded) return
     recorded = text
     try {
-      record({ type: 'cluster.sampled', ...now })
+      record({ type: 'cluster.sampled', ...sample })
     } catch {
       // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
     }
   }
   return {
+    // In a survey, `rights` has the consumer groups with their offsets, and `members` has the nodes.
     take: ({ partitions, rights, contents, members }: Survey): void => {
       // If a survey has not read a part again, it reuses the previous survey's object. The count is then unchanged.
-      const counted = previous?.partitions === partitions ? now : countUnhealthyPartitions(partitions)
+      const counted = previous?.partitions === partitions ? sample : countUnhealthyPartitions(partitions)
       const consumerLag =
         previous?.rights === rights && previous.contents === contents
-          ? now.consumerLag
+          ? sample.consumerLag
           : sumConsumerLag(rights, contents)
 
-      const hasAnswered = counted !== now && counted.partitions !== null
-      const outage = previous?.members === members ? now.outage === true && !hasAnswered : isEveryBrokerDown(members)
-      now = { ...counted, consumerLag, outage }
+      // If the survey has not read the nodes again, an outage lasts until a broker reports its partitions.
+      const hasAnswered = counted !== sample && counted.partitions !== null
+      const outage = previous?.members === members ? sample.outage === true && !hasAnswered : isEveryBrokerDown(members)
+      sample = { ...counted, consumerLag, outage }
       previous = { partitions, rights, contents, members }
 
-      const at = clock.now()
-      if (at < next) return
-      const before = recorded
+      const sampledAt = clock.now()
+      if (sampledAt < nextRecordAt) return
+      const recordedBefore = recorded
       flush()
-      if (recorded !== before) next = at + Math.max(SAMPLE_INTERVAL.minMs, (at - startedAt) * SAMPLE_INTERVAL.share)
+      if (recorded !== recordedBefore)
+        nextRecordAt = sampledAt + Math.max(SAMPLE_INTERVAL.minMs, (sampledAt - startedAt) * SAMPLE_INTERVAL.share)
     },
     /** Journals the latest numbers if the minimum interval has kept them back. Call it once, at the end of the run. */
     flush,
@@ -192,7 +195,7 @@ export interface SurveyMemory {
 
 /**
  * Creates the read-only world in which steps find their targets. Each survey that it takes is stored in `memory`, and
- * includes the results of earlier probes.
+ * includes the results of earlier probes. A survey of only some aspects takes the others from the last survey.
  */
 export const createReadWorld = (
   deps: RehearsalDeps<never>,
@@ -257,9 +260,9 @@ const listClosedSteps = (steps: readonly Step[], past: RunState, keySuffix = '')
   const passed = steps
     .map((step) => ({ ...step, id: `${step.id}${keySuffix}` }))
     .filter(({ id }) => past.passed.has(id))
-  const last = passed.findLastIndex(({ closes }) => closes === 'earlier-steps')
+  const lastClosingAll = passed.findLastIndex(({ closes }) => closes === 'earlier-steps')
   const closed = passed
-    .filter(({ closes }, at) => at <= last || closes === 'itself')
+    .filter(({ closes }, at) => at <= lastClosingAll || closes === 'itself')
     .filter((step) => isWriteStep(step) && step.optional !== true && step.recheckOnResume !== 'even-if-closed')
     .filter(({ id }) => !past.skipped.has(id) && past.steps.get(id)?.status !== 'intent')
   return closed.map(({ id }) => id)
@@ -392,8 +395,8 @@ export class RunContext {
     this.skipped = new Map([...past.skipped].filter(([key]) => !isOwnStepKey(key)))
     this.lossAccepted = new Set(past.lossAccepted)
 
-    const own = { run: past.run, lines: readJournal(folder).lines }
-    this.losses = new LossLedger([...earlier, own], own.run)
+    const thisRun = { run: past.run, lines: readJournal(folder).lines }
+    this.losses = new LossLedger([...earlier, thisRun], thisRun.run)
     this.lostWindow = restoreLossWindow(past.lossSeconds)
     for (const [key, step] of past.steps) if (step.status === 'intent') this.open.set(key, step.target)
 
@@ -429,7 +432,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
-      incident: openIncidentLog(journal, this.losses, own, earlier),
+      incident: openIncidentLog(journal, this.losses, thisRun, earlier),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)

@@ -74,6 +74,7 @@ interface StepEventFields {
 /** The numbered steps of a runbook, in order. The list is the same whatever the cluster needs. */
 type StepTitles = readonly Pick<OutlineStep, 'number' | 'title' | 'byHand'>[]
 
+/** The fields of an event about a page, which is a message to a person on call. `by` names the channel. */
 interface PageEventFields {
   readonly role: string
   readonly by: string

@@ -51,6 +51,7 @@ const readRecovery = (store: RunStore, run: string, target: TargetIdentity): rea
     const { lines, broken } = readJournal(store.find(run))
     const [first] = lines
     return first?.type === 'run.started' &&
+      // Only the recovery of a cluster has this field.
       first.earlierRuns &&
       first.run === run &&
       isSameCluster(target, first.identity)
@@ -63,6 +64,7 @@ const readRecovery = (store: RunStore, run: string, target: TargetIdentity): rea
 
 const getLastActivity = ({ lines }: IncidentRun): Instant => parseInstant(lines.at(-1)?.at ?? '')
 
+/** Lists the earlier runs that this run has recorded as part of its incident. */
 const listJoinedRuns = ({ lines }: IncidentRun): readonly string[] =>
   lines.flatMap((line) => ('earlierRuns' in line ? (line.earlierRuns ?? []) : []))
 
@@ -87,24 +89,24 @@ export const findIncidentRuns = (
   resumed?: string,
 ): readonly IncidentRun[] => {
   // The runs of `kdr verify` are not read, because its `--watch` leaves a journal every minute.
-  const all = runs
+  const recoveries = runs
     .list()
     .filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
     .slice(0, MAX_JOURNALS)
     .flatMap((run) => readRecovery(runs, run, target))
     .sort((a, b) => getLastActivity(a) - getLastActivity(b) || listJoinedRuns(a).length - listJoinedRuns(b).length)
 
-  const lastClosed = all.findLastIndex((each, at) => {
-    const [rested, next] = [getLastActivity(each), all[at + 1]]
+  const lastClosed = recoveries.findLastIndex((each, at) => {
+    const [lastActiveAt, next] = [getLastActivity(each), recoveries[at + 1]]
     const isContinued = next !== undefined && listJoinedRuns(next).includes(each.run)
-    const isIdle = (next === undefined ? now : getLastActivity(next)) - rested > MAX_INCIDENT_IDLE_MS
-    return hasEndedIncident(each) || rested <= (healthyAt ?? 0) || (isIdle && !isContinued)
+    const isIdle = (next === undefined ? now : getLastActivity(next)) - lastActiveAt > MAX_INCIDENT_IDLE_MS
+    return hasEndedIncident(each) || lastActiveAt <= (healthyAt ?? 0) || (isIdle && !isContinued)
   })
 
-  const joined = all.filter(({ run }) => run === resumed).flatMap(listJoinedRuns)
+  const joinedByResumed = recoveries.filter(({ run }) => run === resumed).flatMap(listJoinedRuns)
   const isRelated = (each: IncidentRun): boolean =>
-    joined.includes(each.run) || listJoinedRuns(each).some((run) => run === resumed)
-  return all.filter((each, at) => each.run !== resumed && (at > lastClosed || isRelated(each)))
+    joinedByResumed.includes(each.run) || listJoinedRuns(each).some((run) => run === resumed)
+  return recoveries.filter((each, at) => each.run !== resumed && (at > lastClosed || isRelated(each)))
 }
 
 /** Collects the findings about an incident's loss, oldest first. A step that runs again replaces its own finding. */
@@ -135,6 +137,7 @@ export class LossLedger {
   }
 
   add(run: string, key: string, finding: LossFinding): void {
+    // Delete the old finding first, so that the new one moves to the end of the map's order.
     this.#findings.delete(`${run} ${key}`)
     this.#findings.set(`${run} ${key}`, finding)
   }
@@ -169,6 +172,7 @@ export const openIncidentLog = (
     if (!isDecision) journal.record({ type: 'baseline.kept', target })
   },
   recordLoss: (loss) => {
+    // Journal a finding only if it differs from the last one of the same source (`witness`).
     const { partitions = {}, doubts = [] } = ledger.findings.findLast(({ witness }) => witness === loss.witness) ?? {}
     if (isSameTarget([partitions, doubts], [loss.partitions, loss.doubts])) return
     journal.record({ type: 'loss.found', loss })

@@ -70,8 +70,8 @@ const NO_FIELDS: ReadonlySet<string> = new Set()
 export const fillMissingOptions = (journalled: unknown, defaults: unknown): unknown => {
   if (journalled === undefined) return defaults
   if (!isPlainObject(journalled) || !isPlainObject(defaults)) return journalled
-  const lacking = Object.entries(defaults).map(([key, value]) => [key, fillMissingOptions(journalled[key], value)])
-  return { ...journalled, ...Object.fromEntries(lacking) }
+  const filled = Object.entries(defaults).map(([key, value]) => [key, fillMissingOptions(journalled[key], value)])
+  return { ...journalled, ...Object.fromEntries(filled) }
 }
 
 // The following functions protect a resume from values that an older kdr journalled. Such a value may lack a field that

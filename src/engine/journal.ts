@@ -200,9 +200,9 @@ const CHECK_BY_TYPE = new Map(Object.entries(FIELDS_BY_TYPE).map(([type, fields]
 /** No real target is nested this deeply. Deeper values would exhaust the stack of code that walks through them. */
 const MAX_NESTING_DEPTH = 100
 
-const isShallow = (value: unknown, left = MAX_NESTING_DEPTH): boolean => {
+const isShallow = (value: unknown, depthLeft = MAX_NESTING_DEPTH): boolean => {
   if (typeof value !== 'object' || value === null) return true
-  return left > 0 && Object.values(value).every((item) => isShallow(item, left - 1))
+  return depthLeft > 0 && Object.values(value).every((item) => isShallow(item, depthLeft - 1))
 }
 
 /**
@@ -289,8 +289,8 @@ const redactExceptNames =
   (text: Message): string => {
     const clean = redact(text)
     if (typeof text !== 'string') return clean
-    const hidden = text.length - clean.replaceAll(REDACTED, '').length
-    return PLAIN_NAME_PATTERN.test(text) && hidden < UNAMBIGUOUS_SECRET_CHARS ? text : clean
+    const hiddenChars = text.length - clean.replaceAll(REDACTED, '').length
+    return PLAIN_NAME_PATTERN.test(text) && hiddenChars < UNAMBIGUOUS_SECRET_CHARS ? text : clean
   }
 
 /** Returns the entry with its advice turned into text and its secrets hidden. */
@@ -299,6 +299,7 @@ const redactEntry = (entry: Unspelt<JournalEntry | TransientEntry>, deps: Journa
   const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
   if ('target' in entry)
     return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
+  // This entry identifies the process of a team's own step. A resume must find that process, so nothing is redacted.
   if (entry.type === 'step.acted' && entry.process !== undefined) return entry
   if (entry.type !== 'run.started') return clean
   const ownSteps = entry.ownSteps?.map((own) => ({ ...own, title: redact(own.title) }))

@@ -76,19 +76,20 @@ export const createLiveInterpreter = (
       })
     },
     choose: async (part, walkBranch) => {
-      const chosen = context.past.choices.get(part.id)
+      const journalledBranch = context.past.choices.get(part.id)
       // A branch that this version of kdr no longer has is chosen again.
-      const past = part.branches.some(({ id }) => id === chosen) ? chosen : undefined
+      const keptBranch = part.branches.some(({ id }) => id === journalledBranch) ? journalledBranch : undefined
       const picked =
-        past === undefined
+        keptBranch === undefined
           ? await readWithDecisions(context, async () => part.pick(await surveyIfNeeded(context, part)))
-          : { branch: past, because: 'decided before the resume' }
+          : { branch: keptBranch, because: 'decided before the resume' }
       if ('unknown' in picked)
         throw toRunHalt(new StepFailure('unknown', `${part.title}: ${picked.unknown}`), context.changed)
 
       const branch = part.branches.find(({ id }) => id === picked.branch)
       if (branch === undefined) throw new RunHalt(`${part.id} has no branch ${picked.branch}`, 'failed', 'failed')
-      if (past === undefined) journal.record({ type: 'choice.made', choose: part.id, title: part.title, ...picked })
+      if (keptBranch === undefined)
+        journal.record({ type: 'choice.made', choose: part.id, title: part.title, ...picked })
       context.chosen.set(part.id, branch.id)
       await walkBranch(branch)
     },
@@ -162,8 +163,11 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         ...(isWriteStep(step) && step.requiredNode !== undefined && { requiredNode: step.requiredNode }),
       })
       context.failure = { key, kind: failure.kind, isSecondFailure: failure.isSecondFailure, repair: failure.repair }
+      // A failed check or test shows that the cluster is no longer recovered, so earlier proofs of that no longer
+      // count.
       if (!context.open.has(key) || step.effect === 'probe') context.invalidateProofs()
 
+      // Something else has failed than what this run recovers, so no retry can help.
       if (failure.isSecondFailure) throw toRunHalt(failure, context.changed)
       // The very first step has found nothing to recover. Offering to check again would be the same as a new run.
       if (failure.kind === 'blocked' && step.id === context.order[0] && !context.changed)
@@ -218,24 +222,26 @@ const registerUndo = (context: RunContext, { undo }: WriteStep<unknown>): void =
  * that writes only to kdr's own topics), or it has `recheckOnResume` and its effect is gone.
  */
 const startOrResumeStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
-  const past = findSettledStep(context, step, key)
+  const settled = findSettledStep(context, step, key)
   if (!isWriteStep(step)) {
-    if (past === undefined || step.onDecided === undefined || !(await restoreDecision(context, step, key, past)))
+    if (settled === undefined || step.onDecided === undefined || !(await restoreDecision(context, step, key, settled)))
       await attemptStep(context, step, key)
     return
   }
 
-  if (past !== undefined || context.open.has(key)) registerUndo(context, step)
+  if (settled !== undefined || context.open.has(key)) registerUndo(context, step)
+  // Give the step back what its action returned in an earlier process (its receipt), unless it may have to run again.
   if (step.receipt !== undefined && step.effect !== 'probe' && step.recheckOnResume === undefined)
     step.receipt.value ??= context.past.steps.get(key)?.receipt
+  // A closed step is never repeated, because clients may have written since.
   if (context.closed.has(key)) return
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
-  if (past === undefined || step.effect === 'probe') return attemptStep(context, step, key)
+  if (settled === undefined || step.effect === 'probe') return attemptStep(context, step, key)
 
   if (step.recheckOnResume === undefined) return
   const now = await takeFullSurvey(context, step)
-  const progress = callWithJournalledTarget(key, past.target, (target) => step.done(now, target))
+  const progress = callWithJournalledTarget(key, settled.target, (target) => step.done(now, target))
   if (progress?.state === 'done' || progress?.state === 'under-way') return
   const why =
     progress === undefined
@@ -289,13 +295,14 @@ const resumeOpenIntent = async (
   await attemptStep(context, step, key)
 }
 
+/** Takes a step through its stages once, from finding its target to journalling its result. */
 const attemptStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
-  const since = context.deps.ports.clock.monotonic()
+  const startedAt = context.deps.ports.clock.monotonic()
   const target = await resolveStep(context, step, key)
   if (target === undefined) return
   if (!isWriteStep(step)) {
     context.journal.show(buildReadPreview(context.deps, step, key, target.value, false))
-    return settleStep(context, step, key, target.value, since)
+    return settleStep(context, step, key, target.value, startedAt)
   }
 
   const resolveAgain = async () => {
@@ -368,11 +375,12 @@ const performWrite = async (
   key: string,
   approved: ApprovedAction,
 ): Promise<void> => {
+  // Check first that no colleague has taken the run over.
   await context.deps.sharing?.confirm('change')
-  const since = context.deps.ports.clock.monotonic()
+  const startedAt = context.deps.ports.clock.monotonic()
   recordIntent(context, step, key, approved)
   await actOnce(context, step, key, approved.target)
-  await settleStep(context, step, key, approved.target, since)
+  await settleStep(context, step, key, approved.target, startedAt)
 }
 
 /** Calls the step's `act` once. After an error, checks on the live system whether the action worked anyway. */
@@ -398,15 +406,17 @@ const actOnce = async (
       await step.precaution?.run(actWorld, limit)
       return step.act(actWorld, target, limit)
     }
-    const finding = await raceAbort(act(), limit).finally(timeout.end)
-    if (finding !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...finding }
+    const probeResults = await raceAbort(act(), limit).finally(timeout.end)
+    if (probeResults !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...probeResults }
   } catch (error) {
     if (isFatalRunError(error) || error instanceof MissingFieldError) throw error
     throwIfInterrupted(context)
+
     const progress = step.done(await takeFullSurvey(context, step), target)
     const { state, detail, fatalReason } = spellCommands(progress, context.deps.selection)
     const worked = fatalReason === undefined && (state === 'done' || state === 'under-way')
     const message = `${step.title}: ${spellCommands(errorText(error), context.deps.selection)}`
+    // After a timeout the request may still take effect, so the result is unknown even if nothing shows yet.
     const kind = state === 'not-started' && !limit.aborted ? 'failed' : 'unknown'
     if (!worked) throw wrapStepError(kind, `${message}; ${fatalReason ?? detail}`, error)
     journal.note(`${message}; but the live system shows the state ${state}: ${detail}`)

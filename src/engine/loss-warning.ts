@@ -25,8 +25,12 @@ export const addLossWarning = async (
 ): Promise<{ readonly gate: Gate; readonly followUps: readonly FollowUp[] }> => {
   if (gate.effect !== 'lose-data' || warnOfLoss === undefined) return { gate, followUps: [] }
 
-  const byForce = forced.flatMap(({ force }) => (force?.as === 'lose-data' ? force.partitions : []))
-  const logEnds = { ...step.losses?.(target)?.logEnds, ...Object.fromEntries(byForce.map((name) => [name, null])) }
+  const forcedPartitions = forced.flatMap(({ force }) => (force?.as === 'lose-data' ? force.partitions : []))
+  // `logEnds` has the logs that lose their last records. For a guard that --force overrides, their new end is unknown.
+  const logEnds = {
+    ...step.losses?.(target)?.logEnds,
+    ...Object.fromEntries(forcedPartitions.map((name) => [name, null])),
+  }
   const warning = Object.keys(logEnds).length === 0 ? null : await warnOfLoss(world, now, logEnds)
   if (warning === null) return { gate, followUps: [] }
   return { gate: { ...gate, text: [...gate.text, warning.text], groups: warning.groups }, followUps: warning.followUps }

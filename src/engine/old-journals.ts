@@ -14,6 +14,7 @@ import type { RunEvent } from './events.ts'
 
 type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 
+/** Returns the data that a step journalled as its result (its target), or an empty object if there is none. */
 const findTarget = (lines: readonly RunEvent[], step: string): Readonly<Record<string, unknown>> => {
   const line = lines.findLast((each) => each.type === 'step.settled' && each.step === step)
   return line?.type === 'step.settled' && isPlainObject(line.target) ? line.target : {}
@@ -26,6 +27,8 @@ export const readShortfalls = (line: EventOf<'step.settled'>, lines: readonly Ru
   const isReport = step === 'report-restore' || step === 'report-recovery'
   if (!isReport || !isPlainObject(target) || target['status'] !== 'incomplete') return []
 
+  // `behind` lists the groups that did not get their offsets back, and `undone` counts what a Kubernetes operator may
+  // undo. No question covered either of them.
   const { behind } = findTarget(lines, 'map-groups')
   // In a complete loss, the operator was asked about the loss, and that question included the gaps in the backup.
   const accepted =
@@ -37,6 +40,7 @@ export const readShortfalls = (line: EventOf<'step.settled'>, lines: readonly Ru
   return [shortfall('not-restored', Array.isArray(warnings) ? warnings.join('; ') : line.detail, { accepted })]
 }
 
+/** The beginnings of an old run's final sentence. The text that remains without them is the verdict's detail. */
 const HEADLINE_PATTERNS = [
   /^(declined|stopped by the operator|the recovery is not verified|kdr cannot tell whether records were lost): /,
   /^recovered and verified(; the records of [^;,]+ are lost(, as accepted|; no one accepted this loss)?)?(; |$)/,
@@ -62,6 +66,8 @@ export const readRunEnd = <End extends EventOf<'run.finished'>>(
   const shortfalls = lines.flatMap((line) => (line.type === 'step.settled' ? readShortfalls(line, lines) : []))
 
   const started = lines.find((line) => line.type === 'run.started')
+  // The exit code says only that some objective was missed. If it was not the recovery time (RTO), it was the
+  // acceptable loss (RPO).
   const isBreached = end.exitCode === EXIT_CODES.breached.code
   const isLate = (end.rtoSeconds ?? 0) > (started?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY)
   const isOverRpo = end.rpoSeconds
@@ -76,6 +82,8 @@ export const readRunEnd = <End extends EventOf<'run.finished'>>(
     ownSteps: { leftOut: listRemarks('Left out: '), notDone: listRemarks('NOT DONE: ') },
   })
 
+  // An older kdr called a restore recovered even if it had a shortfall that was not accepted. Report that as
+  // incomplete.
   if ((end.exitCode !== 0 && !isBreached) || shortfalls.every(({ accepted }) => accepted)) return { ...end, verdict }
   return {
     ...end,
@@ -101,6 +109,7 @@ const COMMAND_PATTERN = new RegExp(
  */
 export const parseStoredHint = (hint: string, forReader = true): Message => {
   const parts = hint.split(COMMAND_PATTERN).map((part, at): TextPart => {
+    // `split` puts the captured commands at the odd positions.
     if (at % 2 === 0) return part
     const words = splitShellWords(part)
     return forReader ? { words: omitFlags(words, MACHINE_FLAGS) } : { words, hasCluster: true }
@@ -137,6 +146,7 @@ export const readNoteKind = ({ kind, text }: EventOf<'note'>): EventOf<'note'>['
   return text.startsWith('no survey was saved') ? 'no-survey' : undefined
 }
 
+/** Tells whether a step found nothing that the operator must know. An old journal shows that only by the text. */
 export const isRoutineResult = ({ routine, detail }: EventOf<'step.settled'>): boolean =>
   routine ?? detail === 'no other problem'
 

@@ -129,6 +129,7 @@ export const listFailureChoices = (step: Step, failure: StepFailure): FailurePro
   return isWriteStep(step) ? ['retry', 'look', 'skip', 'stop'] : ['look', 'skip', 'stop']
 }
 
+/** Builds the ending of a run that the operator has stopped after a failed step. */
 export const buildOperatorHalt = (context: RunContext, failure: StepFailure): RunHalt =>
   context.changed
     ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint, {
@@ -158,7 +159,10 @@ export const buildInterruptHalt = (context: RunContext): RunHalt => {
   )
 }
 
-/** Converts any error of a step into a `StepFailure`. Rethrows the errors that end the run in any case. */
+/**
+ * Converts any error of a step into a `StepFailure`. Rethrows the errors that end the run in any case. With
+ * `hasOpenIntent`, the step has begun a change, so the result is unknown.
+ */
 export const toStepFailure = (error: unknown, hasOpenIntent: boolean, selection?: CommandSelection): StepFailure => {
   if (error instanceof StepFailure) return error
   if (isFatalRunError(error)) throw error
@@ -176,5 +180,6 @@ export const withLoginFailure = (failure: StepFailure, login: KdrError | null = 
   return new StepFailure(kind, why, login.hint ?? hint, exit)
 }
 
+/** Tells whether an error ends the run at once, without offering the operator a retry. */
 export const isFatalRunError = (error: unknown): boolean =>
   error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')

@@ -78,6 +78,7 @@ export const arrangeTasks = <Named extends NamedTasks>(
     const parts = compact(selections[index] ?? [])
       .flat()
       .map((part) => ({ ...part, number }))
+    // A step that the team does by hand (`selectTasks` is null) has no tasks either, but keeps its phase.
     if (parts.length === 0 && selectTasks !== null) continue
 
     const last = arranged.at(-1)

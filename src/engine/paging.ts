@@ -115,7 +115,10 @@ const CLOSE_NOTICE_MS: Millis = seconds(2)
 
 type PageDraft = Pick<PageMessage, 'cause' | 'text'> & Partial<Pick<PageMessage, 'percent' | 'outcome'>>
 
-/** One channel, such as PagerDuty, of one level of the escalation. `level` and `channel` index the notifier's lists. */
+/**
+ * One channel, such as PagerDuty, of one level of the escalation. `level` and `channel` index the notifier's lists, and
+ * `role` and `by` are their names.
+ */
 interface PageRecipient {
   readonly level: number
   readonly channel: number
@@ -142,6 +145,7 @@ class RunPager {
   }
 
   onEvent(event: RunEvent): void {
+    // Each escalation level names the percentage of the time target (`at`) at which it is paged.
     if (event.type === 'rto.used') {
       const { percent, elapsedSeconds, rtoTargetSeconds } = event
       const time = formatDuration(rtoTargetSeconds * 1000)
@@ -185,6 +189,10 @@ class RunPager {
     return `${this.#context.deps.scenario.title} on ${this.#context.cluster} ${rest}`
   }
 
+  /**
+   * Resolves the alerts after a verified recovery. An unknown outcome always pages someone, and any other outcome goes
+   * only to the levels that already have an alert.
+   */
   #onRunFinished(event: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
     const [outcome, { why }] = [nameOutcome(readRunEnd(event)), event]
     this.#stopAnswerTimer()
@@ -222,6 +230,7 @@ class RunPager {
     return (level) => reached.includes(level)
   }
 
+  /** Pages people if the operator does not answer in time. */
   #startAnswerTimer(text: string): void {
     this.#stopAnswerTimer()
     const { answerTimeout } = this.#notifier
@@ -246,6 +255,7 @@ class RunPager {
     }))
   }
 
+  /** Opens a new alert for each selected escalation level, and sends it on every channel of that level. */
   #trigger(shouldCall: (level: EscalationLevel) => boolean, message: PageDraft): void {
     for (const level of this.#notifier.levels.filter(shouldCall)) {
       if (level.channels.length === 0) continue
@@ -256,17 +266,18 @@ class RunPager {
     }
   }
 
+  /** Resolves all alerts of the run, and notes those whose level can no longer be called. */
   #resolve(message: PageDraft): void {
-    const left = new Set(this.#alerts)
+    const unresolved = new Set(this.#alerts)
     for (const level of this.#notifier.levels) {
       const alerts = this.#alertsOf(level)
       if (alerts.length === 0 || level.channels.length === 0) continue
-      for (const alert of alerts) left.delete(alert)
+      for (const alert of alerts) unresolved.delete(alert)
       const keys = alerts.map(({ key }) => key)
       const page = this.#buildPage(message, null, keys)
       for (const to of this.#recipientsOf(level)) this.#send(to, page, () => this.#deliverResolve(to, page))
     }
-    for (const { key, role } of left)
+    for (const { key, role } of unresolved)
       this.#note(`the alert ${key} stays open: the configuration no longer says how to call ${role}`)
   }
 

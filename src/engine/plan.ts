@@ -28,10 +28,10 @@ const repeatDecision = (context: RunContext, step: Step, key: string): boolean =
     step.onDecided?.(context.decided.get(key), context.restoredDecisions.has(key))
     return true
   }
-  const past = findSettledStep(context, step, key)
-  if (past === undefined) return context.passed.has(key)
+  const settled = findSettledStep(context, step, key)
+  if (settled === undefined) return context.passed.has(key)
   step.onDecided?.(
-    step.migrate !== undefined && isPlainObject(past.target) ? step.migrate(past.target) : past.target,
+    step.migrate !== undefined && isPlainObject(settled.target) ? step.migrate(settled.target) : settled.target,
     true,
   )
   return true
@@ -47,13 +47,15 @@ const canSkipStep = async (
   if (step.onDecided !== undefined) return repeatDecision(context, step, key)
   // As after a resume, other steps that read run again: later steps may need what they find.
   if (!isWriteStep(step)) return false
+  // A closed step is never repeated, because clients may have written since.
   if (context.passed.has(key) || context.closed.has(key)) return true
+  // A team's own step is no part of the plan if it runs only after a failure, or was skipped.
   if (step.own !== undefined && (step.own.when === 'failure' || context.past.skipped.has(key))) return true
-  const past = findSettledStep(context, step, key)
-  if (past === undefined || step.effect === 'probe') return false
+  const settled = findSettledStep(context, step, key)
+  if (settled === undefined || step.effect === 'probe') return false
   return (
     step.recheckOnResume === undefined ||
-    ['done', 'under-way'].includes(step.done(await world.survey(), past.target).state)
+    ['done', 'under-way'].includes(step.done(await world.survey(), settled.target).state)
   )
 }
 
@@ -64,6 +66,8 @@ const canSkipStep = async (
 const skipFinishedSteps =
   (context: RunContext) =>
   (dryRun: StepInterpreter, rehearsal: RehearsalState): StepInterpreter => {
+    // Give the rehearsal what the run has so far: the results of its tests, the topics that it has opened to clients,
+    // and its finished steps.
     rehearsal.memory.finding = context.surveyMemory.finding
     rehearsal.opened.push(...context.opened)
     for (const key of context.findings.keys()) rehearsal.settled.add(key)
@@ -98,9 +102,9 @@ const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { r
   const ended = new AbortController()
   const timeout = PLAN_TIMEOUT_MS + (deps.timeout ?? 0)
   const signal = deps.ports.clock.deadline(timeout, AbortSignal.any([deps.interrupt.signal, ended.signal]))
-  let step = { key: '', title: 'Look at the cluster' }
+  let currentStep = { key: '', title: 'Look at the cluster' }
   const events: EventSink = (event) => {
-    if (event.type === 'step.started') step = event
+    if (event.type === 'step.started') currentStep = event
     else if (event.type === 'step.progress') deps.events(withoutStepNumber(event))
   }
 
@@ -114,7 +118,11 @@ const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { r
   } catch (error) {
     deps.interrupt.signal.throwIfAborted()
     if (!signal.aborted) return { changes: [], endsAt: errorMessage(error) }
-    return { changes: [], endsAt: `${step.title}: this takes more than ${formatDuration(timeout)}`, slowStep: step.key }
+    return {
+      changes: [],
+      endsAt: `${currentStep.title}: this takes more than ${formatDuration(timeout)}`,
+      slowStep: currentStep.key,
+    }
   } finally {
     ended.abort()
   }
@@ -130,7 +138,7 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     [...context.past.steps].flatMap(([key, { effect }]) => (isHarmlessEffect(effect) ? [] : [key])),
   )
   let plan: ChangePlan = { done: 0, changes: [], endsAt: null, revision: 0 }
-  let rest: Awaited<ReturnType<typeof rehearseRest>> = plan
+  let remaining: Awaited<ReturnType<typeof rehearseRest>> = plan
 
   return async (current) => {
     const expected = plan.changes.filter(({ key }) => !context.passed.has(key))
@@ -138,19 +146,19 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
 
     // If a step made the last rehearsal time out, as the reading of a large backup can, do not rehearse again until the
     // run has passed that step. Otherwise every question would wait for the same timeout.
-    const isStillSlow = rest.slowStep !== undefined && !context.passed.has(rest.slowStep)
-    if (isAsPlanned) rest = { changes: expected, endsAt: null }
-    else if (!isStillSlow) rest = await rehearseRest(context)
+    const isStillSlow = remaining.slowStep !== undefined && !context.passed.has(remaining.slowStep)
+    if (isAsPlanned) remaining = { changes: expected, endsAt: null }
+    else if (!isStillSlow) remaining = await rehearseRest(context)
 
-    const { changes: found, endsAt } = rest
+    const { changes: plannedChanges, endsAt } = remaining
     const changes = [
       withStepNumber(current, context.journal.stepNumber),
-      ...found.filter(({ key }) => key !== current.key),
+      ...plannedChanges.filter(({ key }) => key !== current.key),
     ]
     const isNew = fingerprint(changes) !== fingerprint(expected)
-    const done = [...begunKeys].filter((key) => !changes.some((change) => change.key === key)).length
+    const doneCount = [...begunKeys].filter((key) => !changes.some((change) => change.key === key)).length
 
-    plan = { done, changes, endsAt, revision: plan.revision + (isNew ? 1 : 0) }
+    plan = { done: doneCount, changes, endsAt, revision: plan.revision + (isNew ? 1 : 0) }
     begunKeys.add(current.key)
     if (isNew) context.journal.show(toPlanEvent(plan))
     return plan

@@ -66,6 +66,7 @@ const redactKnownValues = (text: string, encodings: readonly string[]): string =
   let result = ''
   let end = 0
   for (const [from, to] of ranges) {
+    // A range that overlaps or touches the one before it gets no mark of its own.
     if (from >= end && (from > end || end === 0)) result += text.slice(end, from) + REDACTED
     end = Math.max(end, to)
   }
@@ -130,26 +131,28 @@ const replaceValue = (key: string, value: string): string => {
  */
 const redactNamedValues = (text: string): string => {
   let result = ''
-  let done = 0
-  let next = 0
+  let copiedUpTo = 0
+  let position = 0
   for (
     let found = matchAt(SECRET_WORD_PATTERN, text, 0);
     found !== null;
-    found = matchAt(SECRET_WORD_PATTERN, text, next)
+    found = matchAt(SECRET_WORD_PATTERN, text, position)
   ) {
-    let from = found.index
-    while (from > next && NAME_CHAR_PATTERN.test(text[from - 1] ?? ' ')) from -= 1
-    next = found.index + found[0].length
-    while (next < text.length && NAME_CHAR_PATTERN.test(text[next] ?? ' ')) next += 1
+    let nameStart = found.index
+    while (nameStart > position && NAME_CHAR_PATTERN.test(text[nameStart - 1] ?? ' ')) nameStart -= 1
+    position = found.index + found[0].length
+    while (position < text.length && NAME_CHAR_PATTERN.test(text[position] ?? ' ')) position += 1
     const assignment =
-      isProse(text, from, next) || isAddress(text, from, next) ? null : matchAt(ASSIGNMENT_PATTERN, text, next)
+      isProse(text, nameStart, position) || isAddress(text, nameStart, position)
+        ? null
+        : matchAt(ASSIGNMENT_PATTERN, text, position)
     if (assignment === null) continue
     const [all, sign = '', value = ''] = assignment
-    result += text.slice(done, next) + replaceValue(sign, value)
-    next += all.length
-    done = next
+    result += text.slice(copiedUpTo, position) + replaceValue(sign, value)
+    position += all.length
+    copiedUpTo = position
   }
-  return result + text.slice(done)
+  return result + text.slice(copiedUpTo)
 }
 
 const KEY_BEGIN_PATTERN = /-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----/g
@@ -157,21 +160,26 @@ const KEY_END_PATTERN = /-----END [A-Z ]{0,40}PRIVATE KEY-----/g
 /** Characters that the rest of a truncated key may have. */
 const KEY_BODY_PATTERN = /(?:\\[nr]|[\sA-Za-z0-9+/=:,-])*/y
 
+/** Hides private keys in PEM format, also those that were cut off before their end line. */
 const redactPrivateKeys = (text: string): string => {
   let result = ''
-  let done = 0
-  let end = matchAt(KEY_END_PATTERN, text, 0)
+  let copiedUpTo = 0
+  let endMarker = matchAt(KEY_END_PATTERN, text, 0)
   for (
     let found = matchAt(KEY_BEGIN_PATTERN, text, 0);
     found !== null;
-    found = matchAt(KEY_BEGIN_PATTERN, text, done)
+    found = matchAt(KEY_BEGIN_PATTERN, text, copiedUpTo)
   ) {
-    const body = found.index + found[0].length
-    while (end !== null && end.index < body) end = matchAt(KEY_END_PATTERN, text, end.index + end[0].length)
-    result += text.slice(done, found.index) + REDACTED
-    done = end === null ? body + (matchAt(KEY_BODY_PATTERN, text, body)?.[0].length ?? 0) : end.index + end[0].length
+    const bodyStart = found.index + found[0].length
+    while (endMarker !== null && endMarker.index < bodyStart)
+      endMarker = matchAt(KEY_END_PATTERN, text, endMarker.index + endMarker[0].length)
+    result += text.slice(copiedUpTo, found.index) + REDACTED
+    copiedUpTo =
+      endMarker === null
+        ? bodyStart + (matchAt(KEY_BODY_PATTERN, text, bodyStart)?.[0].length ?? 0)
+        : endMarker.index + endMarker[0].length
   }
-  return result + text.slice(done)
+  return result + text.slice(copiedUpTo)
 }
 
 type RedactionRule = readonly [pattern: RegExp, replace: (...parts: string[]) => string]

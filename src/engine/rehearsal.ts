@@ -91,7 +91,7 @@ export const rehearse = async <Options>(
     savedFiles.push(name)
     return name
   }
-  const live = createReadWorld(deps, memory, {
+  const liveWorld = createReadWorld(deps, memory, {
     saveEvidence: recordFileName,
     saveFile: async (name) => recordFileName(name),
     hasSettled: (key) => rehearsal.settled.has(key),
@@ -122,7 +122,7 @@ export const rehearse = async <Options>(
     show,
     // All steps share one survey. So the preview shows a single moment, and stays fast if a hung broker makes each
     // survey slow.
-    world: { ...live, survey: async (aspects) => rehearsal.projected ?? memory.last ?? live.survey(aspects) },
+    world: { ...liveWorld, survey: async (aspects) => rehearsal.projected ?? memory.last ?? liveWorld.survey(aspects) },
   }
 
   show(
@@ -140,12 +140,12 @@ export const rehearse = async <Options>(
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
 
   const { lacksData, changes, endsAt } = rehearsal
-  const { outcome, exit, message: why, hint: own, verdict } = judgeRehearsal(rehearsal)
+  const { outcome, exit, message: why, hint: rehearsalHint, verdict } = judgeRehearsal(rehearsal)
   // With --assume-failure, do not ask the diagnosis for advice: it would advise recovering nodes that are healthy.
   const hint =
     deps.isDryRun && outcome === 'refused' && !deps.assumesFailure
-      ? avoidOwnCommand(deps, await adviseAfterRefusal(deps, own))
-      : own
+      ? avoidOwnCommand(deps, await adviseAfterRefusal(deps, rehearsalHint))
+      : rehearsalHint
   const advice = hint === null ? null : toAdviceRecord(hint)
 
   if (deps.isDryRun) showSummary(rehearsal)
@@ -198,6 +198,7 @@ const showSummary = ({ deps, memory, changes, unlikely, endsAt, isOver, show }: 
     deps.diagnose(memory.last).verdict !== 'healthy'
   )
     return
+  // On a KRaft cluster, the scenario `zookeeper` is called `quorum`.
   const [, name = id] = nameNextCommand(['recover', id], memory.last)
   const text = advise`nothing is broken. Add --assume-failure to see the plan for this failure.
       To read its steps: ${kdr('show', name)}. To practise on a disposable cluster: ${kdr('drill', name)}`
@@ -226,13 +227,13 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
     // If the choice rests on a projected survey, it may turn out differently, so every branch is shown.
     const picked = part.pick(await rehearsal.world.survey())
     const isCertain = (rehearsal.projected === null || part.isDecidedEarly === true) && 'branch' in picked
-    const before = rehearsal.projected
-    let after: Survey | null = before
+    const projectedBefore = rehearsal.projected
+    let projectedAfter: Survey | null = projectedBefore
 
     for (const branch of part.branches) {
       const taken = 'branch' in picked && picked.branch === branch.id
       if (isCertain && !taken) continue
-      rehearsal.projected = before
+      rehearsal.projected = projectedBefore
       rehearsal.show({
         type: 'choice.previewed',
         choose: part.id,
@@ -240,21 +241,23 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
         branch: branch.id,
         when: branch.when,
       })
-      const [count, endsAt] = [rehearsal.changes.length, rehearsal.endsAt]
+      const [changesBefore, endsAt] = [rehearsal.changes.length, rehearsal.endsAt]
       await walkBranch(branch)
-      if (taken) after = rehearsal.projected
+      if (taken) projectedAfter = rehearsal.projected
+      // The run would not take this branch, so its changes stay out of the plan, and do not shorten it.
       else if ('branch' in picked) {
-        rehearsal.unlikely.push(...rehearsal.changes.slice(count))
+        rehearsal.unlikely.push(...rehearsal.changes.slice(changesBefore))
         if (rehearsal.halt === null) rehearsal.endsAt = endsAt
       }
     }
-    rehearsal.projected = after
+    rehearsal.projected = projectedAfter
   },
   step: async (step, key) => {
     if (rehearsal.isOver) return
     try {
       await rehearseStep(rehearsal, step, key)
     } catch (error) {
+      // After a refusal, a later step may lack the result of an earlier one. It is then shown without a preview.
       if (!(error instanceof UndecidedError)) throw error
       rehearsal.endsAt ??= `${step.title}: ${error.message}`
       rehearsal.show({
@@ -278,11 +281,11 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   show({ type: 'step.started', ...at, title: step.title, why: step.why, effect: step.effect })
   deps.interrupt.signal.throwIfAborted()
 
-  const before = rehearsal.savedFiles.length
+  const savedFilesBefore = rehearsal.savedFiles.length
   const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => step.budget.deadline)
   // Resolving may take hours, for example when it reads a whole backup.
   const resolution = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
-  const wouldSave = rehearsal.savedFiles.slice(before)
+  const wouldSave = rehearsal.savedFiles.slice(savedFilesBefore)
 
   if ('nothing' in resolution)
     return show({
@@ -291,6 +294,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
       why: resolution.nothing,
       ...(rehearsal.projected !== null && { projected: true }),
     })
+  // Later steps read the result of a step with `onDecided`. If it refuses before any change, there is nothing to show.
   if ('blocked' in resolution && deps.isDryRun && step.onDecided !== undefined)
     rehearsal.isOver = rehearsal.changes.length === 0
   if ('blocked' in resolution || 'unknown' in resolution)
@@ -336,6 +340,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   if (expected !== now) rehearsal.projected = expected
 }
 
+/** Runs the guards of a step that changes something, and shows its preview and the question that it would ask. */
 const previewWriteStep = async (
   rehearsal: RehearsalState,
   step: WriteStep<unknown> & Step,
@@ -367,13 +372,16 @@ const previewWriteStep = async (
   }
 
   const { deps, world, cluster } = rehearsal
-  const plain = buildGate({ step, target, preview, forced, cluster, selection: deps.selection })
-  const gate = plain && (await addLossWarning(deps.scenario, world, now, { step, target, forced, gate: plain })).gate
+  const gateWithoutWarning = buildGate({ step, target, preview, forced, cluster, selection: deps.selection })
+  const gate =
+    gateWithoutWarning &&
+    (await addLossWarning(deps.scenario, world, now, { step, target, forced, gate: gateWithoutWarning })).gate
   if (gate !== null)
     rehearsal.changes.push(withStepNumber({ key, sentence: preview.sentence, gate }, rehearsal.stepNumber))
   rehearsal.show({ type: 'step.withheld', step: step.id, key, gate, evaluated: true, why: 'withheld' })
 }
 
+/** Shows a step's failure. The first failure decides how the rehearsal ends. */
 const recordFailure = (
   rehearsal: RehearsalState,
   step: Step,

@@ -59,7 +59,7 @@ export interface RunState
   readonly gapAt: number | null
   /** The reason for each skipped step that has not run since, by key. With such a step, the run is not verified. */
   readonly skipped: ReadonlyMap<string, string>
-  /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
+  /** Partitions whose loss was accepted at a question, for example `orders-3`, or `all`. */
   readonly lossAccepted: ReadonlySet<string>
   /**
    * The length of the period whose records are lost, from the last step that reported one. It is null if that step did
@@ -89,6 +89,7 @@ const createRunStateDraft = () => ({
   gapAt: null as RunState['gapAt'],
   lossAccepted: new Set<string>(),
   lossSeconds: undefined as RunState['lossSeconds'],
+  /** The last question (gate) that kdr has asked before a change. */
   asked: null as Gate | null,
   /** The step that has blocked the current process. */
   blockedAt: null as string | null,
@@ -164,7 +165,7 @@ const invalidateProofs = ({ proved, unrepeated }: RunStateDraft): void => {
 }
 
 const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
-  const past = 'key' in line ? draft.steps.get(line.key) : undefined
+  const previous = 'key' in line ? draft.steps.get(line.key) : undefined
   switch (line.type) {
     case 'choice.made':
       draft.choices.set(line.choose, line.branch)
@@ -190,7 +191,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       })
       return
     case 'step.acted':
-      if (past !== undefined) draft.steps.set(line.key, { ...past, receipt: decodeJournalValue(line.receipt) })
+      if (previous !== undefined) draft.steps.set(line.key, { ...previous, receipt: decodeJournalValue(line.receipt) })
       return
     case 'step.settled':
       draft.skipped.delete(line.key)
@@ -201,8 +202,8 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         status: 'settled',
         target: decodeJournalValue(line.target),
         effect: line.effect,
-        receipt: past?.receipt,
-        settledAt: { first: past?.settledAt?.first ?? line.seq, last: line.seq },
+        receipt: previous?.receipt,
+        settledAt: { first: previous?.settledAt?.first ?? line.seq, last: line.seq },
       })
       return
     case 'step.nothing':
@@ -222,10 +223,11 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       }
       draft.blockedAt = line.kind === 'blocked' ? line.step : null
       draft.lastFailure = { key: line.key, kind: line.kind }
-      if (past?.effect === 'probe') invalidateProofs(draft)
+      // A probe is a test on kdr's own topics. If it fails, the cluster is no longer recovered.
+      if (previous?.effect === 'probe') invalidateProofs(draft)
       // A failed act stays an open intent: only the live system can show whether it happened.
-      if (past?.status === 'intent') return
-      draft.steps.set(line.key, { ...past, status: 'failed', target: null, effect: 'read' })
+      if (previous?.status === 'intent') return
+      draft.steps.set(line.key, { ...previous, status: 'failed', target: null, effect: 'read' })
       draft.proved.clear()
       return
     case 'rto.used':

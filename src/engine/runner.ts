@@ -62,7 +62,7 @@ const watchRto = (context: RunContext): (() => void) => {
   const { clock } = deps.ports
   const { rto, rpoWindow } = deps.scenario.objectives
   const stopped = new AbortController()
-  const left = ESCALATION_PERCENTS.filter((percent) => !past.rtoMarks.has(percent))
+  const pendingPercents = ESCALATION_PERCENTS.filter((percent) => !past.rtoMarks.has(percent))
   const recordMark = (percent: EscalationPercent, elapsed: Millis): void => {
     const { lostWindow } = context
     const loss = {
@@ -78,22 +78,22 @@ const watchRto = (context: RunContext): (() => void) => {
     })
     if (!isRecorded) stopped.abort()
   }
-  const next = (): void => {
+  const reportDueMarks = (): void => {
     while (!stopped.signal.aborted && !context.clockStopped) {
-      const [percent] = left
+      const [percent] = pendingPercents
       if (percent === undefined) return
       const elapsed = clock.now() - past.startedAt
-      const rest = (rto * percent) / 100 - elapsed
-      if (rest > 0) {
-        clock.deadline(rest, stopped.signal).addEventListener('abort', next, { once: true })
+      const timeToMark = (rto * percent) / 100 - elapsed
+      if (timeToMark > 0) {
+        clock.deadline(timeToMark, stopped.signal).addEventListener('abort', reportDueMarks, { once: true })
         return
       }
-      left.shift()
+      pendingPercents.shift()
       recordMark(percent, elapsed)
     }
   }
-  context.startClock = next
-  next()
+  context.startClock = reportDueMarks
+  reportDueMarks()
   return () => stopped.abort()
 }
 
@@ -193,8 +193,9 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
     const folder = deps.store.create(run)
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const parts = deps.scenario.steps(deps.options)
+    // `fence` is the lock's fencing token, a number that rises with each holder.
     const { mode, pastRunsSeconds, config, clusterFlags } = deps
-    const plan = {
+    const startDetails = {
       run,
       options: encodeJournalValue(deps.options, deps.selection),
       mode,
@@ -205,7 +206,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
 
     journal.record(
       buildRunStarted(deps, target, {
-        ...plan,
+        ...startDetails,
         ...omitUndefined({
           config: config || undefined,
           clusterFlags,
@@ -240,6 +241,7 @@ const resumeRun = async <Options>(
 ): Promise<RunResult> => {
   const folder = given.store.find(run)
   const past = loadRunState(folder)
+  // `copy` is set if the journal came from the backup store, because a colleague began the run.
   const copy = folder.shared?.copy
   const options = amend(
     restoreRedactedOptions(
@@ -328,11 +330,13 @@ const runLocked = async (
   const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']) }
   const context = new RunContext(deps, folder, journal, past, parts, earlier)
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
+  // At a terminal, each question comes with the list of the remaining changes. Without one, kdr needs that list only to
+  // name all losses that lack their approval flags.
   context.planFrom =
     deps.approver.needsPlan === true ? createPlanner(context) : (change) => planUngrantedLoss(context, change)
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
-  const own = new OwnStepRunner(context, folder)
+  const ownStepRunner = new OwnStepRunner(context, folder)
 
   const walk = async (): Promise<void> => {
     try {
@@ -345,12 +349,13 @@ const runLocked = async (
       // now, even if the preflight has failed: if a colleague holds that lock, this is the more useful error.
       await deps.sharing?.confirm('start')
     }
-    own.requireManualAnswers()
+    ownStepRunner.requireManualAnswers()
     await walkRunbook(
       weaveOwnSteps(parts, deps.ownSteps),
-      createLiveInterpreter(context, (step, key) => own.run(step, key)),
+      createLiveInterpreter(context, (step, key) => ownStepRunner.run(step, key)),
     )
-    await own.runLeftovers()
+    // A resume may no longer visit an item of a loop. Run the team's own steps for it, and note its unfinished changes.
+    await ownStepRunner.runLeftovers()
     noteOpenIntents(context)
   }
 
@@ -360,22 +365,26 @@ const runLocked = async (
   )
   stopRtoWatch()
 
+  // A restore that ends early may leave its fence behind, the DENY ACLs that keep clients out. The result then says so.
   const stoppedAt = thrown === null ? undefined : findStepPosition(deps.scenario.outline, journal.stepNumber)
   const judged =
     thrown === null
       ? judgeCompletedRun(context)
       : await reportRemainingFence(context, judgeHaltedRun(context, thrown.error))
   await undoTemporaryChanges(context)
-  const ending = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
-  const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
+  const withIncident = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
+  const withOwnSteps = await finishOwnSteps(context, ownStepRunner, {
+    ...withIncident,
+    hint: await adviseAfterRun(context, withIncident),
+  })
 
   context.samples.flush()
-  const advised = concludeAdvice(context, ended, thrown?.error)
-  const { exit, examined, ...shared } = spellCommands(
-    { run: folder.id, ...ended, ...advised, ...omitUndefined({ stoppedAt }) },
+  const advised = concludeAdvice(context, withOwnSteps, thrown?.error)
+  const { exit, examined, ...result } = spellCommands(
+    { run: folder.id, ...withOwnSteps, ...advised, ...omitUndefined({ stoppedAt }) },
     deps.selection,
   )
-  recordRunFinished(journal, { type: 'run.finished', ...shared, examined, exitCode: EXIT_CODES[exit].code })
+  recordRunFinished(journal, { type: 'run.finished', ...result, examined, exitCode: EXIT_CODES[exit].code })
   await pager?.close()
   journal.close()
 
@@ -383,7 +392,7 @@ const runLocked = async (
   if (thrown !== null && exit === 'failed' && !(thrown.error instanceof RunHalt || thrown.error instanceof KdrError))
     throw thrown.error
   const { last: survey, finding } = context.surveyMemory
-  return { ...shared, exit, survey, finding, gates: context.gates }
+  return { ...result, exit, survey, finding, gates: context.gates }
 }
 
 /** Shows how a run ended, even if the journal can no longer be written. */
@@ -410,11 +419,18 @@ const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<voi
   const { approver } = deps
   // Only an approver without a terminal has `missingFlags`. At a terminal, the operator decides at each step.
   if (approver.missingFlags === undefined) return
-  const plan = await rehearseWithRetry(deps, journal)
-  if (plan.outcome === 'refused' || plan.outcome === 'unknown')
-    throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.advice && fromAdviceRecord(plan.advice), plan.verdict)
-  const missing = approver.missingFlags(plan.gates)
-  if (missing.length > 0) throw new ApprovalMissingError(missing, plan.gates)
+  const rehearsal = await rehearseWithRetry(deps, journal)
+  if (rehearsal.outcome === 'refused' || rehearsal.outcome === 'unknown')
+    throw new RunHalt(
+      rehearsal.why,
+      rehearsal.outcome,
+      rehearsal.exit,
+      rehearsal.advice && fromAdviceRecord(rehearsal.advice),
+      rehearsal.verdict,
+    )
+  // The gates are the questions that the run would ask.
+  const missing = approver.missingFlags(rehearsal.gates)
+  if (missing.length > 0) throw new ApprovalMissingError(missing, rehearsal.gates)
 }
 
 /** Makes a dry run. If it could not read something that it needs, repeats it for up to `GUARD_RETRY_TIMEOUT_MS`. */

@@ -70,10 +70,14 @@ const isDecidedAfterChange = (
   key: string,
   past: PastStep | null,
 ): boolean => {
-  // `gapAt` is set if this kdr took the run over with an incomplete copy of its journal. The other kdr may then have
-  // made a change that the copy does not show.
+  // This decision was taken just now. After a change, it is late only if it replaces an unreadable (`stale`) one.
+  // Without a change, it is late if `gapAt` is set: this kdr took the run over with an incomplete copy of its journal,
+  // and the other kdr may have made a change that the copy does not show.
   if (past?.settledAt === undefined) return changed ? stale.has(key) : gapAt !== null
+
   const { first, last } = past.settledAt
+  // These are numbers of journal lines. The decision is late if it came after the take-over, and before any change of
+  // this kdr. It is also late if it was taken once before the first change, and again after it.
   if (gapAt !== null && gapAt < last && (changedAt === null || last < changedAt)) return true
   return changedAt !== null && first < changedAt && changedAt < last
 }
@@ -148,10 +152,12 @@ const describeRemovedStep = (key: string, action: string): string =>
  * reports each one once, and continues at the next resume. Throws `RunHalt`, exit unknown.
  */
 export const skipRemovedSteps = (context: RunContext): void => {
+  // A skipped step that no longer exists must not keep the run from being verified.
   for (const key of context.past.skipped.keys())
     if (!isForEachKey(key) && !context.order.includes(key)) context.skipped.delete(key)
+
   const reasons: string[] = []
-  const commands: string[] = []
+  const commandHints: string[] = []
   for (const [key, { status, effect, preview }] of context.past.steps) {
     if (status !== 'intent' || isForEachKey(key) || isOwnStepKey(key) || context.order.includes(key)) continue
     context.open.delete(key)
@@ -162,13 +168,13 @@ export const skipRemovedSteps = (context: RunContext): void => {
         preview === undefined || preview.commands.length === 0 ? null : `its commands: ${preview.commands.join('; ')}`
       context.journal.record({ type: 'step.failed', step: key, key, why, hint, kind: 'unknown' })
       reasons.push(why)
-      commands.push(...(hint === null ? [] : [hint]))
+      commandHints.push(...(hint === null ? [] : [hint]))
     }
     context.journal.record({ type: 'step.nothing', step: key, key, why: `skipped: ${why}` })
   }
   if (reasons.length === 0) return
   const resume = advise`check whether it is still running, then run ${kdr('runs', 'resume', context.past.run)}`
-  throw new RunHalt(reasons.join('; '), 'unknown', 'unknown', joinAdvice([...commands, resume], '; '))
+  throw new RunHalt(reasons.join('; '), 'unknown', 'unknown', joinAdvice([...commandHints, resume], '; '))
 }
 
 /**

@@ -17,19 +17,20 @@ export const hasProgressMeasure = ({ measure, left, activity }: ProgressMeasure)
  */
 export const createProgressDetector = (): ((progress: ProgressMeasure) => boolean) => {
   const lowest = new Map<string, number>()
-  let last: string | undefined
-  const isLess = (unit: string, left: number): boolean => {
-    const before = lowest.get(unit)
-    if (before !== undefined && left >= before) return false
+  let lastActivity: string | undefined
+  const isNewLow = (unit: string, left: number): boolean => {
+    const lowestSoFar = lowest.get(unit)
+    if (lowestSoFar !== undefined && left >= lowestSoFar) return false
     lowest.set(unit, left)
-    return before !== undefined
+    // The first report only sets the starting point.
+    return lowestSoFar !== undefined
   }
   return ({ measure, left, activity }) => {
-    const counted = measure !== undefined && isLess(`of ${measure.unit}`, measure.total - measure.done)
-    const finer = left !== undefined && isLess('left', left)
-    const changed = activity !== undefined && last !== undefined && activity !== last
-    last = activity ?? last
-    return counted || finer || changed
+    const hasMeasureAdvanced = measure !== undefined && isNewLow(`of ${measure.unit}`, measure.total - measure.done)
+    const hasLeftShrunk = left !== undefined && isNewLow('left', left)
+    const hasActivityChanged = activity !== undefined && lastActivity !== undefined && activity !== lastActivity
+    lastActivity = activity ?? lastActivity
+    return hasMeasureAdvanced || hasLeftShrunk || hasActivityChanged
   }
 }
 
@@ -50,14 +51,14 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
   const start = clock.monotonic()
   const hasAdvanced = createProgressDetector()
   let lastProgressAt = start
-  let measured = false
+  let isMeasurable = false
   const paused = { depth: 0, since: start }
   const timeout = startExtendableTimeout(clock, deadline, parent, {
     extend: () => (paused.depth > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()),
     // Names the whole deadline, because the last timer ran only for the rest of it.
     buildError: () =>
       new DOMException(
-        `${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`,
+        `${isMeasurable ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`,
         'TimeoutError',
       ),
   })
@@ -65,7 +66,7 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
     signal: timeout.signal,
     end: timeout.end,
     onProgress: (progress) => {
-      measured ||= hasProgressMeasure(progress)
+      isMeasurable ||= hasProgressMeasure(progress)
       if (hasAdvanced(progress)) lastProgressAt = clock.monotonic()
       return lastProgressAt + deadline - start
     },
@@ -76,6 +77,7 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
         paused.depth -= 1
         const now = clock.monotonic()
         if (paused.depth > 0 || now === paused.since) return
+        // Move the last progress forward by the length of the pause.
         lastProgressAt = Math.min(now, lastProgressAt + now - paused.since)
         timeout.restart(Math.max(0, lastProgressAt + deadline - now))
       })

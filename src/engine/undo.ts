@@ -39,11 +39,11 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
   const { refused } = runGuards(step, now, target, [])
   if (refused !== null) return describeRefusal(refused)
 
-  const at = { step: step.id, key: `${step.id}[undo]`, title: step.title, effect: step.effect }
+  const eventFields = { step: step.id, key: `${step.id}[undo]`, title: step.title, effect: step.effect }
   await deps.sharing?.confirm('change')
-  journal.show({ type: 'step.started', ...at, why: step.why })
+  journal.show({ type: 'step.started', ...eventFields, why: step.why })
   const preview = buildPreview(deps, step, target)
-  recordIntent(context, step, at.key, { target, preview, effect: step.effect })
+  recordIntent(context, step, eventFields.key, { target, preview, effect: step.effect })
 
   await raceAbort(step.act(world, target, signal), signal)
   const { state, detail } = step.done(await survey(), target)
@@ -51,13 +51,13 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
 
   journal.record({
     type: 'step.settled',
-    ...at,
+    ...eventFields,
     target: encodeJournalValue(target, deps.selection),
     detail,
     seconds: 0,
     proves: null,
   })
-  context.open.delete(at.key)
+  context.open.delete(eventFields.key)
   return null
 }
 

@@ -28,11 +28,15 @@ export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' 
   readonly examined: Evidence | null
 }
 
+/** Joins what the finished steps have reported: shortfalls, how much they checked, and work left for the operator. */
 const collectFindings = ({ findings }: RunContext) => {
   const all = [...findings.values()]
-  // Several steps report the whole list of what the operator must do for the clients. Only the latest list counts.
-  const latestNeeds = all.findLast((each) => each.followUps?.some(({ kind }) => kind !== undefined))
-  const followUps = all.flatMap((each) => each.followUps?.filter(({ kind }) => !kind || each === latestNeeds) ?? [])
+  // Follow-ups with a `kind` say what the operator must do for the clients. Several steps report that whole list, and
+  // only the latest one counts.
+  const latestClientList = all.findLast((each) => each.followUps?.some(({ kind }) => kind !== undefined))
+  const followUps = all.flatMap(
+    (each) => each.followUps?.filter(({ kind }) => !kind || each === latestClientList) ?? [],
+  )
   // A step that repeats reports the same coverage each time.
   const coverage = new Map(
     all.flatMap((each) => each.coverage ?? []).map((each) => [`${each.extent} ${each.what}`, each]),
@@ -67,13 +71,13 @@ const measureRun = (context: RunContext, shortfalls: readonly Shortfall[], isTim
     loss !== null && unprovenReason === null && (loss > 0 || shortfalls.length === 0) ? loss : null
   // `rpoRecords` has only what a verification has counted without a doubt.
   const counted = decideLoss({ findings: losses.findings, isComplete: true })
-  const lost = provenValue(recoveredAt !== null && counted.why === null ? counted.records : null)
-  const window = provenValue(lostWindow?.known === true ? lostWindow.value : null)
-  const lacking = sumBy(shortfalls, ({ records }) => records ?? 0)
+  const provenRecords = provenValue(recoveredAt !== null && counted.why === null ? counted.records : null)
+  const provenPeriod = provenValue(lostWindow?.known === true ? lostWindow.value : null)
+  const shortfallRecords = sumBy(shortfalls, ({ records }) => records ?? 0)
   return {
     rtoSeconds: recoveredAt === null || !isTimed ? null : (recoveredAt - past.startedAt) / 1000,
-    rpoRecords: lacking > (lost ?? 0) ? lacking : lost,
-    rpoSeconds: window === null ? null : window / 1000,
+    rpoRecords: shortfallRecords > (provenRecords ?? 0) ? shortfallRecords : provenRecords,
+    rpoSeconds: provenPeriod === null ? null : provenPeriod / 1000,
     lossAccepted: [...context.lossAccepted],
   }
 }
@@ -141,10 +145,10 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
     (unknownLoss !== null || missesRpo(context, measured.rpoRecords)) && 'rpo',
   ])
 
-  const lacking = findings.shortfalls.filter(({ accepted }) => !accepted)
-  const isWhole = lacking.length === 0
+  const unacceptedShortfalls = findings.shortfalls.filter(({ accepted }) => !accepted)
+  const isRestoreComplete = unacceptedShortfalls.length === 0
   const leftOut = declinedSteps.length > 0 && `left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
-  const later = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
+  const laterCommands = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
   const [exit, cause] = [
     missedTargets.length > 0 ? 'breached' : 'ok',
     unknownLoss === null ? null : 'loss-unknown',
@@ -154,18 +158,20 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
     ...(unknownLoss === null
       ? { outcome: claimGoodNews('recovered', examined), examined }
       : { outcome: 'unverified', examined: null }),
-    exit: isWhole ? exit : 'backupIncomplete',
+    exit: isRestoreComplete ? exit : 'backupIncomplete',
     ...measured,
     why: compact([
-      !isWhole && `the restore is incomplete: ${describeShortfalls(lacking)}`,
+      !isRestoreComplete && `the restore is incomplete: ${describeShortfalls(unacceptedShortfalls)}`,
       unknownLoss !== null && describeUnknownLoss(loss, unknownLoss),
-      isWhole && unknownLoss === null && `recovered and verified${describeLossWindow(context)}`,
+      isRestoreComplete && unknownLoss === null && `recovered and verified${describeLossWindow(context)}`,
       leftOut,
     ]).join('; '),
-    hint: later.length === 0 ? null : `to do it later: ${later.join('; ')}`,
+    hint: laterCommands.length === 0 ? null : `to do it later: ${laterCommands.join('; ')}`,
     verdict: buildVerdict({
-      cause: isWhole ? cause : 'incomplete',
-      detail: compact([!isWhole && describeShortfalls(lacking), unknownLoss, leftOut]).join('; ') || null,
+      cause: isRestoreComplete ? cause : 'incomplete',
+      detail:
+        compact([!isRestoreComplete && describeShortfalls(unacceptedShortfalls), unknownLoss, leftOut]).join('; ') ||
+        null,
       ...findings,
       loss,
       missedTargets,
@@ -188,6 +194,7 @@ export const judgeCompletedRun = (context: RunContext): JudgedRun => {
     : judgeVerifiedRun(context, examined)
 }
 
+/** Converts any error into the ending of the run. */
 const toHalt = (context: RunContext, error: unknown): RunHalt => {
   if (error instanceof RunHalt) return error
   if (context.deps.interrupt.signal.aborted) return buildInterruptHalt(context)
@@ -197,6 +204,7 @@ const toHalt = (context: RunContext, error: unknown): RunHalt => {
   if (error.code === 'approval-missing')
     return context.changed ? halt('stopped', 'stopped') : halt('refused', 'approvalMissing')
   if (error.code !== 'journal-failed' && error.code !== 'lock-lost') return halt('failed', error.exit)
+  // kdr can journal nothing more. If a change has begun and has no result, the outcome is therefore unknown.
   if (context.open.size > 0) return halt('unknown', 'unknown')
   return context.changed ? halt('stopped', 'stopped') : halt('failed', 'failed')
 }
@@ -205,6 +213,7 @@ const toHalt = (context: RunContext, error: unknown): RunHalt => {
 export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun => {
   const { outcome, exit, message: why, hint, verdict } = toHalt(context, error)
   const collected = collectFindings(context)
+  // The follow-ups of an accepted loss are needed only if no later step has checked the consumer groups again.
   const hasCheckedGroups = collected.followUps?.some(({ kind }) => kind !== undefined) === true
   const followUps = [...(collected.followUps ?? []), ...(hasCheckedGroups ? [] : context.lossFollowUps)]
   const findings = { ...collected, ...(followUps.length > 0 && { followUps }) }

@@ -57,15 +57,15 @@ const MAX_POLL_PAUSE_MS = seconds(2)
 
 /** Takes a partial survey where one is enough. If it shows the end of the wait, a full one decides. */
 const createPoller = ({ clock, fullSurvey, partialSurvey = null, done }: StepWaitRequest) => {
-  let last = Number.NEGATIVE_INFINITY
+  let lastFullSurveyAt = Number.NEGATIVE_INFINITY
   return async (mustBeFull: boolean): Promise<{ readonly survey: Survey; readonly progress: ShownProgress }> => {
-    if (partialSurvey !== null && !mustBeFull && clock.monotonic() - last < FULL_SURVEY_INTERVAL_MS) {
+    if (partialSurvey !== null && !mustBeFull && clock.monotonic() - lastFullSurveyAt < FULL_SURVEY_INTERVAL_MS) {
       const survey = await partialSurvey()
       const progress = done(survey)
       if (progress.state !== 'done' && progress.fatalReason === undefined) return { survey, progress }
     }
     const survey = await fullSurvey()
-    last = clock.monotonic()
+    lastFullSurveyAt = clock.monotonic()
     return { survey, progress: done(survey) }
   }
 }
@@ -82,8 +82,8 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
 
   for (;;) {
     signal.throwIfAborted()
-    const began = clock.monotonic() - start
-    const { survey, progress } = await pollOnce(began >= limit)
+    const pollBeganAfter = clock.monotonic() - start
+    const { survey, progress } = await pollOnce(pollBeganAfter >= limit)
     const elapsed = clock.monotonic() - start
 
     if (progress.state === 'done')
@@ -101,9 +101,11 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
       shown = { detail: progress.detail, at: elapsed }
     }
 
-    if (began >= limit) return toTimeoutResult(progress, deadline)
+    // Time out only after a full survey that began after the limit, so that a slow survey cannot cause a timeout.
+    if (pollBeganAfter >= limit) return toTimeoutResult(progress, deadline)
+    // Pause at least for the poll interval, and longer after a slow survey, but not beyond the limit.
     await clock.sleep(
-      Math.min(Math.max(poll, Math.min(elapsed - began, MAX_POLL_PAUSE_MS)), Math.max(1, limit - elapsed)),
+      Math.min(Math.max(poll, Math.min(elapsed - pollBeganAfter, MAX_POLL_PAUSE_MS)), Math.max(1, limit - elapsed)),
       signal,
     )
   }
@@ -128,16 +130,19 @@ const createEtaEstimator = (start: Millis) => {
   let last = { done: 0, at: start }
   return ({ measure, left, remaining }: ShownProgress, now: Millis): Millis | null => {
     if (remaining !== undefined) return remaining
-    const fine = left !== undefined
-    const counted = fine ? { done: -left, total: 0 } : measure
+    const usesLeft = left !== undefined
+    // `left` counts down to 0. Negated, it counts up like `measure.done`.
+    const counted = usesLeft ? { done: -left, total: 0 } : measure
     if (counted === undefined) return null
-    if (first === null || fine !== first.fine || counted.done < first.done)
-      first = { done: counted.done, fine, at: now }
+    if (first === null || usesLeft !== first.fine || counted.done < first.done)
+      first = { done: counted.done, fine: usesLeft, at: now }
     if (counted.done !== last.done) last = { done: counted.done, at: now }
     if (now - last.at > STALE_ESTIMATE_MS) return null
-    const moved = counted.done - first.done
-    const took = now - first.at
-    return moved > 0 && took > 0 && now > start ? Math.round(((counted.total - counted.done) * took) / moved) : null
+    const doneSinceFirst = counted.done - first.done
+    const timeSinceFirst = now - first.at
+    return doneSinceFirst > 0 && timeSinceFirst > 0 && now > start
+      ? Math.round(((counted.total - counted.done) * timeSinceFirst) / doneSinceFirst)
+      : null
   }
 }
 
@@ -186,14 +191,14 @@ export const createProgressReporter = (
   const since = clock.monotonic()
   const showProgress = createProgressSink(show, step, key)
   const estimate = createEtaEstimator(since)
-  let shown = Number.NEGATIVE_INFINITY
+  let lastShownAt = Number.NEGATIVE_INFINITY
   return (update) => {
     const now = clock.monotonic()
     const limit = onProgress(update)
     const remaining = estimate({ state: 'under-way', ...update, detail: '' }, now)
     // A message without a count is always shown.
-    if (update.measure !== undefined && now - shown < PROGRESS_INTERVAL_MS) return
-    shown = now
+    if (update.measure !== undefined && now - lastShownAt < PROGRESS_INTERVAL_MS) return
+    lastShownAt = now
     showProgress(update, now - since, remaining, limit)
   }
 }
@@ -203,8 +208,8 @@ const createPartialSurvey = (
   { survey }: RunContext['world'],
   { aspects, awaitsIsr }: Step,
 ): (() => Promise<Survey>) | null => {
-  const slow = aspects.includes('partitions') && awaitsIsr !== true
-  if (slow || !aspects.some((aspect) => PARTIAL_ASPECTS[aspect] !== undefined)) return null
+  const needsAllPartitions = aspects.includes('partitions') && awaitsIsr !== true
+  if (needsAllPartitions || !aspects.some((aspect) => PARTIAL_ASPECTS[aspect] !== undefined)) return null
   const partialAspects = aspects
     .filter((aspect) => !DETAIL_ASPECTS.has(aspect))
     .map((aspect) => PARTIAL_ASPECTS[aspect] ?? aspect)
@@ -264,6 +269,7 @@ export const settleStep = async (
     throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
   if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
 
+  // The step has worked. Collect what it reports, and journal the result.
   const loss = step.loss?.(result.survey, target)
   if (loss !== undefined) context.losses.add(context.past.run, key, loss)
   const window = step.lossWindow?.(result.survey, target)
@@ -301,6 +307,7 @@ export const settleStep = async (
   })
   context.open.delete(key)
 
+  // This step has proved the recovery. If an earlier process had already proved it, that earlier time counts.
   if (step.proves !== 'recovery') return
   context.recoveredAt = context.proved.get(step.id) ?? clock.now()
   context.examined = step.examined?.(result.survey, target) ?? null

@@ -35,10 +35,11 @@ const createFailureTimer = () => {
 /** Returns a copy of the step that fails as soon as the watch has seen a lasting failure. */
 export const applyWatch = (step: Step, watch: FailureWatch): Step => {
   const detect = watch.createDetector(step)
-  const find = (now: Survey) => (isProjected(now) ? null : detect(now))
+  // A projected survey is only the prediction of a dry run, so it shows no real failure.
+  const findFailure = (now: Survey) => (isProjected(now) ? null : detect(now))
   const timeFailure = createFailureTimer()
-  const hasLasted = (now: Survey, found: WatchedFailure | null): boolean =>
-    timeFailure(now, found !== null) >= (found?.grace ?? Number.POSITIVE_INFINITY)
+  const hasLasted = (now: Survey, failure: WatchedFailure | null): boolean =>
+    timeFailure(now, failure !== null) >= (failure?.grace ?? Number.POSITIVE_INFINITY)
   const isProof = step.proves !== undefined
 
   // Two kinds of steps have no wait in which the failure would show: the test with real records (the canary), and a
@@ -46,26 +47,31 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
   const resolve: Step['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
     if (isProof && !('unknown' in resolution)) return resolution
-    if (find(await world.survey([])) === null) return resolution
+    if (findFailure(await world.survey([])) === null) return resolution
 
-    const last = await poll(world.clock, () => world.survey(), {
+    const lastSurvey = await poll(world.clock, () => world.survey(), {
       every: POLL_INTERVAL_MS,
       // A dry run has only one survey.
-      until: (now, previous) => find(now) === null || hasLasted(now, find(now)) || now === previous,
+      until: (now, previous) => findFailure(now) === null || hasLasted(now, findFailure(now)) || now === previous,
     })
-    const found = find(last)
-    return found === null ? step.resolve(world) : { blocked: found.fatalReason, ...pick(found, ['secondFailure']) }
+    const failure = findFailure(lastSurvey)
+    return failure === null
+      ? step.resolve(world)
+      : { blocked: failure.fatalReason, ...pick(failure, ['secondFailure']) }
   }
 
   const done: Step['done'] = (now, target) => {
     const progress = step.done(now, target)
-    const found = progress.state === 'done' ? null : find(now)
-    const isLasting = hasLasted(now, found)
-    const ends = progress.fatalReason === undefined ? isLasting : found?.secondFailure === true
-    return found !== null && ends ? { ...progress, ...pick(found, ['fatalReason', 'secondFailure']) } : progress
+    const failure = progress.state === 'done' ? null : findFailure(now)
+    const isLasting = hasLasted(now, failure)
+    // If the step has found its own reason to fail, the watch replaces it only with a second failure, which is one that
+    // the run is not about.
+    const endsWait = progress.fatalReason === undefined ? isLasting : failure?.secondFailure === true
+    return failure !== null && endsWait ? { ...progress, ...pick(failure, ['fatalReason', 'secondFailure']) } : progress
   }
 
   if (step.waitsFor === 'canary') return { ...step, resolve }
+  // A step without aspects (the parts of a survey to read) takes no survey in which a failure could show.
   if (step.aspects.length === 0 || step.onDecided !== undefined || isDestructiveEffect(step.effect)) return step
   return { ...step, ...(isProof && { resolve }), aspects: unique([...step.aspects, ...watch.listAspects(step)]), done }
 }

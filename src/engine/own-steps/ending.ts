@@ -37,12 +37,13 @@ const findLastWork = (lines: readonly JournalLine[], steps: readonly OwnStep[]):
  * run now. `lastWork` is the result of `findLastWork`.
  */
 const findDueKey = (own: OwnStep, lines: readonly JournalLine[], lastWork: number, isSuccess: boolean) => {
-  const open = listKeysOf(lines, getKey(own)).find((key) => readState(lines, key) === 'open')
-  if (open !== undefined) return open
+  // A step that has begun and has no result keeps its key, so that the operator is asked what became of it.
+  const openKey = listKeysOf(lines, getKey(own)).find((key) => readState(lines, key) === 'open')
+  if (openKey !== undefined) return openKey
   if (own.when === 'failure' && isSuccess) return null
   // If a resume has done new work and ends again, these steps run again, under a new key.
-  const ending = lines.slice(0, lastWork).filter(({ type }) => type === 'run.finished').length + 1
-  const key = getKey(own, isSuccess || own.when === 'success' ? '' : `[ending ${ending}]`)
+  const endingNumber = lines.slice(0, lastWork).filter(({ type }) => type === 'run.finished').length + 1
+  const key = getKey(own, isSuccess || own.when === 'success' ? '' : `[ending ${endingNumber}]`)
   return isPending(readState(lines, key)) ? key : null
 }
 
@@ -65,7 +66,8 @@ const runClosingSteps = async (
     const key = findDueKey(own, lines, lastWork, isSuccess)
     // If another kdr has taken the run over, that one runs these steps.
     if (key === null || context.deps.sharing?.lost.aborted === true) continue
-    // After a signal, kdr asks nothing more.
+    // A step for a successful run is left out after a failure, a signal, or an earlier step that is not done. The other
+    // steps still run, except that kdr asks nothing more after a signal.
     const isStopping = context.deps.interrupt.signal.aborted
     if (
       own.when === 'success' ? !isSuccess || isStopping || undone.length > 0 : isStopping && runner.needsAnswer(own)
@@ -114,7 +116,8 @@ const describeUndone = ({ own: { title }, why }: UndoneStep): string =>
 
 /**
  * Runs the own steps after the run, and adds those that were skipped or not done to its result. If a step is not done,
- * a verified recovery stays verified, but it exits as `stopped` and can be resumed.
+ * a verified recovery stays verified, but it exits as `stopped` and can be resumed. A withheld step, which is only
+ * shown as in a drill, never counts as not done.
  */
 export const finishOwnSteps = async (
   context: RunContext,
@@ -122,6 +125,7 @@ export const finishOwnSteps = async (
   end: JudgedRun,
 ): Promise<JudgedRun> => {
   if (runner.steps.length === 0) return end
+  // `breached` means recovered, but with a missed objective.
   const isSuccess = end.exit === 'ok' || end.exit === 'breached'
   const isVerified = isSuccess || isIncomplete(end.verdict)
   // If the run has changed nothing, the steps after it have nothing to clean up.

@@ -77,20 +77,23 @@ const isOwn = (part: RunbookPart): boolean => getOwnStep(part) !== undefined
 const placeOpeningSteps = (parts: readonly RunbookPart[], opening: readonly Step[]): readonly RunbookPart[] => {
   const [first, ...others] = parts
   const isPhase = first?.kind === 'phase'
-  const all = isPhase ? first.parts : parts
+  const firstParts = isPhase ? first.parts : parts
 
-  const decided = all.findIndex((part) => part.kind === 'step' && part.onDecided !== undefined) + 1
-  const checks = all.slice(0, decided).filter((part) => !isOwn(part))
-  const rest = [...all.slice(0, decided).filter(isOwn), ...all.slice(decided)]
-  const at = rest.findIndex((part) => part.kind !== 'step' || isOwn(part) || !isHarmlessEffect(part.effect))
+  // The first decision (a step with `onDecided`) finds out whether there is anything to recover. Own steps that were
+  // placed before it move behind it.
+  const afterFirstDecision = firstParts.findIndex((part) => part.kind === 'step' && part.onDecided !== undefined) + 1
+  const checks = firstParts.slice(0, afterFirstDecision).filter((part) => !isOwn(part))
+  const rest = [...firstParts.slice(0, afterFirstDecision).filter(isOwn), ...firstParts.slice(afterFirstDecision)]
+  const insertAt = rest.findIndex((part) => part.kind !== 'step' || isOwn(part) || !isHarmlessEffect(part.effect))
 
-  if (isPhase && at < 0)
+  // If the first phase has only harmless checks, the opening steps get a phase of their own after it.
+  if (isPhase && insertAt < 0)
     return [
       first,
       ...(opening.length === 0 ? [] : [phase('before-run', 'Your steps before the run', ...opening)]),
       ...others,
     ]
-  const placed = [...checks, ...rest.toSpliced(at < 0 ? rest.length : at, 0, ...opening)]
+  const placed = [...checks, ...rest.toSpliced(insertAt < 0 ? rest.length : insertAt, 0, ...opening)]
   return isPhase ? [{ ...first, parts: placed }, ...others] : placed
 }
 
@@ -99,23 +102,23 @@ const placeOpeningSteps = (parts: readonly RunbookPart[], opening: readonly Step
  * early, so ./ending.ts runs them separately.
  */
 export const weaveOwnSteps = (
-  all: readonly RunbookPart[],
+  runbook: readonly RunbookPart[],
   { steps, answers } = NO_OWN_STEPS,
 ): readonly RunbookPart[] => {
-  if (steps.length === 0) return all
+  if (steps.length === 0) return runbook
   const select = (position: OwnStep['position'], anchor: string) =>
     steps
       .filter((own) => own.position === position && own.anchor === anchor)
       .map((own) => toRunbookStep(own, answers.get(own.id)))
-  const inside = <T extends { readonly parts: readonly RunbookPart[] }>(group: T): T => ({
+  const weaveInside = <T extends { readonly parts: readonly RunbookPart[] }>(group: T): T => ({
     ...group,
     parts: weave(group.parts),
   })
   const weave = (parts: readonly RunbookPart[]): readonly RunbookPart[] =>
     parts.flatMap((part): readonly RunbookPart[] => {
-      if (part.kind === 'choose') return [{ ...part, branches: part.branches.map(inside) }]
+      if (part.kind === 'choose') return [{ ...part, branches: part.branches.map(weaveInside) }]
       if (part.kind === 'forEach') {
-        const items: typeof part.items = (now) => part.items(now).map(inside)
+        const items: typeof part.items = (now) => part.items(now).map(weaveInside)
         return [{ ...part, items, sample: () => weave(part.sample()) }]
       }
       const [before, after] = [select('before', part.id), select('after', part.id)]
@@ -124,7 +127,7 @@ export const weaveOwnSteps = (
       return [{ ...part, parts: [...before, ...weave(part.parts), ...after] }]
     })
 
-  return placeOpeningSteps(weave(all), select('before', RUN_ANCHOR))
+  return placeOpeningSteps(weave(runbook), select('before', RUN_ANCHOR))
 }
 
 export const buildClosingPhase = (steps: readonly Step[]): RunbookPhase =>
@@ -156,10 +159,12 @@ const toManualStep = (outline: OwnStepOutline): OwnStep => ({
  * them, because the team may have repaired a broken step. A step that the configuration no longer has becomes a manual
  * step. `notes` tells the operator about each difference.
  */
-export const reconcileOwnSteps = (began: readonly OwnStepOutline[], today = NO_OWN_STEPS) => {
-  const added = today.steps.filter(({ id, withheld }) => withheld === undefined && !began.some((own) => own.id === id))
+export const reconcileOwnSteps = (journalled: readonly OwnStepOutline[], today = NO_OWN_STEPS) => {
+  const added = today.steps.filter(
+    ({ id, withheld }) => withheld === undefined && !journalled.some((own) => own.id === id),
+  )
   const notes = added.map(({ id }) => `your step ${id} is newer than this run, which does not take it up`)
-  const steps = began.map((outline) => {
+  const steps = journalled.map((outline) => {
     const own = today.steps.find(({ id }) => id === outline.id)
     if (own === undefined) notes.push(`this configuration lacks your step ${outline.id}: it counts as a manual step`)
     else if (own.digest !== outline.digest) notes.push(`your step ${own.id} has changed since the run began`)

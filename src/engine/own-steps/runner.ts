@@ -84,6 +84,7 @@ const LOST_LINES_TEXT = 'the former holder may have run it: the last lines of it
 interface OwnStepTurn {
   readonly own: OwnStep
   readonly step: Step & WriteStep<unknown>
+  /** The fields that identify this execution in the journal. */
   readonly at: { readonly step: string; readonly key: string }
   readonly facts: OwnStepFacts
   /** Cancels the step's questions. Steps after an interrupted run get a new signal, so that they can still run. */
@@ -125,11 +126,13 @@ export class OwnStepRunner {
     if (end === null) throwIfInterrupted(this.#context)
     const lines = this.readLines()
     const state = this.#context.open.has(key) ? 'open' : readState(lines, key)
+    // The key of a step inside loops ends with their items: `[2][a]` becomes `2 a`.
     const item = end === null ? key.slice(getKey(own).length + 1, -1).replaceAll('][', ' ') : ''
-    const given = this.getAnswer(own)
+    const flagAnswer = this.getAnswer(own)
     // For a command or request inside a loop, `--step ID=done` applies only to the item at which the run stopped. The
     // step must still run for the items that the run has not reached yet.
-    const answer = given === 'done' && item !== '' && state === 'new' && 'prepare' in own.action ? undefined : given
+    const answer =
+      flagAnswer === 'done' && item !== '' && state === 'new' && 'prepare' in own.action ? undefined : flagAnswer
     if (state === 'done' || (state === 'skipped' && (answer ?? 'skip') === 'skip')) return
 
     const step = toRunbookStep(own) as OwnStepTurn['step']
@@ -143,6 +146,9 @@ export class OwnStepRunner {
 
     const signal = deps.interrupt.signal.aborted ? new AbortController().signal : deps.interrupt.signal
     const turn = { own, step, at, signal, facts: this.#collectFacts(lines, own, item, end) }
+
+    // `retry` also stands for the first attempt. A flag may answer instead, and if the step may have run before, the
+    // operator or the policy decides.
     let choice: FailureChoice = { choice: 'retry' }
     if (answer !== undefined) choice = { choice: answer, reason: `--step ${own.id}=${answer}` } as FailureChoice
     else if (state === 'open') choice = await this.#decide(turn, this.#describeInterruption(turn), true)
@@ -168,12 +174,13 @@ export class OwnStepRunner {
    */
   async runLeftovers(): Promise<void> {
     for (const own of this.steps.filter((each) => !isAfterRun(each))) {
-      const passed = this.readLines().flatMap((line) => {
+      const dueKeys = this.readLines().flatMap((line) => {
+        // Outside a loop, the key of a step equals its id.
         if (!('key' in line) || line.key === line.step) return []
         const isOwed = own.position === 'after' && own.anchor === line.step
         return isOwed || line.step === getKey(own) ? [getKey(own, line.key.slice(line.step.length))] : []
       })
-      for (const key of unique(passed)) if (isPending(readState(this.readLines(), key))) await this.run(own, key)
+      for (const key of unique(dueKeys)) if (isPending(readState(this.readLines(), key))) await this.run(own, key)
     }
   }
 
@@ -209,6 +216,7 @@ export class OwnStepRunner {
    */
   #collectFacts(lines: readonly JournalLine[], { id }: OwnStep, item: string, end: RunEndFacts | null): OwnStepFacts {
     const { deps, past } = this.#context
+    // The first step that has journalled a result of its own says what the run recovers.
     const found = lines.find((line) => line.type === 'step.settled' && line.effect === 'read' && line.target !== null)
     const decision = found?.type === 'step.settled' ? found : null
     return {
@@ -276,15 +284,16 @@ export class OwnStepRunner {
         : advise`${asNext(this.#formatResume(turn, 'retry'))} (or =skip to continue without it, or =done)`
 
     // An optional step must not hold up the recovery, so kdr asks about it only after a crash.
-    const asks = deps.failureHandler.by === 'operator' && !deps.interrupt.signal.aborted && (!optional || isAfterCrash)
-    journal.record({ type: 'step.failed', ...at, title, why, hint: asks || optional ? null : hint, kind })
+    const asksOperator =
+      deps.failureHandler.by === 'operator' && !deps.interrupt.signal.aborted && (!optional || isAfterCrash)
+    journal.record({ type: 'step.failed', ...at, title, why, hint: asksOperator || optional ? null : hint, kind })
     open.delete(at.key)
 
     let answer: FailureChoice = optional ? { choice: 'skip', reason: message } : { choice: 'stop' }
     const choices = ['retry', 'done', 'skip', 'stop'] as const
-    if (asks)
+    if (asksOperator)
       answer = await deps.failureHandler.choose({ key: at.key, title, why, hint: null, choices, own: true }, signal)
-    journal.record({ type: 'failure.answered', ...at, choice: answer.choice, by: asks ? 'operator' : 'policy' })
+    journal.record({ type: 'failure.answered', ...at, choice: answer.choice, by: asksOperator ? 'operator' : 'policy' })
     if (answer.choice === 'stop') throw toRunHalt(new StepFailure(kind, why, hint), changed)
     return answer
   }
@@ -305,6 +314,8 @@ export class OwnStepRunner {
 
     const gate = this.#buildGate(step, preview)
     const since = deps.ports.clock.monotonic()
+
+    // For a manual step, the step's timeout limits the wait for the operator's answer.
     const answered = new AbortController()
     const limit = isManual ? deps.ports.clock.deadline(own.timeout, answered.signal) : answered.signal
     try {
@@ -372,11 +383,11 @@ export class OwnStepRunner {
       at.key,
       () => own.timeout,
     )
-    const beat = (): void => {
+    const reportHeartbeat = (): void => {
       report({ detail: 'waiting for its result' })
-      clock.sleep(deps.pace.heartbeat, ended.signal).then(beat, () => {})
+      clock.sleep(deps.pace.heartbeat, ended.signal).then(reportHeartbeat, () => {})
     }
-    beat()
+    reportHeartbeat()
 
     const { state, detail, output } = await executor
       .execute(prepared, facts, {

@@ -27,6 +27,7 @@ interface JournalledDecision<T> extends Decision<T> {
   readonly isRestored: () => boolean
 }
 
+/** Fills in the defaults of a preview. It is `routine` if it has only the usual `outcome` of such a change. */
 const completePreview = (
   preview: ReturnType<PreviewSpec<never>>,
   warnings: readonly string[] = [],
@@ -37,9 +38,14 @@ const completePreview = (
     changes = [],
     commands = [],
   } = typeof preview === 'string' || isAdvice(preview) ? { sentence: preview } : preview
-  const news = [...changes, ...warnings]
-  if (outcome === undefined) return { sentence, changes: news, commands }
-  return { sentence, changes: [outcome, news].flat(), commands, ...(news.length === 0 && { routine: true }) }
+  const specificChanges = [...changes, ...warnings]
+  if (outcome === undefined) return { sentence, changes: specificChanges, commands }
+  return {
+    sentence,
+    changes: [outcome, specificChanges].flat(),
+    commands,
+    ...(specificChanges.length === 0 && { routine: true }),
+  }
 }
 
 /** Removes the type of the step's target. */
@@ -88,6 +94,7 @@ export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOpt
     ...(coverage && { coverage: () => coverage(receipt.value as Result) }),
     receipt,
     act: async (world, target, signal) => {
+      // undefined means that the action has not finished, so an action that returns nothing gets null.
       receipt.value = undefined
       receipt.value = (await spec.act(world, target, signal)) ?? null
     },

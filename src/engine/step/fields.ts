@@ -177,7 +177,10 @@ export interface StepEffect<T> {
   readonly guards: readonly Guard<T>[]
   /** How long its guards may lack information, if that is not `GUARD_RETRY_TIMEOUT_MS`. */
   readonly guardTimeout?: Millis
-  /** The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. */
+  /**
+   * The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. With
+   * `even-if-closed`, it checks even after clients may have written (see `closes`).
+   */
   readonly recheckOnResume?: true | 'even-if-closed'
   readonly precaution?: Precaution | undefined
   /**

@@ -19,6 +19,7 @@ export type StepResolution<T> =
   | {
       readonly blocked: Message
       readonly hint?: Message
+      /** Something else has failed than what this run recovers. */
       readonly secondFailure?: true
       readonly nothingToRecover?: true
     }

@@ -65,12 +65,14 @@ const findChainDefect = (
 ): BackupDefect | null => {
   if (missing !== null) return damagedDefect(missing)
   for (const [at, link] of links.entries()) {
-    const own = at === 0
+    const isCandidateItself = at === 0
     const why = broken.get(link.name)
-    if (why !== undefined) return damagedDefect(own ? why : `it continues ${link.name}, which is corrupted: ${why}`)
+    if (why !== undefined)
+      return damagedDefect(isCandidateItself ? why : `it continues ${link.name}, which is corrupted: ${why}`)
     const status = getBackupStatus(link)
-    if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
-    const lack = own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`
+    if (isCandidateItself && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
+    const lack = isCandidateItself ? 'it lacks records' : `it continues ${link.name}, which is incomplete`
+    // An incomplete backup is no defect if the next one has read everything that it lacked.
     if (status === 'incomplete' && !isMendedBy(link, links[at - 1]))
       return { kind: 'incomplete', why: advise`${lack}: ${kdr('backup', 'show', link.name)}` }
   }
@@ -85,8 +87,9 @@ export const listRebuildCandidates = async (
   store: BackupStoreReader,
   signal: AbortSignal,
 ): Promise<readonly BackupCandidate[]> => {
+  // `loose` has the archives without a manifest file. Either kdr wrote them, or its predecessor, the old script.
   const { backups, damaged: broken, loose } = await scanBackupStore(store, signal)
-  const { legacy, own } =
+  const { legacy, own: unlisted } =
     loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
   const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
   const linked = linkBackups({ backups, damaged: broken })
@@ -100,7 +103,7 @@ export const listRebuildCandidates = async (
     defect,
   })
 
-  const found: BackupCandidate[] = [
+  const candidates: BackupCandidate[] = [
     ...orderBackups(backups)
       .toReversed()
       .map(({ backup: manifest, at }) => {
@@ -116,7 +119,8 @@ export const listRebuildCandidates = async (
         }
       }),
     ...broken.filter(({ name }) => !byName.has(name)).map(({ name, why }) => withoutManifest(name, damagedDefect(why))),
-    ...own
+    ...unlisted
+      // An archive is `whole` if kdr wrote it to its end, so that only its manifest file is missing.
       .filter(({ kind }) => kind === 'whole')
       .map(({ name }) =>
         withoutManifest(
@@ -132,8 +136,9 @@ export const listRebuildCandidates = async (
     ),
   ]
 
-  const instant = ({ at }: BackupCandidate): Instant => (Number.isNaN(at) ? Number.POSITIVE_INFINITY : at)
-  return found.sort((one, other) => instant(other) - instant(one) || 0)
+  // A backup of unknown date may be the newest, so it comes first. Two of them give NaN, which `|| 0` makes a tie.
+  const getSortTime = ({ at }: BackupCandidate): Instant => (Number.isNaN(at) ? Number.POSITIVE_INFINITY : at)
+  return candidates.sort((one, other) => getSortTime(other) - getSortTime(one) || 0)
 }
 
 /** Returns the name of the backup in the candidate's chain that has the defect. */
@@ -179,12 +184,13 @@ export const checkForPartialBackup = async (
  * encrypted entry of each backup, because the key may have changed between two of them. Throws the store's errors.
  */
 export const inspectCandidate = async (
-  { store, opener, signal }: BackupSearch,
+  { store, opener: keyring, signal }: BackupSearch,
   candidate: BackupCandidate,
 ): Promise<BackupCandidate> => {
+  // This names the backup whose key is being tried, so that an error can be attributed to it.
   let link: string | null = null
   try {
-    const chain = await openBackupChain(store, candidate.name, opener, signal)
+    const chain = await openBackupChain(store, candidate.name, keyring, signal)
     for (const archive of chain) {
       link = archive.manifest.name
       await tryKeys([archive], signal)
@@ -200,6 +206,7 @@ export const inspectCandidate = async (
 export interface BackupSearch {
   readonly store: BackupStoreReader
   readonly criteria: BackupCriteria
+  /** The keys that open encrypted backups, or null if none are configured. */
   readonly opener: ArchiveKeyring | null
   readonly signal: AbortSignal
 }
@@ -286,10 +293,10 @@ const findLostClusters = (
   ours: readonly BackedUpCluster[],
   { answering }: BackupCriteria,
 ): readonly BackedUpCluster[] | null => {
-  const built = ours.find(({ id }) => id === answering?.id)
-  const others = ours.filter((each) => each !== built)
-  const isOlder = answering !== null && built?.backups.some(({ at }) => at < answering.since)
-  if (isOlder && built !== undefined) return others.length === 0 ? [built] : null
+  const answeringCluster = ours.find(({ id }) => id === answering?.id)
+  const others = ours.filter((each) => each !== answeringCluster)
+  const hasOlderBackups = answering !== null && answeringCluster?.backups.some(({ at }) => at < answering.since)
+  if (hasOlderBackups && answeringCluster !== undefined) return others.length === 0 ? [answeringCluster] : null
   return others.length === 0 || haveOverlappingBackups(others) ? null : others
 }
 
@@ -318,14 +325,14 @@ const severalClustersError = (
  * or if the platform recognises them.
  */
 const isOwnCluster = async (
-  { store, opener, criteria: { endpoints, isOwn }, signal }: BackupSearch,
+  { store, opener: keyring, criteria: { endpoints, isOwn }, signal }: BackupSearch,
   { backups }: BackedUpCluster,
   addresses: readonly string[],
 ): Promise<boolean> => {
   if (addresses.some((address) => endpoints.includes(address))) return true
   const newest = backups.find(({ defect }) => defect?.kind !== 'damaged')
   if (isOwn === undefined || newest === undefined) return isOwn?.(addresses, undefined) ?? false
-  const metadata = await openArchive(store, newest.name, opener, signal)
+  const metadata = await openArchive(store, newest.name, keyring, signal)
     .then((archive) => archive.metadata(signal))
     .catch(onCode(undefined, ...DEFECT_CODES))
   return isOwn(addresses, metadata?.deployment)
@@ -336,12 +343,13 @@ const MAX_UNWRITTEN_BACKUPS = 200
 
 /**
  * Drops the newest backups if they have no records. If no backup has records, all are kept. A cluster can come back
- * empty with its old id, and a scheduled backup then saves its empty topics.
+ * empty with its old id, and a scheduled backup then saves its empty topics. So only the backups with the id of the
+ * cluster that answers now are checked.
  */
 const omitBackupsAfterLoss = async ({ store, criteria, signal }: BackupSearch, own: readonly BackupCandidate[]) => {
   for (const [at, candidate] of own.slice(0, MAX_UNWRITTEN_BACKUPS).entries()) {
-    const mayBeAfter = candidate.clusterId === criteria.answering?.id
-    const partitions = mayBeAfter ? (await readOwnManifest(store, candidate, signal))?.partitions : undefined
+    const mayBeAfterLoss = candidate.clusterId === criteria.answering?.id
+    const partitions = mayBeAfterLoss ? (await readOwnManifest(store, candidate, signal))?.partitions : undefined
     if (partitions?.every(({ topic, end }) => isInfrastructureTopic(topic) || BigInt(end) === 0n) !== true)
       return own.slice(at)
   }

@@ -16,7 +16,10 @@ import { listClusterHistory } from './history.ts'
 /** The most earlier chains to try. For each, kdr must read all its manifests. */
 const MAX_CHAINS_TRIED = 4
 
-/** Returns, for each chain of the cluster, the name of its last backup before `time`. The newest comes first. */
+/**
+ * Returns, for each chain of the cluster, the name of its last backup before `time`. The newest comes first. Saved
+ * copies do not count: those are the backups that `kdr recover topic` makes of a topic before it deletes it.
+ */
 const listBackupsBefore = async (
   store: BackupStoreReader,
   cluster: string | null,
@@ -47,16 +50,21 @@ export const withEarlierChain = async (
   const open = (one: string) => source.open(one, () => {}, signal)
   const chain = await open(name)
   const [first] = chain.archives
+  // No earlier chain is needed if this one's first backup chose its end offsets (the cut) by that time. An archive of
+  // kdr's predecessor script (`lossy`) belongs to no chain.
   if (first === undefined || chain.lossy !== null || (await readCutTime(first, signal)) <= toTime) return options
 
   const candidates = await listBackupsBefore(store, first.manifest.cluster_id, toTime, signal)
-  const own = new Set(chain.archives.map(({ manifest }) => manifest.name))
-  for (const earlier of candidates.filter((one) => !own.has(one)).slice(0, MAX_CHAINS_TRIED)) {
+  const ownNames = new Set(chain.archives.map(({ manifest }) => manifest.name))
+  for (const earlier of candidates.filter((one) => !ownNames.has(one)).slice(0, MAX_CHAINS_TRIED)) {
     const limited = await open(earlier)
       .then(({ archives }) => limitChainToTime(chain, archives, options, signal))
       .catch(onKdrError(signal, () => null))
+    // `unrewound` lists the topics for which this chain has no archive that is early enough either.
     if (limited === null || limited.unrewound !== undefined) continue
-    return limited.rewound?.some((one) => !own.has(one.name)) === true ? { ...options, earlier } : options
+    // `rewound` names the archives from which topics would be restored. The earlier chain is needed only if one is its
+    // own.
+    return limited.rewound?.some((one) => !ownNames.has(one.name)) === true ? { ...options, earlier } : options
   }
   return options
 }

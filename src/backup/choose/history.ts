@@ -5,7 +5,8 @@
 // former ids, in the order in which they were made.
 //
 // A chain is a full backup with the incremental backups that continue it. The chains that cover a whole cluster are
-// numbered from 1, and that number is the chain's generation.
+// numbered from 1, and that number is the chain's generation. A saved copy is the backup that `kdr recover topic` makes
+// of a topic before it deletes that topic. It is not one of the cluster's regular backups.
 import { groupBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { PROTECT_NAME_PATTERN } from '../format/layout.ts'
@@ -34,8 +35,8 @@ export const mapFormerClusters = (backups: readonly BackupManifest[]): ReadonlyM
   const formers = new Map<string | null, string>()
   for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
     const former = findFormerClusterId(own)
-    const end = backups.findLastIndex(({ cluster_id }) => cluster_id === former)
-    if (former !== null && end < backups.indexOf(own[0] as BackupManifest)) formers.set(id, former)
+    const lastFormerIndex = backups.findLastIndex(({ cluster_id }) => cluster_id === former)
+    if (former !== null && lastFormerIndex < backups.indexOf(own[0] as BackupManifest)) formers.set(id, former)
   }
   return formers
 }
@@ -53,9 +54,9 @@ export const listClusterHistory = (
 
 /** Returns the ids of the clusters that have a backup with topics, except clusters that a rebuilt one has replaced. */
 export const listPresentClusters = (backups: readonly BackupManifest[]): readonly (string | null)[] => {
-  const filled = backups.filter((one) => one.topics > 0 && !isSavedCopy(one))
-  const replaced = new Set<string | null>(mapFormerClusters(filled).values())
-  return unique(filled.map(({ cluster_id }) => cluster_id)).filter((id) => !replaced.has(id))
+  const withTopics = backups.filter((one) => one.topics > 0 && !isSavedCopy(one))
+  const replaced = new Set<string | null>(mapFormerClusters(withTopics).values())
+  return unique(withTopics.map(({ cluster_id }) => cluster_id)).filter((id) => !replaced.has(id))
 }
 
 /** Returns the backups of one cluster whose whole chain is complete and can be read now, oldest first. */
@@ -86,24 +87,32 @@ export interface LatestChoice {
  * again once it is repaired.
  */
 export const chooseLatestBackup = ({ backups, damaged }: BackupListing, among = backups): LatestChoice => {
-  const listed = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
-  const usable = among.filter(({ name }) => listed.isUsable(name))
-  const found = usable.findLast((one) => !isSavedCopy(one)) ?? usable.at(-1)
-  const original = found && getOriginal(found).name
-  const best = linkBackups({ backups, damaged }).findStandIn(original ?? '')
-  const reasons = new Map([...listed.broken, ...damaged.map(({ name, why }) => [name, why] as const)])
+  const links = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
+  const usable = among.filter(({ name }) => links.isUsable(name))
+  // A saved copy is chosen only if there is no other backup.
+  const newest = usable.findLast((one) => !isSavedCopy(one)) ?? usable.at(-1)
+
+  // A merged archive and the last backup in it (the original) restore the same moment. kdr takes the best of such
+  // archives, and here it does avoid one in which a verification has found damage.
+  const original = newest && getOriginal(newest).name
+  const standIn = linkBackups({ backups, damaged }).findStandIn(original ?? '')
+
+  const reasons = new Map([...links.broken, ...damaged.map(({ name, why }) => [name, why] as const)])
   const later = among
-    .slice(found === undefined ? 0 : among.indexOf(found))
+    .slice(newest === undefined ? 0 : among.indexOf(newest))
     .filter((one) => !isSavedCopy(one) && getOriginal(one).name !== original)
 
   // kdr cannot tell to which cluster a backup with an unreadable manifest file belongs. So it reports every such backup
   // whose name has a later time than the chosen one.
-  const [named, since] = [new Set(backups.map(({ name }) => name)), found === undefined ? 0 : parseInstant(found.date)]
-  const unknown = damaged.filter(({ name }) => !named.has(name) && parseBackupNameTime(name) > since)
+  const [readableNames, since] = [
+    new Set(backups.map(({ name }) => name)),
+    newest === undefined ? 0 : parseInstant(newest.date),
+  ]
+  const unattributed = damaged.filter(({ name }) => !readableNames.has(name) && parseBackupNameTime(name) > since)
 
   return {
-    backup: (best !== undefined && listed.isUsable(best.name) ? best : found) ?? null,
-    passedOver: [...later, ...unknown].map(({ name }) => ({ name, why: reasons.get(name) ?? '' })).reverse(),
+    backup: (standIn !== undefined && links.isUsable(standIn.name) ? standIn : newest) ?? null,
+    passedOver: [...later, ...unattributed].map(({ name }) => ({ name, why: reasons.get(name) ?? '' })).reverse(),
   }
 }
 
@@ -117,13 +126,14 @@ export const findChainEndCovering = (
   time: Instant,
 ): BackupManifest | undefined => {
   const links = linkBackups(listing)
-  const hasBegun = (last: BackupManifest) => parseInstant((listChain(last, links)[0] as BackupManifest).date) <= time
-  if (hasBegun(latest)) return undefined
+  const hadChainBegun = (last: BackupManifest) =>
+    parseInstant((listChain(last, links)[0] as BackupManifest).date) <= time
+  if (hadChainBegun(latest)) return undefined
   const usable = listClusterHistory(listing.backups, latest.cluster_id).filter(({ name }) => links.isUsable(name))
   return (
     Array.from(groupBy(usable.toReversed(), ({ chain }) => chain.id).values(), ([last]) => last as BackupManifest)
       // A chain without a generation number may have only some topics, unless kdr protect has made it.
       .filter((last) => getGeneration(last) > 0 || PROTECT_NAME_PATTERN.test(last.name))
-      .find((last) => parseInstant(last.date) >= time && hasBegun(last))
+      .find((last) => parseInstant(last.date) >= time && hadChainBegun(last))
   )
 }

@@ -44,12 +44,15 @@ const chooseCluster = async (
   { identify }: LatestRequest,
   signal: AbortSignal,
 ): Promise<string | null | undefined> => {
+  // A saved copy, which `kdr recover topic` makes of one topic before it deletes it, is no regular backup of a cluster.
   const ids = unique(backups.filter((one) => one.topics > 0 && !isSavedCopy(one)).map(({ cluster_id }) => cluster_id))
   const target = ids.length > 1 ? await identify() : null
   if (target !== null && ids.includes(target.id)) return target.id
   const present = listPresentClusters(backups)
   if (present.length <= 1) return present[0]
   if (target === null) return undefined
+
+  // Only the broker addresses and the platform's answer matter for this search, so the other criteria are empty.
   const criteria = { ...target, name: null, toTime: null, answering: null, now: 0 }
   const listed = (await listRebuildCandidates(store, signal)).filter(({ clusterId }) => present.includes(clusterId))
   return (await filterOwnBackups({ store, criteria, opener: null, signal }, listed))[0]?.clusterId
@@ -72,6 +75,7 @@ export const chooseLatest = async (
 
   return {
     backup: (toTime === null ? undefined : findChainEndCovering(listing, backup, toTime)) ?? backup,
+    // The later backups do not matter if this one already reaches the requested time.
     passedOver: toTime !== null && parseInstant(backup.date) >= toTime ? [] : passedOver,
     listing,
     otherClusters: listPresentClusters(listing.backups)

@@ -50,6 +50,7 @@ export const toBackedUpLogs = (manifest: ArchiveManifest): BackedUpLogs => {
       until: Math.max(finishedAt, maxTimestamp),
       isWhole: !gaps.some(isGapBackupFault),
     })),
+    // A topic is needed if a backup that had left it out would count as partial.
     needsTopic: (topic) => listTopicsLeftOutOfBackup({ left_out: [{ topic, why: '' }] }).length > 0,
   }
 }
@@ -71,18 +72,21 @@ export const findNewestBackedUpLogs = async (
   signal: AbortSignal,
 ): Promise<BackedUpLogs | null> => {
   const { backups } = await scanBackupStore(store, signal)
+
+  // A saved copy, which `kdr recover topic` makes of one topic before it deletes it, is no regular backup.
   const own = orderBackups(backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one)))
-  let partial: BackedUpLogs | null = null
+  let newestPartial: BackedUpLogs | null = null
+  // A backup that is dated in the future comes from a wrong clock, and not from this run, so it counts.
   for (const { backup } of own
     .filter(({ at }) => at <= run.began || at > run.now)
     .slice(-MAX_MANIFEST_READS)
     .toReversed()) {
-    const pair = await loadManifestPair(store, backup.name, signal).catch(onCode(null, 'archive-corrupt'))
-    if (pair === null) continue
-    if (listTopicsLeftOutOfBackup(pair.manifest).length === 0) return toBackedUpLogs(pair.manifest)
-    partial ??= toBackedUpLogs(pair.manifest)
+    const manifests = await loadManifestPair(store, backup.name, signal).catch(onCode(null, 'archive-corrupt'))
+    if (manifests === null) continue
+    if (listTopicsLeftOutOfBackup(manifests.manifest).length === 0) return toBackedUpLogs(manifests.manifest)
+    newestPartial ??= toBackedUpLogs(manifests.manifest)
   }
-  return partial
+  return newestPartial
 }
 
 /**
@@ -96,6 +100,7 @@ export const findNewestSurveyedLogs = async (
   signal: AbortSignal,
 ): Promise<BackedUpLogs | null> => {
   const all = await listSavedSurveys(store, signal)
+  // A survey is `whole` if it has every partition of the cluster.
   const file = all.findLast((each) => each.whole && each.takenAt <= began && canBelongToCluster(each, cluster))
   if (file === undefined) return null
 

@@ -61,14 +61,15 @@ interface TopicLife extends TopicExtent {
 const readTopics = async (store: BackupStoreReader, backup: BackupManifest, signal: AbortSignal) => {
   const manifest = await tryReadManifest(store, backup, signal)
   if (manifest === null) return null
-  const [extents, halfRead] = [new Map<string, TopicExtent>(), new Set<string>()]
+  const [extents, deletedDuringRead] = [new Map<string, TopicExtent>(), new Set<string>()]
   for (const { topic, topicId, start, end, gaps } of manifest.partitions) {
     const key = `${topic} ${topicId}`
     const sum = extents.get(key) ?? { start: 0, end: 0 }
     extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
-    if (backup.type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) halfRead.add(key)
+    if (backup.type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) deletedDuringRead.add(key)
   }
-  for (const key of halfRead) extents.delete(key)
+  // A full backup has only a part of a topic that was deleted during the read. It does not count as having that topic.
+  for (const key of deletedDuringRead) extents.delete(key)
   return { extents, leftOut: new Set(manifest.left_out.map(({ topic }) => topic)) }
 }
 
@@ -87,9 +88,9 @@ const listTopicLives = async (
     const { backup: last, at } = chain[index] as (typeof chain)[number]
     const extents = (await readTopics(store, last, signal))?.extents
     for (const [key, extent] of extents ?? []) {
-      const seen = { ...extent, key, last, at, index }
-      const known = lives.get(key) ?? seen
-      const [later, start] = [known.index > index ? known : seen, Math.min(known.start, seen.start)]
+      const sighting = { ...extent, key, last, at, index }
+      const knownLife = lives.get(key) ?? sighting
+      const [later, start] = [knownLife.index > index ? knownLife : sighting, Math.min(knownLife.start, sighting.start)]
       lives.set(key, { ...later, start, hasRecords: later.end > (chain[0]?.backup.type === 'full' ? start : 0) })
     }
     return extents
@@ -113,7 +114,8 @@ const listTopicLives = async (
 
 /**
  * Reads the topics of the cluster's backups up to `latest`. `lives` has one item for each topic and chain, newest
- * first.
+ * first. `end` is the time of `latest`. Damaged backups are skipped, and so are those that a merged archive has
+ * replaced.
  */
 const readHistory = async (
   store: BackupStoreReader,
@@ -153,11 +155,13 @@ const countLackingRecords = async (
   signal: AbortSignal,
 ): Promise<number | null> => {
   try {
-    const firsts = await readFirstRecords(await openStoredTopic(opened, latest.name, topic, signal), signal)
+    const firstRecords = await readFirstRecords(await openStoredTopic(opened, latest.name, topic, signal), signal)
     let count = 0
     for (const { last } of earlier.slice(0, MAX_RESTORE_CHECKS)) {
       const stored = await openStoredTopic(opened, last.name, topic, signal)
-      if (await hasAnyRecord(stored, firsts, signal)) return 0
+      // If an earlier topic has one of the first records of the present one, the present one was restored from it.
+      if (await hasAnyRecord(stored, firstRecords, signal)) return 0
+      // The count is that of the newest earlier topic with records.
       count ||= sumBy(stored.partitions, ({ records }) => records)
     }
     return count
@@ -208,7 +212,7 @@ export const findOmittedTopics = async (
   selection: Pick<RestoreOptions, 'topics'>,
   signal: AbortSignal,
 ) => {
-  const { lives, end, backups } = await readHistory(opened.store, listing, latest, signal)
+  const { lives, end: latestAt, backups } = await readHistory(opened.store, listing, latest, signal)
   const latestTopics = lives.length === 0 ? null : await readTopics(opened.store, latest, signal)
   const lacks: NotRestoredItem[] = []
   if (latestTopics === null) return { lacks, notes: [] }
@@ -216,30 +220,42 @@ export const findOmittedTopics = async (
   const present = new Map(Array.from(latestTopics.extents, ([key, extent]) => [extent.topic, { ...extent, key }]))
   const matches = createTopicMatcher(selection)
   const wanted = lives.filter(({ topic }) => matches(topic) && isRestoredTopic(topic) && isSelectedForBackup(topic, []))
+
   const [old, leftOut, expired]: [TopicLife[], TopicLife[], TopicLife[]] = [[], [], []]
-  for (const [topic, same] of groupBy(wanted, (life) => life.topic)) {
+  for (const [topic, topicLives] of groupBy(wanted, (life) => life.topic)) {
     const current = present.get(topic)
-    const own = same.find(({ key, last }) => key === current?.key && last.chain.id === latest.chain.id)
-    expired.push(...same.filter(({ key, start }) => key === own?.key && start < own.start).slice(0, 1))
+    const lifeInLatestChain = topicLives.find(
+      ({ key, last }) => key === current?.key && last.chain.id === latest.chain.id,
+    )
+    // If another chain has the same topic from an earlier offset, Kafka deleted those records before the latest chain
+    // began.
+    expired.push(
+      ...topicLives
+        .filter(({ key, start }) => key === lifeInLatestChain?.key && start < lifeInLatestChain.start)
+        .slice(0, 1),
+    )
+
     // A restore into a rebuilt cluster gives every topic a new id.
     const wasRestored = (life: TopicLife) =>
       life.last.cluster_id !== latest.cluster_id && (current?.end ?? 0) >= life.end
-    const earlier = same.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
-    const [gone] = earlier
-    if (gone === undefined) continue
-    if (latestTopics.leftOut.has(topic)) leftOut.push(gone)
-    else if (end - gone.at > DISASTER_WINDOW_MS) old.push(gone)
-    else if (current === undefined) lacks.push(describeDeleted(gone))
+    const earlier = topicLives.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
+    const [lostLife] = earlier
+    if (lostLife === undefined) continue
+
+    if (latestTopics.leftOut.has(topic)) leftOut.push(lostLife)
+    else if (latestAt - lostLife.at > DISASTER_WINDOW_MS) old.push(lostLife)
+    else if (current === undefined) lacks.push(describeDeleted(lostLife))
     else {
       const count =
         lacks.length < MAX_RESTORE_CHECKS ? await countLackingRecords(opened, topic, latest, earlier, signal) : null
-      if (count !== 0) lacks.push(describeRecreated(gone, count))
+      if (count !== 0) lacks.push(describeRecreated(lostLife, count))
     }
   }
 
-  const restored = new Set(wanted.flatMap(({ key }) => (latestTopics.extents.has(key) ? key : [])))
+  // A truncated topic keeps its id, so the loop above does not find it.
+  const keysToRestore = new Set(wanted.flatMap(({ key }) => (latestTopics.extents.has(key) ? key : [])))
   for (const found of await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal))
-    if (restored.has(`${found.topic} ${found.topicId}`))
+    if (keysToRestore.has(`${found.topic} ${found.topicId}`))
       lacks.push({
         what: `the truncated records of ${found.topic}`,
         why: advise`${describeTruncation(found)}; to bring them back: ${formatRestoreBeside(found)}`,

@@ -2,6 +2,9 @@
 // is a full backup with the incremental backups that continue it. A chain is skipped if one of its backups is missing,
 // damaged, in an archive tier such as Glacier, or encrypted for other keys. Continuing it would succeed now, but fail
 // at the restore.
+//
+// The chains that cover a whole cluster are numbered from 1, and that number is the chain's generation. Other chains
+// have the generation 0. The `sequence` of a backup is its number in its chain, from 0 for the full backup.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, hasCode, onCode, onKdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -46,6 +49,9 @@ export const findKeyChange = async (
     const { keys, identity } = await readOutline(store, archive, cache, signal)
     if (keys !== present)
       return `${archive.name} is ${describeKeys(keys)}, but new backups are ${describeKeys(present)}`
+
+    // An archive with a passphrase has a private key of its own (`identity`). Only opening that key shows whether the
+    // passphrase is still the same.
     if (identity === undefined || encryption?.keyring === undefined) continue
     if (!cache.identities.has(identity)) {
       const opened = await openArchive(store, archive.name, encryption.keyring, signal)
@@ -72,19 +78,23 @@ const preferCompleteChains = (
   links: ChainLinks,
 ): ReadonlySet<readonly BackupManifest[]> => {
   const incomplete = findIncompleteLinks(chains.length > 1 ? chains.flat() : [], links)
-  const findLack = (chain: readonly BackupManifest[]) => incomplete.get(chain.at(-1)?.name ?? '')
+  const findIncompleteBackup = (chain: readonly BackupManifest[]) => incomplete.get(chain.at(-1)?.name ?? '')
 
-  const listReplacements = (lack: BackupManifest) => {
+  const listReplacements = (incompleteBackup: BackupManifest) => {
     // A merged archive joins several backups and has the date of the last one. The incomplete one may be earlier, so
     // this uses the date of the backup before the merged archive.
-    const since = parseInstant(((lack.merged && links.parents.get(lack.name)) ?? lack).date)
-    return chains.filter((one) => findLack(one) === undefined && parseInstant((one[0] as BackupManifest).date) > since)
+    const since = parseInstant(
+      ((incompleteBackup.merged && links.parents.get(incompleteBackup.name)) ?? incompleteBackup).date,
+    )
+    return chains.filter(
+      (one) => findIncompleteBackup(one) === undefined && parseInstant((one[0] as BackupManifest).date) > since,
+    )
   }
 
   return new Set(
     chains.flatMap((chain) => {
-      const lack = findLack(chain)
-      return lack === undefined ? [chain] : [...listReplacements(lack), chain]
+      const incompleteBackup = findIncompleteBackup(chain)
+      return incompleteBackup === undefined ? [chain] : [...listReplacements(incompleteBackup), chain]
     }),
   )
 }
@@ -93,19 +103,19 @@ const preferCompleteChains = (
  * Returns whether the chain that ends with `last` must not be continued, because a later chain already has an
  * incremental backup. New backups of the old chain would be ordered before that one.
  */
-const hasEnded = (last: BackupManifest, ends: readonly BackupManifest[]): boolean =>
+const hasEnded = (last: BackupManifest, lastBackups: readonly BackupManifest[]): boolean =>
   getGeneration(last) > 0 &&
-  ends.some((other) => other !== last && other.chain.sequence > 0 && getGeneration(other) >= getGeneration(last))
+  lastBackups.some((other) => other !== last && other.chain.sequence > 0 && getGeneration(other) >= getGeneration(last))
 
 /**
  * Puts the newest chain first if it consists only of its full backup. The previous chain may have a later backup,
  * because it continued while that full backup ran. The order stays if the full backup is incomplete and the previous
  * chain is not.
  */
-const preferNewChain = (ends: readonly BackupManifest[]): readonly BackupManifest[] => {
-  const [newest] = ends.toSorted((one, other) => getGeneration(other) - getGeneration(one))
-  const isNoWorse = newest?.status === 'complete' || ends[0]?.status === 'incomplete'
-  return newest?.chain.sequence === 0 && isNoWorse ? unique([newest, ...ends]) : ends
+const preferNewChain = (lastBackups: readonly BackupManifest[]): readonly BackupManifest[] => {
+  const [newest] = lastBackups.toSorted((one, other) => getGeneration(other) - getGeneration(one))
+  const isNoWorse = newest?.status === 'complete' || lastBackups[0]?.status === 'incomplete'
+  return newest?.chain.sequence === 0 && isNoWorse ? unique([newest, ...lastBackups]) : lastBackups
 }
 
 export interface ParentSearch {
@@ -125,10 +135,12 @@ export async function* listParentCandidates(
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
   const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} cannot be used: ${why}`]))
+  // No backup continues a saved copy, which `kdr recover topic` makes of one topic before it deletes it.
   const own = listing.backups.filter((one) => one.cluster_id === clusterId && !isSavedCopy(one))
-  const ends = compact(Array.from(groupBy(own.toReversed(), (one) => one.chain.id).values(), ([last]) => last))
-  const open = ends.filter((last) => !hasEnded(last, ends))
-  const chains = (isWhole ? preferNewChain(open) : open)
+  const lastBackups = compact(Array.from(groupBy(own.toReversed(), (one) => one.chain.id).values(), ([last]) => last))
+  const continuable = lastBackups.filter((last) => !hasEnded(last, lastBackups))
+  // A merged archive may stand in for the last backup of a chain, because it restores the same moment.
+  const chains = (isWhole ? preferNewChain(continuable) : continuable)
     .slice(0, MAX_CHAINS_CHECKED)
     .map((last) => listChain(links.findStandIn(getOriginal(last).name) as BackupManifest, links))
 

@@ -47,10 +47,10 @@ interface BackupSearchResult extends BackupChoice {
 /** Returns the defect that a backup inherits from an earlier backup of its chain. */
 const findInheritedDefect = (
   { name, links }: BackupCandidate,
-  bad: ReadonlyMap<string, BackupDefect>,
+  defectsByLink: ReadonlyMap<string, BackupDefect>,
 ): BackupDefect | null => {
-  const link = links.find((each) => bad.has(each))
-  const fault = link === undefined ? undefined : bad.get(link)
+  const link = links.find((each) => defectsByLink.has(each))
+  const fault = link === undefined ? undefined : defectsByLink.get(link)
   if (link === undefined || fault === undefined) return null
   return { kind: fault.kind, why: link === name ? fault.why : advise`it continues ${link}: ${fault.why}`, link }
 }
@@ -66,26 +66,31 @@ const findNewestUsableBackup = async (
 ): Promise<BackupSearchResult> => {
   const checked: BackupCandidate[] = []
   const defectsByLink = new Map<string, BackupDefect>()
-  const chains = new Set<string | undefined>()
-  let partials = 0
+  const unusableChains = new Set<string | undefined>()
+  let partialCount = 0
   for (const candidate of all) {
     const knownDefect = candidate.defect ?? findInheritedDefect(candidate, defectsByLink)
+    // A chain is identified by its first backup, which is the last name in `links`.
     const chain = candidate.links.at(-1)
     if (
       knownDefect === null &&
-      (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain)))
+      (partialCount === MAX_PARTIAL_BACKUPS ||
+        (unusableChains.size === MAX_UNUSABLE_CHAINS && !unusableChains.has(chain)))
     )
       return { selected: null, all: [...checked, ...all.slice(checked.length)], next: candidate }
+
     const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
     const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
     checked.push(inspected)
     if (inspected.defect === null)
       return { selected: inspected, all: [...checked, ...all.slice(checked.length)], next: null }
+
+    // A defect that was already known has cost no reading of manifests, so it does not count towards the limits.
     if (knownDefect !== null) continue
-    if (inspected.defect.kind === 'partial') partials += 1
+    if (inspected.defect.kind === 'partial') partialCount += 1
     else {
       defectsByLink.set(findDefectiveLink(inspected), inspected.defect)
-      chains.add(chain)
+      unusableChains.add(chain)
     }
   }
   return { selected: null, all: checked, next: null }
@@ -190,10 +195,10 @@ const hasDefect = (candidate: BackupCandidate): candidate is DefectiveBackup => 
 export const chooseRebuildBackup = async (
   store: BackupStoreReader,
   criteria: BackupCriteria,
-  opener: ArchiveKeyring | null,
+  keyring: ArchiveKeyring | null,
   signal: AbortSignal,
 ): Promise<BackupChoice> => {
-  const search = { store, criteria, opener, signal }
+  const search = { store, criteria, opener: keyring, signal }
   const listed = await listRebuildCandidates(store, signal)
   if (criteria.name !== null) return chooseNamedBackup(search, listed, criteria.name)
 
@@ -208,11 +213,12 @@ export const chooseRebuildBackup = async (
   // --to-time, a newer backup may be no better, and its defect then does not matter. Backups that have only some topics
   // cause a refusal only if there is no other backup.
   const defective = newer.filter(hasDefect)
-  const whole = defective.filter(({ defect }) => defect.kind !== 'partial')
+  const withAllTopics = defective.filter(({ defect }) => defect.kind !== 'partial')
+  // The comparison is negated so that a backup of unknown date, whose loss is NaN, also counts as better.
   const better =
     selected === null
-      ? (whole[0] ?? defective[0])
-      : whole.find(
+      ? (withAllTopics[0] ?? defective[0])
+      : withAllTopics.find(
           (candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(selected, criteria)),
         )
   if (better !== undefined) throw new UnusableBackupError(better, found, criteria)
@@ -252,18 +258,18 @@ const chooseNamedBackup = async (
 const buildUnusableBackupError = async (
   search: BackupSearch,
   listed: readonly BackupCandidate[],
-  bad: DefectiveBackup,
+  unusable: DefectiveBackup,
 ): Promise<UnusableBackupError> => {
-  const culprit = findDefectiveLink(bad)
+  const culprit = findDefectiveLink(unusable)
   // If the unusable backup has no cluster id, kdr finds the cluster's backups by their broker addresses. If these are
   // ambiguous, it recommends no other backup.
-  const same =
-    bad.clusterId === null
+  const sameCluster =
+    unusable.clusterId === null
       ? await filterOwnBackups(search, listed).catch(onCode([], 'several-clusters'))
-      : listed.filter(({ clusterId }) => clusterId === bad.clusterId)
-  const others = same.filter(({ links }) => !links.includes(culprit))
+      : listed.filter(({ clusterId }) => clusterId === unusable.clusterId)
+  const others = sameCluster.filter(({ links }) => !links.includes(culprit))
   const found = await findNewestUsableBackup(search, others)
-  return new UnusableBackupError(bad, { ...found, all: [bad, ...found.all] }, search.criteria)
+  return new UnusableBackupError(unusable, { ...found, all: [unusable, ...found.all] }, search.criteria)
 }
 
 /** Returns the error for a backup that a run could not read to the end, with the next best backup. */

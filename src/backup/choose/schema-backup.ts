@@ -29,6 +29,8 @@ export const findSchemaBackup = async (
   listLost: (saved: readonly SchemaKey[], isNewest: boolean) => readonly SchemaKey[],
   signal: AbortSignal,
 ) => {
+  // These are the backups that were the cluster's newest at some time in the last day, oldest first. Saved copies do
+  // not count: those are the backups that `kdr recover topic` makes of a topic before it deletes it.
   const names = (await scanBackupStore(opened.store, signal)).backups
     .filter((one) => !isSavedCopy(one) && isKnownAs(clusterId, one.cluster_id))
     .filter(
@@ -44,12 +46,16 @@ export const findSchemaBackup = async (
 
   if (names.length === 0) return undefined
   let found = await compare(names.length - 1)
-  let [before, after] = [-1, found.versions.length > 0 ? 0 : names.length - 1]
-  while (before + 1 < after) {
-    const at = before < 0 ? 0 : Math.floor((before + after) / 2)
+
+  // The search looks for the last backup that still has lost schemas, between one that has them (`lastWith`) and one
+  // that has none (`firstWithout`). It does not run if the newest backup has some.
+  let [lastWith, firstWithout] = [-1, found.versions.length > 0 ? 0 : names.length - 1]
+  while (lastWith + 1 < firstWithout) {
+    // The oldest backup is tried first. If it has no lost schema either, the search ends at once.
+    const at = lastWith < 0 ? 0 : Math.floor((lastWith + firstWithout) / 2)
     const older = await compare(at)
-    if (older.versions.length === 0) after = at
-    else [found, before] = [older, at]
+    if (older.versions.length === 0) firstWithout = at
+    else [found, lastWith] = [older, at]
   }
   return found
 }

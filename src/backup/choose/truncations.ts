@@ -2,7 +2,8 @@
 // keeps its id, and later backups have only the shorter log. So the backup before the truncation is the last copy of
 // those records.
 //
-// A chain is a full backup with the incremental backups that continue it.
+// A chain is a full backup with the incremental backups that continue it. The chains that cover a whole cluster are
+// numbered from 1, and that number is the chain's generation.
 import { onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -43,11 +44,13 @@ export const tryReadManifest = (store: BackupStoreReader, { name }: BackupManife
  * truncations, so this is their only sign. It misses a log that has since grown to its old length.
  */
 const listShorterPartitions = (before: ArchiveManifest, after: ArchiveManifest) => {
+  // If the two backups ran at the same time, `before` may have read the later state, so a shorter log proves nothing.
   if (parseInstant(before.finished_at ?? before.backup_date) > parseInstant(after.backup_date)) return []
   const findBefore = createPartitionFinder(before.partitions)
   return after.partitions.filter((row) => {
     const old = findBefore(row)
     if (row.topicId === null || old?.topicId !== row.topicId || row.gaps.some(isGapBackupFault)) return false
+    // A partition that was empty in `before` has lost no records.
     return BigInt(old.end) > BigInt(row.highWatermark) && BigInt(old.end) > BigInt(old.logStart)
   })
 }
@@ -72,16 +75,25 @@ export const findTruncatedTopics = async (
   signal: AbortSignal,
 ): Promise<readonly TruncatedTopic[]> => {
   const { parents } = linkBackups({ backups, damaged: [] })
+  // A saved copy is the backup that `kdr recover topic` makes of one topic before it deletes that topic. It is not one
+  // of the cluster's regular backups, so it is left out.
   const history = orderBackups(backups.filter((one) => !isSavedCopy(one)))
   const since = (history.at(-1)?.at ?? 0) - within
-  // Only some backups can show a truncation. An incremental backup in the format `kdr-archive/1` has no field for one.
-  // A full backup that was made by merging a chain has not read the cluster, and only repeats what that chain had.
+
+  // Only some backups can show a truncation. An incremental backup in the older format `kdr-archive/1`
+  // (`ARCHIVE_FORMAT`) has no field for one. A full backup that was made by merging a chain has not read the cluster,
+  // and only repeats what that chain had.
   const suspects = history.filter(
     ({ backup: { type, format, merged }, at }) =>
       at >= since && (type === 'full' ? merged === undefined : format !== ARCHIVE_FORMAT),
   )
 
-  const findPrevious = (full: (typeof history)[number]) => {
+  /**
+   * Returns the backup with which to compare a full backup. That is the last earlier one whose chain has a generation,
+   * because a backup of only some topics may lack the truncated one. If there is none, as with an older kdr, it is the
+   * backup just before.
+   */
+  const findBackupToCompare = (full: (typeof history)[number]) => {
     const earlier = history.slice(0, history.indexOf(full))
     return (earlier.findLast(({ backup }) => getGeneration(backup) > 0) ?? earlier.at(-1))?.backup
   }
@@ -89,7 +101,7 @@ export const findTruncatedTopics = async (
   const found = new Map<string, TruncatedTopic>()
   for (const suspect of suspects.slice(-MAX_COMPARED_BACKUPS).reverse()) {
     const isFull = suspect.backup.type === 'full'
-    const last = isFull ? findPrevious(suspect) : parents.get(suspect.backup.name)
+    const last = isFull ? findBackupToCompare(suspect) : parents.get(suspect.backup.name)
     if (last === undefined) continue
     const after = await tryReadManifest(store, suspect.backup, signal)
     if (after === null) continue

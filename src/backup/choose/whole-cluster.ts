@@ -42,20 +42,20 @@ export const findNewestWholeBackup = async (
   signal: AbortSignal,
 ): Promise<ClusterBackups> => {
   const partial: BackupManifest[] = []
-  const [topics, partialChains] = [new Set<string>(), new Set<string>()]
+  const [coveredTopics, partialChains] = [new Set<string>(), new Set<string>()]
   let reads = 0
   for (const backup of among.toReversed()) {
     if (isListedAsWhole(backup)) return { whole: backup, partial }
     if (partialChains.has(backup.chain.id) || ++reads > MAX_MANIFEST_READS) continue
-    const pair = await loadManifestPair(store, backup.name, signal).catch(
+    const manifests = await loadManifestPair(store, backup.name, signal).catch(
       onCode(null, 'archive-corrupt', 'no-such-backup'),
     )
-    if (pair === null) continue
-    if (listTopicsLeftOutOfBackup(pair.manifest).length === 0) return { whole: backup, partial }
+    if (manifests === null) continue
+    if (listTopicsLeftOutOfBackup(manifests.manifest).length === 0) return { whole: backup, partial }
     // A chain without a generation began with only some topics, so its other backups need not be read.
     if (getGeneration(backup) === 0) partialChains.add(backup.chain.id)
-    if (pair.manifest.topics.some((topic) => !topics.has(topic))) partial.push(backup)
-    for (const topic of pair.manifest.topics) topics.add(topic)
+    if (manifests.manifest.topics.some((topic) => !coveredTopics.has(topic))) partial.push(backup)
+    for (const topic of manifests.manifest.topics) coveredTopics.add(topic)
   }
   return { whole: null, partial }
 }

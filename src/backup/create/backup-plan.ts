@@ -39,7 +39,9 @@ export interface BackupPlan {
   readonly leftOut: BackupTopicSelection['leftOut']
   readonly metadata: Omit<BackupMetadata, 'groups'>
   readonly groups: readonly GroupOffsets[]
+  /** The choice between a full and an incremental backup, with the offsets to read in each partition. */
   readonly chosen: BackupTypeChoice
+  /** The open transactions that keep later records out of the backup. */
   readonly open: readonly BlockingTransaction[]
   /**
    * The time at which kdr found the cut. It is missing if an older kdr made the plan for a backup that several
@@ -61,6 +63,8 @@ const findNewTopics = async (
   { cluster, cut }: { readonly cluster: TopicListing; readonly cut: BackupCut },
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
+  // On a cluster that had never had a transaction, kdr has watched no log. Kafka creates the topic of the transaction
+  // state with the first transaction, so only that topic matters there.
   if (lacksTransactions(cluster))
     return (await backup.topics([TRANSACTION_STATE_TOPIC], signal)).topics.map(({ name }) => name)
   if (!cut.transactional) return []
@@ -83,8 +87,10 @@ const inspectCluster = async (options: CreateBackupOptions, ports: CreateBackupP
     options.schemasTopic,
     options.excludeTopics,
   )
-  const named = options.topics.length > 0 && options.topics.every(isLiteralTopicName)
-  if (!cluster.complete.known && !named) incomplete.push(`kdr may not see all topics: ${cluster.complete.why}`)
+
+  // Topics that kdr may not see do not matter if the operator has named each topic exactly.
+  const areAllNamed = options.topics.length > 0 && options.topics.every(isLiteralTopicName)
+  if (!cluster.complete.known && !areAllNamed) incomplete.push(`kdr may not see all topics: ${cluster.complete.why}`)
   for (const { topic, error } of cluster.missing)
     if (isSelectedForBackup(topic, options.topics)) incomplete.push(`kdr could not describe ${topic}: ${error}`)
 
@@ -106,7 +112,7 @@ export const planBackup = async (
   ports: CreateBackupPorts,
   signal: AbortSignal,
 ): Promise<BackupPlan> => {
-  const { cluster, cut, added, ...seen } = await poll(ports.clock, () => inspectCluster(options, ports, signal), {
+  const { cluster, cut, added, ...inspection } = await poll(ports.clock, () => inspectCluster(options, ports, signal), {
     until: (one) => one.added.length === 0,
     every: 0,
     attempts: MAX_PLAN_ATTEMPTS,
@@ -116,9 +122,10 @@ export const planBackup = async (
   const { groups, open } = cut
   const { startAt } = options
   const plans = startAt === undefined ? cut.plans : cut.plans.map((plan) => skipRecordsBefore(plan, startAt(plan)))
-  const loading = findLoadingTopics(options.readsLoadingTopics === true ? [] : seen.metadata.topics)
+
+  const loading = findLoadingTopics(options.readsLoadingTopics === true ? [] : inspection.metadata.topics)
   const chosen = await chooseBackupType(options, ports, { clusterId, topics, plans, loading }, signal)
-  for (const transaction of open) if (transaction.hanging) seen.incomplete.push(formatHangingReason(transaction))
+  for (const transaction of open) if (transaction.hanging) inspection.incomplete.push(formatHangingReason(transaction))
 
   const inconsistent = [
     ...Array.from(loading, describeLoadingTopic),
@@ -126,10 +133,10 @@ export const planBackup = async (
     ...added.map((topic) => ({
       what: `topic ${topic}`,
       why: 'it got new partitions while transactions were under way, so the backup may have half a transaction',
-      topics: seen.topics,
+      topics: inspection.topics,
     })),
   ]
-  return { ...seen, clusterId, brokers, groups, chosen, open, inconsistent }
+  return { ...inspection, clusterId, brokers, groups, chosen, open, inconsistent }
 }
 
 /** Returns a free name such as `full_backup_20261123_031500`, from the current second or a later one. */

@@ -34,6 +34,7 @@ const findOffsetAfterOldFormat = (bytes: Buffer, at: number): bigint | null => {
     const offset = bytes.readBigInt64BE(at)
     if (bytes.readInt8(at + BATCH_FIELD_OFFSET.magic) >= BATCH_MAGIC) return offset
     next = offset + 1n
+    // The length counts the bytes after its own field, that is, from where a batch has its leader epoch.
     at += BATCH_FIELD_OFFSET.leaderEpoch + Math.max(0, bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length))
   }
   return next
@@ -50,11 +51,11 @@ const findBatchProblem = (batch: BatchView, minOffset: bigint, highWatermark: bi
 /** Returns the valid batches at the start of a fetch, and the damage after them. `position` is the fetched offset. */
 export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWatermark: bigint): ValidatedBatches => {
   const valid: BatchView[] = []
-  let length = 0
+  let validBytes = 0
   let minOffset = position
   let damage: { readonly from: bigint; readonly end: bigint; readonly why: string } | null = null
 
-  const damaged = (next: bigint | null): ValidatedBatches => ({
+  const buildResult = (next: bigint | null): ValidatedBatches => ({
     valid,
     damage: damage === null ? null : { from: damage.from, next, why: damage.why },
   })
@@ -62,27 +63,30 @@ export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWate
   try {
     for (const batch of walkBatches(bytes)) {
       if (damage !== null)
-        return damaged(batch.baseOffset > damage.from && hasValidBatchCrc(batch.bytes) ? batch.baseOffset : null)
+        // The batch after the damaged one shows where reading can continue, if it is valid itself.
+        return buildResult(batch.baseOffset > damage.from && hasValidBatchCrc(batch.bytes) ? batch.baseOffset : null)
       const why = findBatchProblem(batch, minOffset, highWatermark)
       if (why === null) {
         valid.push(batch)
-        length += batch.bytes.length
+        validBytes += batch.bytes.length
         minOffset = batch.lastOffset + 1n
       } else damage = { from: minOffset, end: batch.lastOffset, why }
     }
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
-    if (damage !== null) return damaged(null)
+    if (damage !== null) return buildResult(null)
     if (error.code === 'old-message-format')
       return {
         valid,
-        damage: { from: minOffset, next: findOffsetAfterOldFormat(bytes, length), why: OLD_FORMAT_REASON },
+        damage: { from: minOffset, next: findOffsetAfterOldFormat(bytes, validBytes), why: OLD_FORMAT_REASON },
       }
     return { valid, damage: { from: minOffset, next: null, why: `undecodable: ${errorMessage(error)}` } }
   }
 
   // The damaged batch is the last one in this answer, so only its own header says where it ends.
-  return damaged(damage !== null && damage.end >= damage.from && damage.end < highWatermark ? damage.end + 1n : null)
+  return buildResult(
+    damage !== null && damage.end >= damage.from && damage.end < highWatermark ? damage.end + 1n : null,
+  )
 }
 
 // kdr rewrites a batch of which only some offsets belong to the backup, for example because DeleteRecords ended within

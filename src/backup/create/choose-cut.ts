@@ -71,6 +71,7 @@ export const START_ROUND = 0
 export const PLAN_ROUND = 1
 
 const findMin = (values: readonly number[]): number => values.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY)
+/** Returns the highest of these rounds or epochs, or 0 (the start round) for an empty list. */
 const findMax = (values: readonly number[]): number => values.reduce((a, b) => Math.max(a, b), START_ROUND)
 
 /**
@@ -93,12 +94,14 @@ const listSameOrEarlier = (
   included: ReadonlySet<TransactionPart>,
   idleRounds: readonly number[],
 ): readonly TransactionPart[] => {
-  const own = parts.filter((part) => included.has(part))
+  const includedParts = parts.filter((part) => included.has(part))
   const isAfterStart = createLaterTest(parts, idleRounds, START_ROUND)
-  const isAfterIncluded = createLaterTest(parts, idleRounds, findMax(own.map(({ ended }) => ended.by)))
+  const isAfterIncluded = createLaterTest(parts, idleRounds, findMax(includedParts.map(({ ended }) => ended.by)))
   // With transaction.version 2, every transaction has a new epoch.
-  const epoch = findMax(own.map(({ producerEpoch }) => producerEpoch))
-  return parts.filter((part) => !isAfterStart(part) || !(isAfterIncluded(part) || part.producerEpoch > epoch))
+  const lastIncludedEpoch = findMax(includedParts.map(({ producerEpoch }) => producerEpoch))
+  return parts.filter(
+    (part) => !isAfterStart(part) || !(isAfterIncluded(part) || part.producerEpoch > lastIncludedEpoch),
+  )
 }
 
 /**
@@ -109,19 +112,22 @@ const listCauses = (
   parts: readonly TransactionPart[],
   included: ReadonlySet<TransactionPart>,
 ): readonly TransactionPart[] => {
-  const [written, consumed] = [new Map<string, bigint>(), new Map<string, bigint>()]
+  // For each partition, these have the offset up to which the included parts have written, and have consumed.
+  const [writtenUpTo, consumedUpTo] = [new Map<string, bigint>(), new Map<string, bigint>()]
   const raise = (offsets: Map<string, bigint>, at: TopicPartition, offset: bigint): void => {
     if (offset > (offsets.get(formatPartition(at)) ?? 0n)) offsets.set(formatPartition(at), offset)
   }
 
   for (const part of included) {
-    raise(written, part, part.to)
-    for (const position of part.consumed) raise(consumed, position, position.offset)
+    raise(writtenUpTo, part, part.to)
+    for (const position of part.consumed) raise(consumedUpTo, position, position.offset)
   }
 
   return parts.filter((part) => {
     const name = formatPartition(part)
-    return part.from < (consumed.get(name) ?? 0n) || (part.marker?.offset ?? Infinity) < (written.get(name) ?? 0n)
+    return (
+      part.from < (consumedUpTo.get(name) ?? 0n) || (part.marker?.offset ?? Infinity) < (writtenUpTo.get(name) ?? 0n)
+    )
   })
 }
 
@@ -142,6 +148,7 @@ export const chooseTransactionCut = ({
       ...byProducer.flatMap(([id, own]) => listSameOrEarlier(own, included, idleRounds.get(id) ?? [])),
       ...listCauses(parts, included),
     ].filter((part) => !included.has(part))
+    // Only a transaction that ended before the last full round may be added, because kdr has seen all its parts.
     const ended = needed.filter((part) => part.ended.by < lastFullRound)
     if (ended.length === 0) return { included, pending: [...new Set(needed)] }
     for (const part of ended) included.add(part)

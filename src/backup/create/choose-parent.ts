@@ -4,6 +4,9 @@
 //
 // A chain is a full backup with the incremental backups that continue it. A read plan says which offsets of one
 // partition the backup reads. A gap is a range of offsets that a backup should have but lacks.
+//
+// A topic restarts if the backup cannot continue it, and reads it from its beginning again. `kdr protect` is the
+// process that makes a backup every few seconds. Only it passes `ports.cache`, which is how this file recognises it.
 import { inChunks, omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { Known } from '../../model/known.ts'
@@ -75,6 +78,7 @@ interface ParentComparison {
   readonly plans: readonly PartitionReadPlan[]
 }
 
+/** Yields the leader epoch in which the parent ended, for each partition that has had records and answers now. */
 function* listParentEpochs({
   parent,
   plans,
@@ -137,12 +141,12 @@ const probePartitions = async (
  * A gap of length zero does not count: it only notes that records might be missing, and reading again settles that.
  */
 const findUnreadablePartitions = ({ backup }: CreateBackupPorts, comparison: ParentComparison, signal: AbortSignal) =>
-  probePartitions(comparison, async ({ gaps }, at) => {
-    const open = gaps.filter((gap) => isRecoverableGap(gap, at.logStart))
-    for (const { from, to } of open)
-      if (from === to || (await isOffsetReadable({ backup, at, signal }, maxOffset(BigInt(from), at.logStart))))
+  probePartitions(comparison, async ({ gaps }, plan) => {
+    const recoverable = gaps.filter((gap) => isRecoverableGap(gap, plan.logStart))
+    for (const { from, to } of recoverable)
+      if (from === to || (await isOffsetReadable({ backup, at: plan, signal }, maxOffset(BigInt(from), plan.logStart))))
         return false
-    return open.length > 0
+    return recoverable.length > 0
   })
 
 /**
@@ -160,9 +164,9 @@ const findUncompactedPartitions = (
   const findNextStart = createNextStartFinder(parent)
   return probePartitions(
     comparison,
-    async (before, at) =>
+    async (before, plan) =>
       findTombstoneRisk(parent, before, facts) !== null &&
-      hasEveryOffset({ backup, at, signal }, BigInt(findNextStart(before)), at.end),
+      hasEveryOffset({ backup, at: plan, signal }, BigInt(findNextStart(before)), plan.end),
   )
 }
 
@@ -203,6 +207,9 @@ const checkParent = async (
   const [present, now] = [new Set(source.topics.map(({ name }) => name)), ports.clock.now()]
   const continuous = ports.cache !== undefined
   const facts = { present, plans, epochEnds, compactionConfigs, now, continuous, loading: source.loading, unreadable }
+
+  // A restart with `same_log` is not due to a truncation or a recreation. It may only be a precaution against missed
+  // tombstones, which a look at the log can rule out.
   let verdict = judgeIncrement(parent, facts)
   if (continuous && verdict.restarts.some(({ same_log }) => same_log)) {
     const uncompacted = await findUncompactedPartitions(ports, comparison, facts, signal)
@@ -244,11 +251,13 @@ const findParent = async (
       continue
     }
     const covered = parent.manifest.topics.filter((topic) => requested.has(topic)).length
+    // Checking a parent needs requests to the brokers, so skip one that has no more of the topics than the best so far.
     if (requested.size > 0 && covered <= (best?.covered ?? 0)) continue
     const { verdict, plans } = await checkParent(ports, parent, source, signal)
     if (verdict.full === null) best = { parent, verdict, plans, covered }
     else why ??= `${parent.backupManifest.name}: ${verdict.full}`
-    // A chain of the whole cluster lacks only the topics that are newer than its last backup.
+    // A chain of the whole cluster, which has a generation above 0, lacks only the topics that are newer than its last
+    // backup.
     if (best !== null && (best.covered === requested.size || getGeneration(best.parent.backupManifest) > 0)) break
   }
   return { best, why }
@@ -265,19 +274,19 @@ export const chooseBackupType = async (
   signal: AbortSignal,
 ): Promise<BackupTypeChoice> => {
   const { clusterId } = source
-  const full = (forcedFull: string | null): BackupTypeChoice => {
+  const chooseFull = (forcedFull: string | null): BackupTypeChoice => {
     const chain = { id: ports.clock.randomHex(8), sequence: 0, parent: null }
     const plans = skipTopics(source.plans, source.loading)
     return { type: 'full', plans, chain, since: null, forcedFull, passedOver: null, link: {} }
   }
 
-  if (options.type === 'full') return full(null)
-  if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
+  if (options.type === 'full') return chooseFull(null)
+  if (clusterId === null) return chooseFull('the cluster has no id, so kdr cannot recognise its earlier backups')
 
   const search = { clusterId, encryption: options.encryption, isWhole: options.topics.length === 0 }
   const { best, why } = await findParent(ports, search, source, signal)
   if (best === null)
-    return full(
+    return chooseFull(
       why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'),
     )
 

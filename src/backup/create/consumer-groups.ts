@@ -62,6 +62,7 @@ const createCounts = (offsets: readonly bigint[]): PositionCounts => ({
 export class GroupPositionCounter {
   readonly #start: bigint
   readonly #counts: PositionCounts
+  /** The index of the first committed offset that the batches have not reached yet. */
   #next = 0
 
   /**
@@ -76,13 +77,13 @@ export class GroupPositionCounter {
   /** Counts a kept batch. The caller must pass the batches in the order of their offsets. */
   countBatch(batch: BatchView): void {
     const { committed, before, records } = this.#counts
-    const passed = records[0] as number
+    const recordsSoFar = records[0] as number
     for (; this.#next < committed.length; this.#next += 1) {
       const offset = committed[this.#next] as bigint
       if (offset > batch.lastOffset) break
-      before[this.#next] = passed + (offset <= batch.baseOffset ? 0 : countRecordsBefore(batch, offset))
+      before[this.#next] = recordsSoFar + (offset <= batch.baseOffset ? 0 : countRecordsBefore(batch, offset))
     }
-    records[0] = passed + batch.count
+    records[0] = recordsSoFar + batch.count
   }
 
   /** Resets the count, for a backup that discards the batches that were counted so far. */
@@ -99,6 +100,7 @@ export class GroupPositionCounter {
     if (offset < this.#start) return null
     const { committed, before, records } = this.#counts
     const index = before[committed.indexOf(offset)] ?? -1
+    // If no batch has reached the offset, all records lie before it.
     return index < 0 ? (records[0] as number) : index
   }
 }
@@ -130,18 +132,20 @@ export const createPositionCounters = (
       if (at >= 0) firsts[at + 1] = (firsts[at + 1] as number) + 1
     }
 
+  // So far, `firsts` has the count of each partition. Summing them up turns the counts into positions.
   for (let at = 0; at < plans.length; at += 1) firsts[at + 1] = (firsts[at + 1] as number) + (firsts[at] as number)
   const count = firsts[plans.length] as number
   const committed = new BigInt64Array(count)
   const before = new Float64Array(count).fill(-1)
   const records = new Float64Array(plans.length)
-  const next = firsts.slice()
+
+  const nextFree = firsts.slice()
   for (const { offsets } of groups)
     for (const row of offsets) {
       const at = partitionIndex.indexOf(row)
       if (at < 0) continue
-      committed[next[at] as number] = row.offset
-      next[at] = (next[at] as number) + 1
+      committed[nextFree[at] as number] = row.offset
+      nextFree[at] = (nextFree[at] as number) + 1
     }
 
   for (let at = 0; at < plans.length; at += 1) committed.subarray(firsts[at], firsts[at + 1]).sort()
@@ -261,7 +265,10 @@ export function* buildGroupBackups(
 
 const ROWS_PER_CHUNK = 1000
 
-/** Yields the JSON of the groups in pieces: one group may have 200,000 offsets. */
+/**
+ * Yields the JSON of the groups in pieces: one group may have 200,000 offsets. Each group is printed with an empty list
+ * of offsets, whose end is cut off so that the rows can follow.
+ */
 export function* serializeGroupBackups(groups: Iterable<GroupBackup>): Generator<Buffer> {
   let before = '['
   for (const { offsets, ...group } of groups) {

@@ -77,11 +77,12 @@ const relistCompleteArchives = async (
 ): Promise<Message | null> => {
   const parts = filterUnlistedParts(await listStoredObjects(store, '', signal)).filter(({ name }) => ours.test(name))
   const unlisted = await classifyUnlistedArchives(store, parts, signal)
+  // An archive is `whole` if it ends with its final manifest, so that the manifest file can be derived from that.
   for (const { name } of unlisted.filter(({ kind }) => kind === 'whole'))
     await tryCleanup(async () => {
-      const lost = await rebuildManifestFile(store, name, signal)
-      if (lost === null) return null
-      await writeRebuiltManifest(store, lost, signal)
+      const manifestFile = await rebuildManifestFile(store, name, signal)
+      if (manifestFile === null) return null
+      await writeRebuiltManifest(store, manifestFile, signal)
       return `${name} was complete but had no backup manifest, because kdr was killed: kdr has written it`
     })
 
@@ -115,18 +116,18 @@ export const cleanUpKilledBackups = async (
     if (text !== null) report({ type: 'note', text })
   }
 
-  const plans = await listPendingShardedBackups(store, signal)
-  const isOld = (plan: PendingShardedBackup): boolean => isShardedBackupAbandoned(plan, clock.now())
+  const shardedBackups = await listPendingShardedBackups(store, signal)
+  const isAbandoned = (plan: PendingShardedBackup): boolean => isShardedBackupAbandoned(plan, clock.now())
   const ours = buildCleanupPattern(
     files,
-    plans.filter((plan) => !isOld(plan)).map(({ name }) => name),
+    shardedBackups.filter((plan) => !isAbandoned(plan)).map(({ name }) => name),
   )
 
   // Deletes the plans of sharded backups whose records `kdr backup prune` has deleted.
   await tryCleanup(async () => {
-    for (const { name } of plans.filter(isOld)) {
-      const left = await listStoredNames(store, `${name}.`, signal)
-      if (left.every((file) => isShardFile(file, name))) await store.remove(left, signal)
+    for (const { name } of shardedBackups.filter(isAbandoned)) {
+      const remainingFiles = await listStoredNames(store, `${name}.`, signal)
+      if (remainingFiles.every((file) => isShardFile(file, name))) await store.remove(remainingFiles, signal)
     }
     return null
   })
@@ -148,6 +149,7 @@ export interface RecordReadFindings {
   readonly inconsistent: readonly InconsistentApplication[]
 }
 
+/** Returns the manifest with these applications added to its list `inconsistent`, in which each appears once. */
 const addInconsistent = (manifest: ArchiveManifest, found: readonly InconsistentApplication[]): ArchiveManifest => {
   if (found.length === 0) return manifest
   const byName = groupBy([...(manifest.inconsistent ?? []), ...found], ({ what }) => what)
@@ -166,13 +168,14 @@ export const buildFinalManifest = (
   now: Instant,
 ): ArchiveManifest => {
   const incomplete = [...reasons]
-  const ends = new Map(provisional.open_transactions.map((one) => [formatPartition(one), 0n]))
+  // For each partition with an open transaction, this gets the offset at which the next backup starts.
+  const nextStarts = new Map(provisional.open_transactions.map((one) => [formatPartition(one), 0n]))
   const findNextStart = createNextStartFinder(provisional)
   let bytes = 0
   for (const one of partitions) {
     const faults = one.gaps.filter(isGapBackupFault)
     if (faults.length > 0) incomplete.push(`${formatPartition(one)}: ${faults.map(formatOffsetGap).join('; ')}`)
-    if (ends.has(formatPartition(one))) ends.set(formatPartition(one), BigInt(findNextStart(one)))
+    if (nextStarts.has(formatPartition(one))) nextStarts.set(formatPartition(one), BigInt(findNextStart(one)))
     bytes += one.bytes
   }
 
@@ -183,7 +186,7 @@ export const buildFinalManifest = (
     finished_at: formatInstant(now),
     // A transaction that was open at the start may have ended and got into the backup. It is then no longer listed.
     open_transactions: provisional.open_transactions.filter(
-      (one) => BigInt(one.from) >= (ends.get(formatPartition(one)) ?? 0n),
+      (one) => BigInt(one.from) >= (nextStarts.get(formatPartition(one)) ?? 0n),
     ),
     backup_size_bytes: bytes,
     partitions,
@@ -299,6 +302,10 @@ const MAX_BACKUP_ATTEMPTS = 5
 /** Thrown to start the backup again, because Kafka has deleted records that it needs to be consistent. */
 class CutLostError extends Error {}
 
+/**
+ * Writes the archive of a prepared backup: steps 3 and 4 of the header. If the cut is lost before `restartUntil`, this
+ * throws `CutLostError`. After that time, the manifest names the affected application as inconsistent.
+ */
 const writeBackup = async (
   context: BackupContext,
   { name, plan, provisional }: PreparedBackup,
@@ -330,6 +337,7 @@ const writeBackup = async (
   return buildBackupResult(manifest, await writer.finish(manifest), chosen.forcedFull, deployment)
 }
 
+/** Plans and writes the backup once. After an error, it deletes the files of this attempt, and throws the error. */
 const attemptBackup = async (
   context: BackupContext,
   supervisor: BackupSupervisor | undefined,
@@ -340,6 +348,7 @@ const attemptBackup = async (
   const prepared = await prepareBackup(context, supervisor)
   const { name, provisional } = prepared
   const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption }, signal)
+  // The last attempt never starts again, so that a backup is made even if it is inconsistent.
   const restartUntil = attempt < MAX_BACKUP_ATTEMPTS ? clock.monotonic() + RESTART_WINDOW_MS : 0
 
   try {

@@ -104,22 +104,22 @@ const createRetryingRequester =
   ({ kafka, clock }: EndOffsetPorts, signal: AbortSignal): OffsetRequester =>
   async (query, rows) => {
     const answers = new Array<OffsetResult | undefined>(rows.length)
-    let open = [...rows.keys()]
+    let unanswered = [...rows.keys()]
     let failedAttempts = 0
 
-    const requestOpen = async (): Promise<void> => {
+    const requestUnanswered = async (): Promise<void> => {
       const request = createLeaderOffsetReader(kafka, signal)
-      for (const part of inChunks(open, LIST_OFFSETS_CHUNK_SIZE)) {
+      for (const part of inChunks(unanswered, LIST_OFFSETS_CHUNK_SIZE)) {
         const requested = part.map((index) => rows[index] as PartitionWithLeader)
         for (const [at, answer] of (await request(query, requested)).entries()) answers[part[at] as number] = answer
       }
-      const left = open.filter((index) => answers[index]?.offset.known !== true)
-      if (left.length === open.length) failedAttempts += 1
-      open = left
+      const stillUnanswered = unanswered.filter((index) => answers[index]?.offset.known !== true)
+      if (stillUnanswered.length === unanswered.length) failedAttempts += 1
+      unanswered = stillUnanswered
     }
 
-    await poll(clock, requestOpen, {
-      until: () => open.length === 0 || failedAttempts >= MAX_ATTEMPTS,
+    await poll(clock, requestUnanswered, {
+      until: () => unanswered.length === 0 || failedAttempts >= MAX_ATTEMPTS,
       every: RETRY_DELAY_MS,
       signal,
     })
@@ -140,6 +140,7 @@ function* chunkPartitions(topics: readonly TopicMetadata[]): Generator<readonly 
   yield rows
 }
 
+/** Builds the plan of a partition from its offsets. If one of them is unknown, the plan reads nothing and says why. */
 const buildReadPlan = (
   { leader: _, ...row }: PartitionToPlan,
   stable: OffsetResult | undefined,
@@ -149,25 +150,25 @@ const buildReadPlan = (
   const end = stable?.offset ?? NO_ANSWER
   const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null, tail: null, neededBy: null }
   if (!end.known || !watermark.known || !start.known) {
-    const why = [end, watermark, start].find((one) => !one.known)
+    const firstUnknown = [end, watermark, start].find((one) => !one.known)
     return {
       ...plan,
       logStart: 0n,
       start: 0n,
       end: 0n,
       highWatermark: 0n,
-      problem: why?.known === false ? why.why : 'no answer',
+      problem: firstUnknown?.known === false ? firstUnknown.why : 'no answer',
     }
   }
 
   // DeleteRecords may have moved the start past the last stable offset.
-  const reached = maxOffset(end.value, start.value)
+  const plannedEnd = maxOffset(end.value, start.value)
   return {
     ...plan,
     logStart: start.value,
     start: start.value,
-    end: reached,
-    highWatermark: maxOffset(watermark.value, reached),
+    end: plannedEnd,
+    highWatermark: maxOffset(watermark.value, plannedEnd),
     problem: null,
   }
 }
@@ -181,11 +182,12 @@ const planChunk = async (
   rows: readonly PartitionToPlan[],
 ): Promise<readonly PartitionReadPlan[]> => {
   const [stable, watermarks] = await Promise.all([request('last-stable', rows), request('high-watermark', rows)])
-  const ended = (_: PartitionToPlan, at: number): boolean =>
+  const hasEnd = (_: PartitionToPlan, at: number): boolean =>
     stable[at]?.offset.known === true && watermarks[at]?.offset.known === true
-  const starts = (await request('log-start', rows.filter(ended))).values()
+  // There is an answer only for each row with an end, so the answers are taken one by one.
+  const starts = (await request('log-start', rows.filter(hasEnd))).values()
   return rows.map((row, at) =>
-    buildReadPlan(row, stable[at], watermarks[at]?.offset, ended(row, at) ? starts.next().value?.offset : undefined),
+    buildReadPlan(row, stable[at], watermarks[at]?.offset, hasEnd(row, at) ? starts.next().value?.offset : undefined),
   )
 }
 
@@ -199,17 +201,17 @@ export const planPartitionReads = async (
   signal: AbortSignal,
 ) => {
   const plans = createReadPlanRows()
-  const once = createLeaderOffsetReader(ports.kafka, signal)
-  const open = new Map<number, PartitionToPlan>()
+  const requestOnce = createLeaderOffsetReader(ports.kafka, signal)
+  const unanswered = new Map<number, PartitionToPlan>()
   for (const rows of chunkPartitions(topics)) {
-    for (const [at, plan] of (await planChunk(once, rows)).entries()) {
-      if (plan.problem !== null) open.set(plans.length, rows[at] as PartitionToPlan)
+    for (const [at, plan] of (await planChunk(requestOnce, rows)).entries()) {
+      if (plan.problem !== null) unanswered.set(plans.length, rows[at] as PartitionToPlan)
       plans.push(plan)
     }
   }
 
-  const again = await planChunk(createRetryingRequester(ports, signal), [...open.values()])
-  for (const [at, index] of [...open.keys()].entries()) plans.set(index, again[at] as PartitionReadPlan)
+  const retriedPlans = await planChunk(createRetryingRequester(ports, signal), [...unanswered.values()])
+  for (const [at, index] of [...unanswered.keys()].entries()) plans.set(index, retriedPlans[at] as PartitionReadPlan)
   return plans.list()
 }
 
@@ -257,6 +259,10 @@ const toOpenTransaction = (
   }
 }
 
+/**
+ * Lists the producers with an open transaction in the partition. If the leader has not named its producers, the one
+ * item null stands for the unknown producer.
+ */
 const listOpenProducers = (
   { producers }: ProducersResult,
   plan: PartitionReadPlan,

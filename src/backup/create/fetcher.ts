@@ -81,6 +81,7 @@ export class FetchMemoryLimiter {
     return this.#used === 0 || this.#used + bytes <= this.#limit
   }
 
+  /** Gives memory to the waiting callers, in their order, as long as it suffices. */
   #admit(): void {
     for (let [first] = this.#waiting; first !== undefined && this.#fits(first.bytes); [first] = this.#waiting) {
       this.#waiting.shift()
@@ -264,7 +265,7 @@ const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: Abor
   }
 
   const began = clock.monotonic()
-  const when = onKdrError(signal, ({ code }) => {
+  const shouldRetry = onKdrError(signal, ({ code }) => {
     retryBudget.left -= clock.monotonic() - Math.max(began, retryBudget.spentUntil ?? began)
     retryBudget.spentUntil = clock.monotonic()
     return code !== CORRUPT_BATCH_CODE && retryBudget.left > 0
@@ -272,7 +273,7 @@ const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: Abor
   const onWait = firstTimeOnly((error: unknown) =>
     report({ type: 'note', text: `kdr cannot read offset ${from.offset} and tries again: ${errorMessage(error)}` }),
   )
-  return retry(clock, fetch, { when, every: RETRY_DELAY_MS, signal, onWait })
+  return retry(clock, fetch, { when: shouldRetry, every: RETRY_DELAY_MS, signal, onWait })
 }
 
 /** Returns a fetcher that runs the next fetch while kdr works on the one before. */
@@ -303,6 +304,8 @@ export const createPrefetcher = (context: FetchContext, signal: AbortSignal) => 
      * `fetchWithRetry`.
      */
     next: async (from: FetchPosition, flush: () => Promise<void>): Promise<FetchedBatches> => {
+      // Without a result from ahead, try a fetch with the memory that is free. If that fails too, wait for memory and
+      // retry.
       const begun = await take()
       if (begun === null) begin(from)
       const fetched = begun ?? (await take())

@@ -8,6 +8,9 @@
 // 5. Apply the commits of the chosen transactions to the groups (offset-commits.ts).
 // 6. End each partition before its first transaction that is left out. Chosen records behind it are the partition's
 //    tail. The next backup reads the tail again, with what was left out: see `PartitionOverlap`.
+//
+// A part is what one transaction wrote to one partition. A scan is kdr's reading of the end of one log. A plan says
+// which offsets of one partition the backup reads.
 import { groupBy, unique } from '../../collections.ts'
 import { isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
@@ -43,6 +46,7 @@ const ROUND_PAUSE_MS: Millis = 5
 export interface BackupCut {
   readonly plans: readonly PartitionReadPlan[]
   readonly groups: readonly GroupOffsets[]
+  /** The open transactions that keep later records out of the backup. */
   readonly open: readonly BlockingTransaction[]
   readonly inconsistent: readonly InconsistentApplication[]
   /** Whether transactions were under way. */
@@ -73,6 +77,7 @@ const watchUntilProven = async ({ ports: { clock }, watcher, signal }: CutContex
       const rounds = { until: () => false, attempts: ROUNDS_PER_PASS, every: ROUND_PAUSE_MS, signal }
       await poll(clock, () => watcher.sampleTransactional(), rounds)
     }
+    // If no log has changed since the start round, the first pass needs no further round.
     if (pass > 1 || !watcher.isQuiet) await watcher.sampleAll()
     return chooseTransactionCut(await watcher.readLogs())
   }
@@ -85,8 +90,8 @@ const watchUntilProven = async ({ ports: { clock }, watcher, signal }: CutContex
 }
 
 /**
- * Applies the offset commits of the cut to the groups (step 5). A group that the brokers did not list is added only if
- * it has committed since the start round.
+ * Applies the offset commits of the cut to the groups (step 5), and also returns the names of the groups that commit in
+ * transactions. A group that the brokers did not list is added only if it has committed since the start round.
  */
 const applyIncludedCommits = (
   groups: readonly GroupOffsets[],
@@ -94,6 +99,7 @@ const applyIncludedCommits = (
   { included }: TransactionCut,
 ) => {
   const listed = new Set(groups.map(({ group }) => group))
+  // A commit without a part was made outside a transaction.
   const logged = scans.flatMap(({ commits }) => commits).filter(({ part }) => part === null || included.has(part))
   const transactional = new Set(
     logged
@@ -116,22 +122,27 @@ const planPartitionEnd = (
 ): PartitionReadPlan => {
   const kept = parts.filter((part) => included.has(part))
   const others = parts.filter((part) => !included.has(part))
-  const lastRecord = kept.reduce((end, { to }) => maxOffset(end, to), maxOffset(plainEnd, consumed))
-  const reach = kept.reduce(
+
+  // The backup must have the included transactions, the records outside transactions (up to `plainEnd`), and the
+  // consumed records.
+  const recordsEnd = kept.reduce((end, { to }) => maxOffset(end, to), maxOffset(plainEnd, consumed))
+  const markersEnd = kept.reduce(
     (end, { marker }) => maxOffset(end, (marker?.offset ?? 0n) + 1n),
-    maxOffset(plan.highWatermark, lastRecord),
+    maxOffset(plan.highWatermark, recordsEnd),
   )
+  // An aborted transaction does not end the partition, because its records are skipped anyway.
   const firstLeftOut = others.reduce(
     (end, part) => (part.marker?.commit === false ? end : minOffset(end, part.from)),
-    reach,
+    markersEnd,
   )
 
   const end = maxOffset(firstLeftOut, plan.start)
   const leftOut = others.map(({ producerId, from, to }) => ({ producerId, from, to }))
-  const tail = lastRecord > end ? { end: lastRecord, leftOut } : null
-  return { ...plan, end, highWatermark: reach, tail, leaderEpoch: Math.max(plan.leaderEpoch, leaderEpoch) }
+  const tail = recordsEnd > end ? { end: recordsEnd, leftOut } : null
+  return { ...plan, end, highWatermark: markersEnd, tail, leaderEpoch: Math.max(plan.leaderEpoch, leaderEpoch) }
 }
 
+/** Returns the plans with the ends and tails of the cut. A partition without a complete scan keeps its plan. */
 const planEnds = (
   plans: readonly PartitionReadPlan[],
   { scans }: LogEndWatcher,
@@ -143,9 +154,11 @@ const planEnds = (
   const rows = createReadPlanRows()
   for (const [index, plan] of plans.entries()) {
     const scan = scans.get(index)
-    const read = scan !== undefined && scan.problem === null
+    const isScanned = scan !== undefined && scan.problem === null
     rows.push(
-      read ? planPartitionEnd(plan, scan, included, minOffset(consumed.get(plan) ?? 0n, scan.highWatermark)) : plan,
+      isScanned
+        ? planPartitionEnd(plan, scan, included, minOffset(consumed.get(plan) ?? 0n, scan.highWatermark))
+        : plan,
     )
   }
   return rows.list()
@@ -163,8 +176,10 @@ const markNeededRecords = (
   const needs = new PartitionMap<PartitionReadPlan['neededBy']>()
   for (const { group, offsets } of groups)
     for (const { offset, ...at } of offsets) {
-      const owner = isRepartitionTopic(at.topic) && at.topic.startsWith(`${group}-`)
-      if ((owner || transactional.has(group)) && offset < (needs.get(at)?.from ?? Number.POSITIVE_INFINITY))
+      // A group counts as stateful if it commits in transactions. So does a Kafka Streams application for its own
+      // repartition topics, whose names begin with the name of its group.
+      const ownsTopic = isRepartitionTopic(at.topic) && at.topic.startsWith(`${group}-`)
+      if ((ownsTopic || transactional.has(group)) && offset < (needs.get(at)?.from ?? Number.POSITIVE_INFINITY))
         needs.set(at, { group, from: offset })
     }
   if ([...needs].length === 0) return plans
@@ -174,7 +189,8 @@ const markNeededRecords = (
   for (const plan of plans) {
     const need = needs.get(plan) ?? null
     // Records that had expired before the application read them are missing in the cluster too, so the backup is not
-    // inconsistent without them.
+    // inconsistent without them. A running Kafka Streams application is the exception: it deletes the records of its
+    // repartition topics after processing them, which it may have done since kdr read its offsets.
     const expired =
       need !== null && need.from < plan.logStart && !(isRepartitionTopic(plan.topic) && running.has(need.group))
     rows.push({ ...plan, neededBy: expired ? null : need })
@@ -187,6 +203,7 @@ const markNeededRecords = (
 const nameProducer = ({ transactionalIds }: LogEndWatcher, id: bigint): string =>
   transactionalIds.has(id) ? `transactional id ${transactionalIds.get(id)}` : `producer ${id}`
 
+/** Lists the topics that these parts wrote to. For a part with offset commits, it lists the consumed topics instead. */
 const listDataTopics = (parts: readonly TransactionPart[]): readonly string[] =>
   unique(parts.flatMap((part) => (part.topic === OFFSETS_TOPIC ? part.consumed : [part]).map(({ topic }) => topic)))
 
@@ -250,31 +267,33 @@ const nameUnmatchedGroups = async (
   why: string,
 ): Promise<readonly InconsistentApplication[]> => {
   const failures: string[] = []
-  const later = await readGroupsForBackup(ports, failures, signal)
-  const before = new Map(groups.map(({ group, offsets }) => [group, offsets]))
-  const ends = new PartitionMap(plans.map((plan) => [plan, plan.highWatermark]))
+  const groupsNow = await readGroupsForBackup(ports, failures, signal)
+  const offsetsBefore = new Map(groups.map(({ group, offsets }) => [group, offsets]))
+  const highWatermarks = new PartitionMap(plans.map((plan) => [plan, plan.highWatermark]))
 
-  return (failures.length > 0 ? groups : later).flatMap(({ group, state, offsets }) => {
-    const earlier = new PartitionMap((before.get(group) ?? []).map((row) => [row, row.offset]))
+  return (failures.length > 0 ? groups : groupsNow).flatMap(({ group, state, offsets }) => {
+    const earlier = new PartitionMap((offsetsBefore.get(group) ?? []).map((row) => [row, row.offset]))
     const running = failures.length > 0 || isGroupRunning({ state })
-    const read = offsets.filter((row) => {
-      const end = ends.get(row)
+    // An offset is in doubt if it has moved since the first reading, or if the group runs and has records left to read.
+    const doubtful = offsets.filter((row) => {
+      const end = highWatermarks.get(row)
       return end !== undefined && (earlier.get(row) !== row.offset || (running && row.offset < end))
     })
-    if (read.length === 0) return []
+    if (doubtful.length === 0) return []
 
     return {
       what: `group ${group}`,
       why:
         'if it commits in transactions, its offsets may not match its results: ' +
         `kdr could not read ${OFFSETS_TOPIC} (${why})`,
-      topics: unique([...read.map(({ topic }) => topic), ...written]),
+      topics: unique([...doubtful.map(({ topic }) => topic), ...written]),
     }
   })
 }
 
-const findUnreadOffsetsReason = (watcher: LogEndWatcher, listed: boolean): string | null => {
-  if (!listed) return 'the cluster does not show it'
+/** Returns why kdr could not read all of `__consumer_offsets`, or null if it could. */
+const findUnreadOffsetsReason = (watcher: LogEndWatcher, isTopicListed: boolean): string | null => {
+  if (!isTopicListed) return 'the cluster does not show it'
   return [...watcher.listUnread()].find(({ topic }) => topic === OFFSETS_TOPIC)?.why ?? null
 }
 
@@ -288,12 +307,12 @@ export const findBackupCut = async (
   const offsetsTopic = cluster.topics.filter(({ name }) => name === OFFSETS_TOPIC)
   const watcher = lacksTransactions(cluster) ? null : new LogEndWatcher(ports, [...kept, ...offsetsTopic], signal)
   await watcher?.readStableOffsets()
-  const listed = await readGroupsForBackup(ports, incomplete, signal)
+  const listedGroups = await readGroupsForBackup(ports, incomplete, signal)
   const planned = await planPartitionReads(ports, kept, signal)
   const open = await findBlockingTransactions(ports, planned, signal)
   if (watcher === null) {
-    const plans = markNeededRecords(planned, listed, new Set())
-    return { plans, groups: listed, open, inconsistent: [], transactional: false }
+    const plans = markNeededRecords(planned, listedGroups, new Set())
+    return { plans, groups: listedGroups, open, inconsistent: [], transactional: false }
   }
 
   const context = { ports, watcher, signal }
@@ -303,18 +322,24 @@ export const findBackupCut = async (
     (plan) => (hanging.has(formatPartition(plan)) ? 'a transaction hangs there' : plan.problem),
     cluster.mayHideInternal === true || cluster.topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC),
   )
+
   const cut = await watchUntilProven(context)
   const scans = [...watcher.scans.values()]
   const parts = scans.flatMap((scan) => scan.parts)
-  const { groups, transactional } = applyIncludedCommits(listed, scans, cut)
+  const { groups, transactional } = applyIncludedCommits(listedGroups, scans, cut)
   const plans = markNeededRecords(planEnds(planned, watcher, cut), groups, transactional)
-  const recent = parts.filter(({ ended }) => ended.by > START_ROUND)
-  const written = listDataTopics(recent.filter((part) => cut.included.has(part)))
-  const unreadOffsets = written.length === 0 ? null : findUnreadOffsetsReason(watcher, offsetsTopic.length > 0)
+
+  // An unread `__consumer_offsets` matters only if the backup includes transactions that ended after the start round.
+  const recentParts = parts.filter(({ ended }) => ended.by > START_ROUND)
+  const writtenTopics = listDataTopics(recentParts.filter((part) => cut.included.has(part)))
+  const unreadOffsetsReason =
+    writtenTopics.length === 0 ? null : findUnreadOffsetsReason(watcher, offsetsTopic.length > 0)
   const inconsistent = [
     ...namePendingProducers(context, parts, cut),
     ...(await nameProducersOfUnreadLogs(context, parts)),
-    ...(unreadOffsets === null ? [] : await nameUnmatchedGroups(context, { plans, groups }, written, unreadOffsets)),
+    ...(unreadOffsetsReason === null
+      ? []
+      : await nameUnmatchedGroups(context, { plans, groups }, writtenTopics, unreadOffsetsReason)),
   ]
-  return { plans, groups, open, inconsistent, transactional: recent.length > 0 }
+  return { plans, groups, open, inconsistent, transactional: recentParts.length > 0 }
 }

@@ -7,7 +7,8 @@
 //
 // A chain is a full backup with the incremental backups that continue it. The parent of an incremental backup is the
 // backup that it continues. A gap is a range of offsets that a backup should have but lacks. A read plan says which
-// offsets of one partition the backup reads.
+// offsets of one partition the backup reads. A postponed gap only says that a partition did not answer, and that the
+// next backup can continue from the same offset.
 import type { Known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -156,6 +157,8 @@ const findTopicRestarts = (parent: ArchiveManifest, facts: IncrementalFacts): Re
   const planned = buildPartitionIndex(plans)
   const wasLoading = listLoadingTopicsOfBackup(parent)
   const restarts = new Map<string, TopicRestart>()
+  // A restart with `same_log` only reads the same log again. Any other restart is more serious, and replaces such a
+  // one.
   const isBroken = (topic: string): boolean => restarts.has(topic) && restarts.get(topic)?.same_log !== true
   for (const plan of plans) {
     const { topic } = plan
@@ -164,11 +167,12 @@ const findTopicRestarts = (parent: ArchiveManifest, facts: IncrementalFacts): Re
     const broken = findPartitionBreak(before, plan, epochEnds.get(formatPartition(plan)))
     if (broken !== null) restarts.set(topic, { topic, why: broken })
     if (restarts.has(topic)) continue
-    const isLoaded = wasLoading.has(topic) && loading?.has(topic) !== true
-    const why = isLoaded ? `a restore has loaded ${topic}` : findRereadReason(parent, before, plan, facts)
+    const hasFinishedLoading = wasLoading.has(topic) && loading?.has(topic) !== true
+    const why = hasFinishedLoading ? `a restore has loaded ${topic}` : findRereadReason(parent, before, plan, facts)
     if (why !== null) restarts.set(topic, { topic, why, same_log: true })
   }
 
+  // A topic whose partition 0 is planned is still in the backup. If it lacks another partition, it has shrunk.
   for (const { topic, partition } of parent.partitions)
     if (!isBroken(topic) && planned.indexOf({ topic, partition }) < 0 && planned.indexOf({ topic, partition: 0 }) >= 0)
       restarts.set(topic, { topic, why: `${topic} has fewer partitions than in the last backup` })
@@ -205,18 +209,18 @@ export interface IncrementVerdict {
 export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts): IncrementVerdict => {
   const planned = new Set(facts.plans.map(({ topic }) => topic))
   const restarts = findTopicRestarts(parent, facts)
-  const goesOn = (topic: string): boolean => planned.has(topic) && !restarts.has(topic)
+  const isContinued = (topic: string): boolean => planned.has(topic) && !restarts.has(topic)
   const leftOut = parent.topics.find((topic) => !planned.has(topic) && facts.present.has(topic))
   const [firstRestart] = restarts.values()
   const full =
     leftOut === undefined
-      ? ((parent.topics.some(goesOn) ? null : firstRestart?.why) ?? findLostPosition(parent, facts.plans))
+      ? ((parent.topics.some(isContinued) ? null : firstRestart?.why) ?? findLostPosition(parent, facts.plans))
       : `${leftOut} is in the last backup, but this one leaves it out`
 
   let parentLacks: IncrementVerdict['parentLacks'] = parent.status === 'complete' ? 'nothing' : 'metadata'
   for (const { topic, gaps } of parentLacks === 'nothing' ? [] : parent.partitions)
     for (const gap of gaps.filter(isGapBackupFault))
-      if (goesOn(topic) && !isPostponedGap(gap)) parentLacks = 'lost records'
+      if (isContinued(topic) && !isPostponedGap(gap)) parentLacks = 'lost records'
       else if (parentLacks === 'metadata') parentLacks = 'readable records'
   return { full, restarts: [...restarts.values()], parentLacks }
 }
@@ -227,6 +231,8 @@ export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts)
  * partition.
  */
 const postponeRead = (parent: ArchiveManifest, before: PartitionBackup, plan: PartitionReadPlan, start: bigint) => {
+  // With a log start of -1, no gap counts as expired. The real log start is unknown, because the partition did not
+  // answer.
   const hasGap = before.gaps.some((gap) => isGapBackupFault(gap) && isRecoverableGap(gap, -1n))
   const problem = hasGap ? plan.problem : `${plan.problem}${POSTPONED_REASON}${getLastReadDate(parent, before)}`
   const { leaderEpoch } = before
@@ -246,18 +252,18 @@ export const planIncrementalReads = (
   const findNextStart = createNextStartFinder(parent)
   const restarted = new Set(restarts.map(({ topic }) => topic))
   const since = parseInstant(parent.backup_date)
-  const next = createReadPlanRows()
+  const incrementalPlans = createReadPlanRows()
   for (const plan of plans) {
     const before = restarted.has(plan.topic) ? undefined : findInParent(plan)
-    if (before === undefined) next.push(plan)
+    if (before === undefined) incrementalPlans.push(plan)
     else {
       const start = BigInt(findNextStart(before))
-      next.push(
+      incrementalPlans.push(
         plan.problem === null
           ? { ...plan, start, end: maxOffset(plan.end, start), since }
           : postponeRead(parent, before, plan, start),
       )
     }
   }
-  return next.list()
+  return incrementalPlans.list()
 }

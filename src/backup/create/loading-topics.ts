@@ -59,11 +59,12 @@ export const findTopicsToSkip = async (
   { plans, loading }: { readonly plans: readonly PartitionReadPlan[]; readonly loading: ReadonlySet<string> },
   signal: AbortSignal,
 ): Promise<ReadonlySet<string>> => {
-  const [skipped, seen] = [new Set(loading), listLoadingTopicsOfBackup(parent)]
-  const partitions = (seen.size === 0 ? [] : plans).flatMap(({ topic, partition, start, end }) =>
-    loading.has(topic) && seen.has(topic) && end > start ? [{ topic, partition }] : [],
+  const [skipped, loadingInParent] = [new Set(loading), listLoadingTopicsOfBackup(parent)]
+  const partitions = (loadingInParent.size === 0 ? [] : plans).flatMap(({ topic, partition, start, end }) =>
+    loading.has(topic) && loadingInParent.has(topic) && end > start ? [{ topic, partition }] : [],
   )
   const query = { kind: 'since', time: parseInstant(parent.backup_date) } as const
+  // Kafka answers -1 if the partition has no record since that time.
   for (const rows of inChunks(partitions, LIST_OFFSETS_CHUNK_SIZE))
     for (const { topic, offset } of await kafka.offsets(query, rows, signal))
       if (valueOr(offset, -1n) >= 0n) skipped.delete(topic)

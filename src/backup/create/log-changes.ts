@@ -35,18 +35,18 @@ const readEpochEnds = async (
   signal: AbortSignal,
 ) => {
   const ends = new Map<string, Known<bigint>>()
-  let left = partitions.map(({ topic, partition, leaderEpoch }) => ({ topic, partition, epoch: leaderEpoch }))
+  let unanswered = partitions.map(({ topic, partition, leaderEpoch }) => ({ topic, partition, epoch: leaderEpoch }))
   const toUnknown = (error: unknown) =>
-    left.map((row) => ({ ...row, endOffset: unknown(errorMessage(error), EPOCH_API_NAME) }))
+    unanswered.map((row) => ({ ...row, endOffset: unknown(errorMessage(error), EPOCH_API_NAME) }))
 
-  const requestLeft = async (): Promise<void> => {
-    for (const answer of await kafka.endOfEpoch(left, signal).catch(unlessAborted(signal, toUnknown)))
+  const requestUnanswered = async (): Promise<void> => {
+    for (const answer of await kafka.endOfEpoch(unanswered, signal).catch(unlessAborted(signal, toUnknown)))
       ends.set(formatPartition(answer), answer.endOffset)
-    left = left.filter((row) => !isFinalAnswer(ends.get(formatPartition(row))))
+    unanswered = unanswered.filter((row) => !isFinalAnswer(ends.get(formatPartition(row))))
   }
 
-  await poll(clock, requestLeft, {
-    until: () => left.length === 0,
+  await poll(clock, requestUnanswered, {
+    until: () => unanswered.length === 0,
     every: RETRY_DELAY_MS,
     timeout: deadline - clock.monotonic(),
     signal,

@@ -28,6 +28,7 @@ const readString = (bytes: Buffer, at: number): readonly [string, number] => {
   return [bytes.toString('utf8', at + 2, end), end]
 }
 
+/** Reads a string in Kafka's compact form, which begins with its length plus 1 as a variable-length integer. */
 const readCompactString = (bytes: Buffer, from: number): string => {
   let [at, length] = [from, 0]
   for (let shift = 0, more = true; more; shift += 7, at += 1) {
@@ -37,6 +38,10 @@ const readCompactString = (bytes: Buffer, from: number): string => {
   return bytes.toString('utf8', at, at + length - 1)
 }
 
+/**
+ * Parses an OffsetCommitValue: its version (2 bytes), the offset (8), in later versions the leader epoch (4), and then
+ * the metadata.
+ */
 const parseValue = (value: Buffer): Omit<GroupOffset, keyof TopicPartition> => {
   const [version, offset] = [value.readInt16BE(0), value.readBigInt64BE(2)]
   if (version > FLEXIBLE_VERSION) throw new RangeError(`version ${version}`)

@@ -129,6 +129,7 @@ export interface CreateBackupResult {
   readonly openTransactions: readonly BlockingTransaction[]
   /** The applications of which the backup may have half a transaction. An older kdr in a pod does not report them. */
   readonly inconsistent?: readonly InconsistentApplication[]
+  /** The topics that the backup leaves out, with the reasons. */
   readonly leftOut: ArchiveManifest['left_out']
   /** A summary of the saved Kubernetes resources, if an operator runs the cluster. */
   readonly deployment?: DeploymentSummary

@@ -137,10 +137,12 @@ export class PartitionBackupState {
     return this.#segments.add(copies, { bytes, release: () => memory.release(bytes) })
   }
 
+  /** Writes all batches that are still in memory. */
   flush(): Promise<void> {
     return this.#segments.flush()
   }
 
+  /** After a failure, releases the memory of the batches that were not written. */
   drop(): Promise<void> {
     return this.#segments.drop()
   }

@@ -70,6 +70,7 @@ export const isInActiveSegment = async (probe: LogProbe, offset: bigint): Promis
   let end: bigint | undefined
   for (let position = offset; ; ) {
     const { batches, highWatermark } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })
+    // The first high watermark is the goal, so that producers cannot keep the loop going.
     end ??= highWatermark
     const [first, last] = [batches[0], batches.at(-1)]
     if (first === undefined || last === undefined || first.baseOffset > position) return false
@@ -88,6 +89,7 @@ export const hasEveryOffset = async (probe: LogProbe, from: bigint, end: bigint)
     const { batches } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })
     if (batches.length === 0) return false
     for (const { baseOffset, lastOffset, count } of batches) {
+      // An offset is missing before this batch, or the batch has fewer records than offsets.
       if (baseOffset > position || BigInt(count) <= lastOffset - baseOffset) return false
       position = lastOffset + 1n
     }

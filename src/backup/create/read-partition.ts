@@ -79,7 +79,9 @@ export class PartitionBackupReader {
   #transactional = false
   /** The tail while kdr reads it, and null before. */
   #tail: PartitionTail | null = null
+  /** The number of responses in a row that have brought no progress. */
   #emptyFetches = 0
+  /** A longer wait for the next fetch, which is set after an empty response. */
   #wait: { readonly wait?: Millis } = {}
 
   /** `segments` gets a row for each segment that is written. */
@@ -109,6 +111,7 @@ export class PartitionBackupReader {
     if (problem !== null) this.#state.addGap(start, start, `${GAP_REASONS.unread}: ${problem}`)
 
     try {
+      // Only a read from the log start can lack earlier records. An incremental read begins where its parent ended.
       if (this.#plan.since === null) this.#noteDeletedBefore(start)
       await this.#readToEnd()
       // Start a new segment before the tail, because the next backup reads the tail again and can replace only whole
@@ -116,8 +119,8 @@ export class PartitionBackupReader {
       if (this.#plan.tail !== null) await this.#state.flush()
       while (await this.#extendsEnd()) await this.#readToEnd()
       await this.#readTail()
-      const missed = await this.#compaction.describeMissedDeletes(since, this.#context.clock.now())
-      if (missed !== null) this.#state.addGap(this.#state.end, this.#state.end, missed)
+      const missedDeletes = await this.#compaction.describeMissedDeletes(since, this.#context.clock.now())
+      if (missedDeletes !== null) this.#state.addGap(this.#state.end, this.#state.end, missedDeletes)
       await this.#state.flush()
     } catch (error) {
       await this.#state.drop()
@@ -136,6 +139,7 @@ export class PartitionBackupReader {
 
   async #readTail(): Promise<void> {
     const { tail, end } = this.#plan
+    // If compaction has moved the end, kdr has already read beyond the cut, and the tail no longer applies.
     if (tail === null || this.#state.end !== end || tail.end <= end) return
     this.#tail = tail
     this.#state.extendEnd(tail.end, null)
@@ -152,6 +156,7 @@ export class PartitionBackupReader {
     this.#context.onCutLost({ what: `group ${neededBy.group}`, why, topics: [topic] })
   }
 
+  /** Reports the topic as inconsistent, because compaction may have replaced records of the backup with later ones. */
   #noteCompactedCut(): void {
     const { topic } = this.#plan
     const why =
@@ -174,6 +179,8 @@ export class PartitionBackupReader {
       return false
     }
 
+    // Reading beyond the cut could include half a transaction. It is not needed if the cut lies in the log's active
+    // segment: the cleaner never looks at that segment, so no record after the cut has replaced one before it.
     if (this.#transactional && end === this.#plan.end) {
       if (await isInActiveSegment(this.#probe, end - 1n)) return false
       this.#noteCompactedCut()
@@ -186,13 +193,13 @@ export class PartitionBackupReader {
   async #step(): Promise<void> {
     const fetched = await this.#fetchNext().catch(onKdrError(this.#signal, (error) => error))
     if (fetched instanceof KdrError) return this.#handleFailure(fetched)
-    let kept = false
+    let isMemoryHandedOn = false
     try {
       if (fetched.fetch.error !== null) await this.#handleError(fetched.fetch.error)
       else if (fetched.bytes === 0) await this.#handleEmptyFetch(fetched)
-      else kept = await this.#keepBatches(fetched)
+      else isMemoryHandedOn = await this.#keepBatches(fetched)
     } finally {
-      if (!kept) fetched.release()
+      if (!isMemoryHandedOn) fetched.release()
     }
   }
 
@@ -246,6 +253,7 @@ export class PartitionBackupReader {
     this.#wait = {}
     this.#damageSeenAt = null
     this.#transactional ||= valid.some(({ transactional }) => transactional)
+    // `hasGaps` means that compaction has removed records. Those are not gaps of the backup.
     if (hasGaps) this.#compaction.noteMissingOffsets()
     if (hasGaps && this.#tail !== null) this.#noteCompactedCut()
     if (next < this.#state.end && problem === null)
@@ -270,6 +278,7 @@ export class PartitionBackupReader {
   }
 
   async #handleEmptyFetch({ fetch }: FetchedBatches): Promise<void> {
+    // The tail is read with open transactions, so its limit is the high watermark.
     const lastStable = this.#tail === null ? fetch.lastStable : fetch.highWatermark
     if (lastStable < this.#state.end) {
       // The high watermark of a new leader lags until its followers have asked it (replica.lag.time.max.ms).
@@ -283,7 +292,8 @@ export class PartitionBackupReader {
     const compacted = await this.#log.compacted()
     if (isKnownTrue(compacted)) {
       // An empty response is normal here, because compaction may have left no record before an open transaction.
-      // Compacted topics cannot use tiered storage, so waiting longer would not bring any.
+      // Compacted topics cannot use tiered storage, so waiting longer would not bring any. The reason is empty because
+      // this call only waits: it is never the last try.
       if (this.#emptyFetches + 1 < MAX_EMPTY_FETCHES) return this.#retryOrGiveUp('')
       this.#compaction.noteMissingOffsets()
       return this.#skipTo(this.#state.end)

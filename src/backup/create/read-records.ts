@@ -23,15 +23,15 @@ import { PartitionBackupReader, type PartitionReadContext } from './read-partiti
 import { SegmentSizePolicy } from './segments.ts'
 
 /**
- * Returns the indexes of the plans in the order in which to read them. The topic `first` comes first, together with the
+ * Returns the indexes of the plans in the order in which to read them. `firstTopic` comes first, together with the
  * repartition topics of Kafka Streams, whose records may soon be deleted. The others follow by size, the largest first,
  * because they take longest.
  */
-const orderPartitions = (plans: readonly PartitionReadPlan[], first: string): Uint32Array => {
+const orderPartitions = (plans: readonly PartitionReadPlan[], firstTopic: string): Uint32Array => {
   const sizes = new Float64Array(plans.length)
   for (const [index, { topic, start, end, neededBy }] of plans.entries())
     sizes[index] =
-      topic === first || (neededBy !== null && isRepartitionTopic(topic))
+      topic === firstTopic || (neededBy !== null && isRepartitionTopic(topic))
         ? Number.POSITIVE_INFINITY
         : Number(end - start)
   return Uint32Array.from(sizes.keys()).sort((a, b) => {
@@ -54,7 +54,7 @@ const readPartitions = async (
 ) => {
   const failing = new AbortController()
   const combinedSignal = createSharedSignal(signal, failing.signal)
-  const done = new PartitionBackupRows()
+  const results = new PartitionBackupRows()
   /**
    * Tables for the rows that describe a partition's archive segments. They are reused, because each takes a page of
    * memory.
@@ -69,7 +69,7 @@ const readPartitions = async (
         const plan = plans[index] as PartitionReadPlan
         const counter = counters.get(formatPartition(plan)) ?? new GroupPositionCounter([], plan.start)
         const segments = spareRows.pop() ?? createSegmentRows()
-        done.set(index, await new PartitionBackupReader(context, plan, counter, combinedSignal, segments).read())
+        results.set(index, await new PartitionBackupReader(context, plan, counter, combinedSignal, segments).read())
         segments.clear()
         spareRows.push(segments)
       } catch (error) {
@@ -79,7 +79,7 @@ const readPartitions = async (
   )
   signal.throwIfAborted()
   failing.signal.throwIfAborted()
-  return done
+  return results
 }
 
 const MAX_FETCH_BYTES = 4 * MIB

@@ -27,6 +27,7 @@ export interface TransactionScanContext {
   readonly signal: AbortSignal
 }
 
+/** A part that the scan still changes while it reads on. */
 type GrowingPart = { -readonly [Key in keyof TransactionPart]: TransactionPart[Key] } & {
   consumed: TransactionPart['consumed'][number][]
 }
@@ -49,7 +50,9 @@ export class PartitionTransactionScan implements TopicPartition {
   /** Whether `problem` is that kdr lacks the ACL to read this log. */
   isDenied = false
   #position: bigint
+  /** The end of the log in each round that has seen it, in order. */
   readonly #samples: { readonly round: number; readonly end: bigint }[]
+  /** The parts that have no marker yet, by producer id. */
   readonly #open = new Map<bigint, GrowingPart>()
 
   /**
@@ -99,6 +102,7 @@ export class PartitionTransactionScan implements TopicPartition {
       this.isDenied ||= isAuthorizationError(error)
       return
     }
+    // A part that is still open ends at some time after the last round.
     for (const part of this.#open.values()) part.ended = { after: this.#last.round, by: Number.POSITIVE_INFINITY }
   }
 
@@ -132,6 +136,7 @@ export class PartitionTransactionScan implements TopicPartition {
     }
   }
 
+  /** Notes the next batch of the log. A batch outside a transaction counts only if it was there by the plan round. */
   #add(batch: BatchView): void {
     const written = this.#locate(batch.baseOffset)
     if (batch.control) this.#endPart(batch, written)
@@ -149,6 +154,7 @@ export class PartitionTransactionScan implements TopicPartition {
     this.leaderEpoch = batch.leaderEpoch
   }
 
+  /** Adds the batch to the open part of its producer, or begins a new part, and returns that part. */
   #extendPart(batch: BatchView, written: RoundInterval): GrowingPart {
     const { producerId, baseOffset: from } = batch
     const latest = { to: batch.lastOffset + 1n, lastWrite: written }

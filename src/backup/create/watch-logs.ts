@@ -2,9 +2,8 @@
 // numbered rounds. Each round asks for high watermarks or asks the transaction coordinators, and begins only when the
 // round before it has ended. Only logs that have grown are read.
 //
-// The cut is the set of offsets at which a backup ends, chosen so that no transaction is split. kdr watches the logs in
-// numbered rounds of requests: the start round reads the last stable offsets, and the plan round after it reads the
-// high watermarks.
+// The cut is the set of offsets at which a backup ends, chosen so that no transaction is split. The first round, called
+// the start round, reads the last stable offsets. The plan round after it reads the high watermarks.
 import { inChunks, pushToGroup } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
@@ -44,6 +43,7 @@ const RECENT_COMMIT_OFFSETS = 200n
 export const isTransactionalProducer = ({ openSince, coordinatorEpoch }: ProducerState): boolean =>
   openSince !== null || coordinatorEpoch !== -1
 
+/** Lists the partitions of all topics as a lazy array, which needs little memory even for a very large cluster. */
 const listPartitions = (topics: readonly TopicMetadata[]): readonly PartitionWithLeader[] => {
   const topicIndexes = Uint32Array.from(topics.flatMap(({ partitions }, at) => partitions.map(() => at)))
   const positions = Uint32Array.from(topics.flatMap(({ partitions }) => [...partitions.keys()]))
@@ -85,6 +85,7 @@ export class LogEndWatcher {
     this.#answered = new Uint16Array(this.#partitions.length)
   }
 
+  /** Asks the leaders for an offset of these partitions, and calls `onOffset` for each one that answers. */
   async #request(
     kind: 'last-stable' | 'high-watermark' | 'log-start',
     indexes: Iterable<number>,
@@ -102,6 +103,7 @@ export class LogEndWatcher {
     for (let index = from; index < this.#partitions.length; index += 1) if (!this.#ignored.has(index)) yield index
   }
 
+  /** Records a partition's high watermark in this round, and begins a scan of its log if that has grown. */
   #addSample(index: number, highWatermark: bigint): void {
     const stable = this.#stable[index] as bigint
     if (highWatermark > stable && !this.scans.has(index)) this.#beginScan(index, stable)
@@ -121,7 +123,10 @@ export class LogEndWatcher {
     })
   }
 
-  /** Runs the plan round, with the high watermarks of the plans. `skip` says why not to read a log, or returns null. */
+  /**
+   * Runs the plan round, with the high watermarks of the plans. `skip` says why not to read a log, or returns null.
+   * With `rereadsCommits`, the scans of `__consumer_offsets` begin a little earlier: see `RECENT_COMMIT_OFFSETS`.
+   */
   async addPlans(
     plans: readonly PartitionReadPlan[],
     skip: (plan: PartitionReadPlan) => string | null,
@@ -136,6 +141,8 @@ export class LogEndWatcher {
       else if (plan !== undefined) this.#addSample(index, plan.highWatermark)
     }
 
+    // The partitions from `plans.length` on are those of `__consumer_offsets`. They have no plans, so kdr asks for
+    // their offsets here.
     if (rereadsCommits)
       await this.#request('log-start', this.#listWatched(plans.length), (index, start) => {
         const stable = this.#stable[index] as bigint
@@ -170,6 +177,8 @@ export class LogEndWatcher {
     const transactions = await this.#ports.kafka.transactions(this.#signal).catch(onKdrError(this.#signal, () => []))
     for (const { transactionalId, producerId, state } of transactions) {
       this.transactionalIds.set(producerId, transactionalId)
+      // A coordinator writes markers only in the states PrepareCommit and PrepareAbort. In any other, it counts as
+      // idle.
       if (!state.startsWith('Prepare')) pushToGroup(this.#idleRounds, producerId, this.#round)
     }
   }
@@ -211,8 +220,8 @@ export class LogEndWatcher {
   /** Yields the partitions in which kdr may have missed a transaction. `transient` says that another round may help. */
   *listUnread(): Generator<TopicPartition & { readonly why: string; readonly transient: boolean }> {
     for (const [index, round] of this.#answered.entries()) {
-      const silent = round < this.#lastFullRound ? 'its leader did not answer' : null
-      const why = this.#ignored.get(index) ?? this.scans.get(index)?.problem ?? silent
+      const noAnswer = round < this.#lastFullRound ? 'its leader did not answer' : null
+      const why = this.#ignored.get(index) ?? this.scans.get(index)?.problem ?? noAnswer
       if (why === null) continue
       const transient = !this.#ignored.has(index) && this.#budget.bytes > 0 && this.scans.get(index)?.isDenied !== true
       yield { ...(this.#partitions[index] as TopicPartition), why, transient }

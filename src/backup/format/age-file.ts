@@ -28,6 +28,7 @@ const MAX_SCRYPT_LOG_N = 18
 export const readAgeHeader = (file: Buffer): Buffer => {
   const macAt = file.subarray(0, MAX_HEADER_BYTES).indexOf(MAC_PREFIX)
   if (macAt < 0) throw new ArchiveDamageError('it does not begin like an age file')
+  // A file with a passphrase has the line `-> scrypt SALT WORK`, in which the work is log2 of scrypt's N.
   const [, work = '0'] = /^-> scrypt \S+ (\d+)$/m.exec(file.toString('latin1', 0, macAt)) ?? []
   if (Number(work) > MAX_SCRYPT_LOG_N)
     throw new ArchiveDamageError(

@@ -80,10 +80,11 @@ const backupManifestSchema = v.object({
 
 /** Returns a contradiction between the fields, which the schema cannot find, or null if there is none. */
 const findContradiction = ({ name, type, chain, parts, bytes, manifest, merged }: BackupManifest): string | null => {
-  const first = merged?.first_sequence ?? chain.sequence
-  if (merged !== undefined && first >= chain.sequence) return 'a merged archive must have several backups'
+  // A merged archive has the backups from `firstSequence` up to `chain.sequence`. Any other archive has only one.
+  const firstSequence = merged?.first_sequence ?? chain.sequence
+  if (merged !== undefined && firstSequence >= chain.sequence) return 'a merged archive must have several backups'
   if (merged?.replaces.some((member) => member.name === name)) return 'it replaces itself'
-  if ((type === 'full') !== (chain.parent === null) || (type === 'full') !== (first === 0))
+  if ((type === 'full') !== (chain.parent === null) || (type === 'full') !== (firstSequence === 0))
     return 'a full backup must begin its chain, and an incremental one must have a parent'
   if (chain.parent?.name === name) return 'it is its own parent'
   if (parts.some((part) => !part.name.startsWith(`${name}.`))) return 'a part belongs to another backup'
@@ -124,10 +125,10 @@ export const buildBackupManifest = (
   parts: readonly ArchivePartFile[],
   location: BackupManifest['manifest'],
 ): BackupManifest => {
-  let [records, latest] = [0, -1]
+  let [records, maxTimestamp] = [0, -1]
   for (const partition of manifest.partitions) {
     records += partition.records
-    latest = Math.max(latest, partition.maxTimestamp)
+    maxTimestamp = Math.max(maxTimestamp, partition.maxTimestamp)
   }
   return {
     format: manifest.format,
@@ -146,7 +147,7 @@ export const buildBackupManifest = (
     bytes: sumBy(parts, ({ bytes }) => bytes),
     parts: parts.map(({ name, bytes }) => ({ name, bytes })),
     manifest: { offset: location.offset, length: location.length, bytes: location.bytes, sha256: location.sha256 },
-    max_timestamp: latest,
+    max_timestamp: maxTimestamp,
     encrypted: manifest.encryption !== null,
     ...omitUndefined({ mends_parent: manifest.mends_parent, merged: manifest.merged }),
   }

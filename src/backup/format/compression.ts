@@ -74,11 +74,14 @@ export const decompressSegment = async (
   // thousands of small ones.
   const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MAX_OUTPUT_CHUNK_BYTES, bytes + 64) }
   const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
-  const atOnce = codec === 'gz' ? zlib.gunzipSync : zstd.zstdDecompressSync
+  const transformSync = codec === 'gz' ? zlib.gunzipSync : zstd.zstdDecompressSync
 
   try {
-    if (transform === undefined || atOnce === undefined) return decompressZstdInJs(content, bytes)
-    return bytes <= MAX_SYNC_DECOMPRESS_BYTES ? atOnce(content, limits) : await runZlib(transform, content, limits)
+    // A Node without zstd falls back on the decoder in JavaScript.
+    if (transform === undefined || transformSync === undefined) return decompressZstdInJs(content, bytes)
+    return bytes <= MAX_SYNC_DECOMPRESS_BYTES
+      ? transformSync(content, limits)
+      : await runZlib(transform, content, limits)
   } catch (error) {
     throw new ArchiveDamageError(
       error instanceof RangeError
@@ -116,8 +119,8 @@ export interface CompressionPolicy {
 export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'): CompressionPolicy => {
   if (requested !== 'auto') return { choose: () => requested, settle: () => undefined }
   const best = zstd.zstdCompress === undefined ? 'gzip' : 'zstd'
-  let busy = false
-  let skip = 0
+  let isCompressing = false
+  let segmentsToSkip = 0
   let backoff = 0
 
   return {
@@ -125,24 +128,25 @@ export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'):
       // Unused codecs are holes in the array.
       if (
         chooseAutoCompression(bytesByCodec) === 'none' ||
-        busy ||
+        isCompressing ||
         sumBy(bytesByCodec, (bytes = 0) => bytes) > MAX_COMPRESS_BYTES
       )
         return 'none'
-      if (skip > 0) {
-        skip -= 1
+      if (segmentsToSkip > 0) {
+        segmentsToSkip -= 1
         return 'none'
       }
 
-      busy = true
+      isCompressing = true
       return best
     },
     settle: (chosen, bytes, written) => {
       if (chosen === 'none') return
-      busy = false
+      isCompressing = false
       if (written === null) return
+
       backoff = written < bytes * MAX_USEFUL_RATIO ? 0 : Math.min(MAX_BACKOFF_SEGMENTS, Math.max(1, backoff * 2))
-      skip = backoff
+      segmentsToSkip = backoff
     },
   }
 }

@@ -17,6 +17,7 @@ export const createCryptoJobs = (crypto: typeof import('node:crypto'), free: (us
   const countChunks = (bytes: number): number => Math.max(1, Math.ceil(bytes / CHUNK_BYTES))
 
   const nonce = Buffer.allocUnsafeSlow(12).fill(0)
+  /** Returns the nonce of a chunk: its number in the first 11 bytes, and a last byte of 1 for the last chunk. */
   const setNonce = (chunk: number, chunks: number): Buffer => {
     nonce.writeUInt32BE(chunk, 7)
     nonce[11] = chunk === chunks - 1 ? 1 : 0
@@ -49,14 +50,19 @@ export const createCryptoJobs = (crypto: typeof import('node:crypto'), free: (us
   const encrypt = (key: Uint8Array, pieces: readonly Uint8Array[], into: Uint8Array): void => {
     const [secret, append] = [crypto.createSecretKey(key), createAppender(into)]
     const chunks = Math.ceil(into.length / (CHUNK_BYTES + TAG_BYTES))
-    for (let chunk = 0, next = 0, at = 0; chunk < chunks; chunk += 1) {
+    // The chunks do not line up with the pieces, so the position in the input carries over from chunk to chunk.
+    for (let chunk = 0, pieceIndex = 0, pieceOffset = 0; chunk < chunks; chunk += 1) {
       const cipher = crypto.createCipheriv('chacha20-poly1305', secret, setNonce(chunk, chunks), CIPHER_OPTIONS)
-      for (let room = CHUNK_BYTES, piece = pieces[next]; room > 0 && piece !== undefined; piece = pieces[next]) {
-        const part = piece.subarray(at, at + room)
+      for (
+        let room = CHUNK_BYTES, piece = pieces[pieceIndex];
+        room > 0 && piece !== undefined;
+        piece = pieces[pieceIndex]
+      ) {
+        const part = piece.subarray(pieceOffset, pieceOffset + room)
         append(cipher.update(part))
         room -= part.length
-        at += part.length
-        if (at === piece.length) [next, at] = [next + 1, 0]
+        pieceOffset += part.length
+        if (pieceOffset === piece.length) [pieceIndex, pieceOffset] = [pieceIndex + 1, 0]
       }
       cipher.final()
       append(cipher.getAuthTag())

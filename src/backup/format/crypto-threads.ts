@@ -70,8 +70,8 @@ const startThread = (): CryptoThread => {
  */
 const chooseThread = (bytes: number): CryptoThread | null => {
   if (!canUseThreads || bytes <= MAX_INLINE_CRYPTO_BYTES) return null
-  const [least] = threads.toSorted((one, other) => one.jobs.length - other.jobs.length)
-  if (least !== undefined && (least.jobs.length === 0 || threads.length >= MAX_THREADS)) return least
+  const [leastBusy] = threads.toSorted((one, other) => one.jobs.length - other.jobs.length)
+  if (leastBusy !== undefined && (leastBusy.jobs.length === 0 || threads.length >= MAX_THREADS)) return leastBusy
   try {
     return startThread()
   } catch {
@@ -94,6 +94,9 @@ const runJob = <Name extends keyof CryptoJobs>(
 
 const isShared = ({ buffer }: Uint8Array): boolean => buffer instanceof SharedArrayBuffer
 
+/**
+ * Calls `use` with the pieces in shared memory. Those that are not there yet are copied into a buffer from the pool.
+ */
 const withSharedPieces = <T>(pieces: readonly Uint8Array[], use: (shared: readonly Uint8Array[]) => Promise<T>) => {
   const bytes = countBytes(pieces.filter((piece) => !isShared(piece)))
   if (bytes === 0) return use(pieces)

@@ -85,7 +85,7 @@ export const createArchiveEncrypter = async (to: {
   const recipients = compact([...to.recipients, to.passphrase !== null && 'passphrase'])
   if (recipients.length === 0) throw badKeyError('encryption needs a recipient or a passphrase', 'set one of them')
 
-  const opener = to.passphrase !== null && {
+  const keyringField = to.passphrase !== null && {
     keyring: await createArchiveKeyring({ identities: [], passphrases: [to.passphrase] }),
   }
 
@@ -94,7 +94,7 @@ export const createArchiveEncrypter = async (to: {
     for (const publicKey of publicKeys) encrypter.addRecipient(publicKey)
     return encryptAgeFile(encrypter, pieces, allocate)
   }
-  return { recipients, keys, ...opener, encrypt }
+  return { recipients, keys, ...keyringField, encrypt }
 }
 
 const wrongKeyError = (
@@ -142,20 +142,23 @@ export const createArchiveKeyring = async (
     return decrypter
   }
 
+  // The result is not needed: this call only rejects an invalid identity early.
   createDecrypter(keys.identities)
+
   /** Returns the archive's own identity, or null if no passphrase opens it. Throws ArchiveDamageError. */
   const unwrapIdentity = async (identity: Uint8Array): Promise<string | null> => {
+    // This throws if the header asks for too much work, before the library would begin that work.
     readAgeHeader(toBuffer(identity))
     const unwrapper = new age.Decrypter()
     for (const passphrase of keys.passphrases) unwrapper.addPassphrase(passphrase)
-    const own = await unwrapper.decrypt(identity, 'text').catch(() => null)
-    if (own === null) return null
+    const archiveIdentity = await unwrapper.decrypt(identity, 'text').catch(() => null)
+    if (archiveIdentity === null) return null
     try {
-      new age.Decrypter().addIdentity(own.trim())
+      new age.Decrypter().addIdentity(archiveIdentity.trim())
     } catch {
       throw new ArchiveDamageError('the content that the passphrase decrypts is not an age identity')
     }
-    return own.trim()
+    return archiveIdentity.trim()
   }
 
   /**
@@ -173,8 +176,8 @@ export const createArchiveKeyring = async (
 
   return {
     unlock: async (identity) => {
-      const own = identity !== null && keys.passphrases.length > 0 ? await unwrapOnce(identity) : null
-      const identities = own === null ? keys.identities : [own, ...keys.identities]
+      const archiveIdentity = identity !== null && keys.passphrases.length > 0 ? await unwrapOnce(identity) : null
+      const identities = archiveIdentity === null ? keys.identities : [archiveIdentity, ...keys.identities]
       if (identities.length === 0) throw wrongKeyError()
       const decrypter = createDecrypter(identities)
       return {

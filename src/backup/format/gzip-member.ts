@@ -52,6 +52,7 @@ const countStoredBlocks = (bytes: number): number => Math.max(1, Math.ceil(bytes
 export const computeStoredMemberBytes = (bytes: number): number =>
   STORED_HEADER.length + bytes + 5 * countStoredBlocks(bytes) + GZIP_TRAILER_BYTES
 
+/** Builds the 5 bytes before a stored block: a flag for the last block, the length, and the length inverted. */
 const buildBlockHeader = (length: number, last: boolean): Buffer => {
   const head = Buffer.allocUnsafe(5)
   head[0] = last ? 1 : 0
@@ -102,9 +103,9 @@ export const readDeflatedHeaderCrc = (head: Buffer): number | null =>
 
 /** Returns a member with `pieces`, deflated at level 1 by zlib's threads. */
 export const buildDeflatedMember = async (pieces: readonly Buffer[]): Promise<Buffer[]> => {
-  const end = buildGzipTrailer(computeCrc(pieces), countBytes(pieces))
+  const trailer = buildGzipTrailer(computeCrc(pieces), countBytes(pieces))
   const stream = await transformJoined(pieces, (joined) => runZlib(deflateRaw, joined, DEFLATE_OPTIONS))
-  return [buildDeflatedHeader(crc32(end, crc32(stream))), stream, end]
+  return [buildDeflatedHeader(crc32(trailer, crc32(stream))), stream, trailer]
 }
 
 export const isStoredMemberStart = (bytes: Buffer): boolean =>
@@ -150,6 +151,7 @@ const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] =>
     blocks.push(body.subarray(at + 5, at + 5 + length))
     at += 5 + length
     total += length
+    // The last block must complete both the content and the member, and no earlier block may complete the content.
     if (last ? total !== expected || at !== body.length : total === expected)
       throw new ArchiveDamageError('the length of its gzip member differs from the manifest')
   }
@@ -313,12 +315,13 @@ const writeToStream = (stream: NodeJS.WritableStream, bytes: Buffer): Promise<vo
 export const deflateMemberStream = async (pieces: Iterable<Buffer>): Promise<Iterable<Buffer>> => {
   const deflate = createDeflateRaw(DEFLATE_OPTIONS)
   const compressed = new ScratchByteBuffer()
-  let [sum, total, check] = [0, 0, 0]
+  // The trailer needs the CRC-32 and the size of the content, and the header needs the CRC-32 of the compressed bytes.
+  let [contentCrc, contentBytes, compressedCrc] = [0, 0, 0]
 
   const feed = async (): Promise<void> => {
     for (const piece of pieces) {
-      sum = crc32(piece, sum)
-      total += piece.length
+      contentCrc = crc32(piece, contentCrc)
+      contentBytes += piece.length
       await writeToStream(deflate, piece)
     }
     deflate.end()
@@ -326,16 +329,16 @@ export const deflateMemberStream = async (pieces: Iterable<Buffer>): Promise<Ite
 
   const feeding = feed().catch((error: Error) => void deflate.destroy(error))
   for await (const piece of deflate as AsyncIterable<Buffer>) {
-    check = crc32(piece, check)
+    compressedCrc = crc32(piece, compressedCrc)
     compressed.push(piece)
   }
 
   await feeding
-  const end = buildGzipTrailer(sum, total)
+  const trailer = buildGzipTrailer(contentCrc, contentBytes)
   return (function* () {
-    yield buildDeflatedHeader(crc32(end, check))
+    yield buildDeflatedHeader(crc32(trailer, compressedCrc))
     yield* compressed.drain()
-    yield end
+    yield trailer
   })()
 }
 
@@ -375,27 +378,28 @@ export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length
   if (length < DEFLATED_HEADER_BYTES + GZIP_TRAILER_BYTES) throw memberError('is cut off')
   const inflate = createInflateRaw({ chunkSize: ZLIB_CHUNK_BYTES })
   const splitter = new GzipMemberSplitter(length)
-  let fed = false
+  let isInputWritten = false
 
   const feed = async (): Promise<void> => {
     for await (const bytes of member) {
       const stream = splitter.take(bytes)
       if (stream.length > 0) await writeToStream(inflate, stream)
     }
-    fed = true
+    isInputWritten = true
     inflate.end()
   }
 
   feed().catch((error: Error) => void inflate.destroy(error))
-  let [sum, total, whole] = [0, 0, false]
+  let [contentCrc, contentBytes, hasUsedAllInput] = [0, 0, false]
 
   try {
     for await (const piece of inflate as AsyncIterable<Buffer>) {
-      sum = crc32(piece, sum)
-      total += piece.length
+      contentCrc = crc32(piece, contentCrc)
+      contentBytes += piece.length
       yield piece
     }
-    whole = fed
+    // If zlib ends before it has got all bytes, the member has extra data behind its deflate stream.
+    hasUsedAllInput = isInputWritten
   } catch (error) {
     throw isZlibError(error) ? memberError('cannot be inflated') : error
   } finally {
@@ -404,7 +408,8 @@ export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length
 
   const expectedCrc = readDeflatedHeaderCrc(splitter.head)
   if (expectedCrc === null) throw misplacedMemberError()
-  if (!whole || splitter.sum !== expectedCrc) throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
-  if (!splitter.tail.equals(buildGzipTrailer(sum, total)))
+  if (!hasUsedAllInput || splitter.sum !== expectedCrc)
+    throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
+  if (!splitter.tail.equals(buildGzipTrailer(contentCrc, contentBytes)))
     throw new ArchiveDamageError('the CRC-32 of its gzip member is wrong')
 }

@@ -116,6 +116,7 @@ const isJsonBomb = (content: Buffer): boolean => {
     if (byte === OPEN_BRACKET || byte === OPEN_BRACE) brackets += 1
     else if (byte <= SPACE) blanks += 1
     if (byte !== QUOTE) continue
+    // Skip the string that begins here, with its escaped characters.
     for (at += 1; at < length && content[at] !== QUOTE; at += 1) if (content[at] === BACKSLASH) at += 1
   }
 
@@ -158,6 +159,7 @@ interface OpenJsonList {
   /** The text of the rows that have not been passed to the handler yet. */
   text: Buffer[]
   bytes: number
+  /** Whether some of its rows have been passed to the handler. */
   begun: boolean
 }
 
@@ -176,6 +178,7 @@ export class StreamingJsonParser {
   #escaped = false
   /** The last string that was read in a row with inner lists. If a list follows, this is the name of its field. */
   #fieldName = ''
+  /** Whether rows still go to their handlers. It is false after `skipRemainingRows`. */
   #passesRows = true
 
   constructor(lists: JsonListHandlers) {
@@ -193,6 +196,7 @@ export class StreamingJsonParser {
    */
   push(chunk: Buffer): void {
     const { length } = chunk
+    // The bytes of the chunk before `from` have already been added to the text of a list.
     let from = 0
     for (let at = this.#inString ? this.#readString(chunk, 0) : 0; at < length; at += 1) {
       const byte = chunk[at] as number
@@ -205,6 +209,7 @@ export class StreamingJsonParser {
           (!this.#current.outer && this.#current.bytes + at - from < PARSE_BATCH_BYTES)
         )
           continue
+        // This comma ends a row, and the rows so far are due for their handler.
         if (this.#passesRows) this.#keep(chunk.subarray(from, at))
         from = at + 1
         if (this.#passesRows) this.#pass()
@@ -213,6 +218,7 @@ export class StreamingJsonParser {
         const name = this.#namesFields() ? this.#listAt(this.#fieldName) : null
         this.#depth += 1
         if (name === null) continue
+        // A list with a handler begins. Only its brackets stay in the text around it.
         this.#keep(chunk.subarray(from, at + 1))
         from = at + 1
         this.#current = this.#begin(name)
@@ -255,6 +261,7 @@ export class StreamingJsonParser {
     return parseStrictJson(this.#takeText(), notJsonError)
   }
 
+  /** Opens the list with this name. The name '' stands for the document itself. */
   #begin(name: string): OpenJsonList {
     const outer = Object.keys(this.#lists).some((list) => list.startsWith(name === '' ? '' : `${name}.`))
     const open = { name, outer, depth: this.#depth, text: [], bytes: 0, begun: false }
@@ -267,11 +274,13 @@ export class StreamingJsonParser {
     return this.#current.outer && this.#depth === this.#current.depth + 1
   }
 
+  /** Returns the full name of the list in this field of the current row, or null if that list has no handler. */
   #listAt(field: string): string | null {
     const name = this.#current.name === '' ? field : `${this.#current.name}.${field}`
     return Object.hasOwn(this.#lists, name) ? name : null
   }
 
+  /** Adds a copy of these bytes to the text of the current list. */
   #keep(text: Buffer): void {
     if (text.length === 0) return
     this.#current.text.push(Buffer.from(text))
@@ -285,6 +294,7 @@ export class StreamingJsonParser {
     return text.length > MAX_UNCHECKED_BYTES ? decodeJsonText(text) : text.toString('utf8')
   }
 
+  /** Parses the rows in `text`, and passes them to the handler of the current list. */
   #pass(text = this.#takeText()): void {
     const rows = parseStrictJson(`[${text}]`, notJsonError) as readonly unknown[]
     if (rows.length === 0 || this.#open.length === 1) throw notJsonError()
@@ -292,6 +302,7 @@ export class StreamingJsonParser {
     this.#lists[this.#current.name]?.(rows)
   }
 
+  /** Passes on the last rows of the current list, and closes it. `byte` is the bracket that ends it. */
   #finish(byte: number): void {
     if (byte === CLOSE_BRACE || this.#open.length === 1) throw notJsonError()
     const text = this.#takeText()

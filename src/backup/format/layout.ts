@@ -126,6 +126,7 @@ const formatOctal = (value: number, width: number): string => `${value.toString(
 
 const CHECKSUM_OFFSET = 148
 
+/** Sums up the bytes of a tar header. As tar defines it, the 8 bytes of the checksum itself count as blanks. */
 const computeHeaderChecksum = (block: Buffer): number => {
   let sum = 0
   for (let at = 0; at < TAR_BLOCK_BYTES; at += 1)
@@ -133,6 +134,10 @@ const computeHeaderChecksum = (block: Buffer): number => {
   return sum
 }
 
+/**
+ * Builds one header block. The numbers are the positions of the fields in the ustar format. The `type` is '0' for a
+ * file and 'x' for a pax header.
+ */
 const buildUstarHeader = (name: string, prefix: string, bytes: number, mtime: number, type: '0' | 'x'): Buffer => {
   const block = Buffer.alloc(TAR_BLOCK_BYTES)
   block.write(name, 0, NAME_FIELD_BYTES, 'latin1')

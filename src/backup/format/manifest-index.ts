@@ -60,6 +60,7 @@ const findSegmentIndex = (segments: readonly ArchiveSegment[], offset: bigint): 
  */
 interface SegmentCursor {
   readonly segments: readonly ArchiveSegment[]
+  /** Whether the backup has discarded the partition's records: see `isDropped`. */
   readonly dropped: boolean
   /** The first segment without an entry. */
   next: ArchiveSegment | undefined
@@ -73,22 +74,23 @@ export const buildPartitionIndex = (partitions: Iterable<TopicPartition>): Parti
   const topics = new Map<string, number>()
   const counts: number[] = []
   for (const { topic } of partitions) {
-    const number = topics.get(topic) ?? topics.size
-    if (number === topics.size) topics.set(topic, number)
-    counts[number] = (counts[number] ?? 0) + 1
+    const topicNumber = topics.get(topic) ?? topics.size
+    if (topicNumber === topics.size) topics.set(topic, topicNumber)
+    counts[topicNumber] = (counts[topicNumber] ?? 0) + 1
   }
 
   /** Each partition has one slot in `slots`. Those of topic number `i` lie from `firsts[i]` up to `firsts[i + 1]`. */
-  const firsts = new Uint32Array(counts.length + 1)
-  for (const [number, count] of counts.entries()) firsts[number + 1] = (firsts[number] as number) + count
+  const firstSlots = new Uint32Array(counts.length + 1)
+  for (const [topicNumber, count] of counts.entries())
+    firstSlots[topicNumber + 1] = (firstSlots[topicNumber] as number) + count
   /** Each slot has the partition's position in the list plus 1, or 0 if the list lacks that partition. */
-  const slots = new Uint32Array(firsts[counts.length] as number)
+  const slots = new Uint32Array(firstSlots[counts.length] as number)
 
   const findSlot = ({ topic, partition }: TopicPartition): number => {
-    const number = topics.get(topic)
-    if (number === undefined || partition < 0) return -1
-    const slot = (firsts[number] as number) + partition
-    return slot < (firsts[number + 1] as number) ? slot : -1
+    const topicNumber = topics.get(topic)
+    if (topicNumber === undefined || partition < 0) return -1
+    const slot = (firstSlots[topicNumber] as number) + partition
+    return slot < (firstSlots[topicNumber + 1] as number) ? slot : -1
   }
 
   const problems = createProblemList(MAX_REPORTED_PROBLEMS)
@@ -123,13 +125,13 @@ export const buildManifestIndex = (
   const partitionIndex = buildPartitionIndex(partitions)
   const problems = createProblemList(MAX_REPORTED_PROBLEMS)
   /** For each partition, the number of segments in all partitions before it. */
-  const before = new Float64Array(partitions.length + 1)
+  const segmentsBefore = new Float64Array(partitions.length + 1)
   /** For each partition, how many of its segments have been matched with an entry so far. */
-  const connected = new Uint32Array(partitions.length)
+  const matchedCounts = new Uint32Array(partitions.length)
 
   /** For each segment of each partition, the index of its entry in the manifest. */
   const segmentEntries = new PackedRows<{ readonly entry: number }>({ entry: numberColumn })
-  const otherEntries = new Map<string, number>()
+  const metadataEntries = new Map<string, number>()
   const cursors = new Map<number, SegmentCursor>()
 
   const getCursor = (at: number): SegmentCursor => {
@@ -138,18 +140,20 @@ export const buildManifestIndex = (
     if (cursors.size >= MAX_CACHED_PARTITIONS) cursors.clear()
     const partition = partitions[at] as PartitionBackup
     const { segments } = partition
-    const cursor = { segments, dropped: isDropped(partition), next: segments[connected[at] as number] }
+    const cursor = { segments, dropped: isDropped(partition), next: segments[matchedCounts[at] as number] }
     cursors.set(at, cursor)
     return cursor
   }
 
   const advance = (at: number, cursor: SegmentCursor): void => {
-    connected[at] = (connected[at] as number) + 1
-    cursor.next = cursor.segments[connected[at]]
+    matchedCounts[at] = (matchedCounts[at] as number) + 1
+    cursor.next = cursor.segments[matchedCounts[at]]
   }
 
   const reportMissing = ({ next }: SegmentCursor): void => problems.add(`${next?.path} is not in the archive`)
-  const connect = (entry: ManifestEntry, name: ParsedSegmentPath, index: number): void => {
+
+  /** Matches the entry with the next segment of its partition. The segments that it has to skip have no entry. */
+  const matchEntry = (entry: ManifestEntry, name: ParsedSegmentPath, index: number): void => {
     const at = partitionIndex.indexOf(name)
     const cursor = at < 0 ? null : getCursor(at)
     if (cursor?.dropped === true) return
@@ -164,38 +168,41 @@ export const buildManifestIndex = (
     }
 
     visitor.segment(cursor.next, entry, at)
-    segmentEntries.set((before[at] as number) + (connected[at] as number), { entry: index })
+    segmentEntries.set((segmentsBefore[at] as number) + (matchedCounts[at] as number), { entry: index })
     advance(at, cursor)
   }
 
   for (const problem of partitionIndex.problems) problems.add(problem)
   for (const [at, partition] of partitions.entries()) {
     visitor.partition(partition)
-    before[at + 1] = (before[at] as number) + partition.segments.length
+    segmentsBefore[at + 1] = (segmentsBefore[at] as number) + partition.segments.length
   }
 
   for (const [index, entry] of entries.entries()) {
     const name = parseSegmentPath(entry.path)
     visitor.entry(entry, name)
-    if (otherEntries.has(entry.path)) problems.add(`two entries have the path ${entry.path}`)
-    if (name === null) otherEntries.set(entry.path, index)
-    else connect(entry, name, index)
+    if (metadataEntries.has(entry.path)) problems.add(`two entries have the path ${entry.path}`)
+    if (name === null) metadataEntries.set(entry.path, index)
+    else matchEntry(entry, name, index)
   }
 
-  for (const [at, count] of connected.entries())
-    if (count < (before[at + 1] as number) - (before[at] as number)) reportMissing(getCursor(at))
+  for (const [at, count] of matchedCounts.entries())
+    if (count < (segmentsBefore[at + 1] as number) - (segmentsBefore[at] as number)) reportMissing(getCursor(at))
 
   const find = (path: string): IndexedEntry | undefined => {
     const name = parseSegmentPath(path)
-    const other = otherEntries.get(path)
+    const metadataIndex = metadataEntries.get(path)
     if (name === null)
-      return other === undefined ? undefined : { entry: entries[other] as ManifestEntry, segment: null }
+      return metadataIndex === undefined ? undefined : { entry: entries[metadataIndex] as ManifestEntry, segment: null }
     const at = partitionIndex.indexOf(name)
     const segments = at < 0 ? [] : getCursor(at).segments
     const index = findSegmentIndex(segments, name.baseOffset)
     const segment = segments[index]
     if (segment?.path !== path) return undefined
-    return { entry: entries[segmentEntries.get((before[at] as number) + index).entry] as ManifestEntry, segment }
+    return {
+      entry: entries[segmentEntries.get((segmentsBefore[at] as number) + index).entry] as ManifestEntry,
+      segment,
+    }
   }
   return { find, problems: problems.first }
 }

@@ -297,6 +297,7 @@ export class ArchiveManifestParser {
   readonly #where: string
   readonly #partitions = new PartitionBackupRows()
   readonly #entries = createEntryRows()
+  /** The number of segments that were read for the current partition. */
   #segments = 0
   /**
    * The error of the first invalid row. It is thrown only at the end, because the manifest may turn out to have a newer
@@ -330,6 +331,7 @@ export class ArchiveManifestParser {
     return { ...rest, partitions: this.#partitions.list(), entries: this.#entries.list() }
   }
 
+  /** Runs `work` unless a row was already invalid, and keeps its error for `end`. */
   #check(work: () => void): void {
     if (this.#firstError !== null) return
     try {
@@ -348,6 +350,7 @@ export class ArchiveManifestParser {
   }
 
   #addPartitions(rows: readonly unknown[]): void {
+    // The partition's segments were read before its own row, and `#addSegments` has already stored them.
     for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions.length))
       this.#partitions.push({ ...row, segments: [] })
     this.#segments = 0
@@ -382,14 +385,17 @@ function* stringifyArray(items: readonly unknown[]): Generator<string> {
   yield ']'
 }
 
-/** Yields the JSON of an object. `long` has a generator for each field whose text comes in pieces. */
-function* stringifyObject(object: object, long: Readonly<Record<string, () => Generator<string>>>): Generator<string> {
+/** Yields the JSON of an object. `longFields` has a generator for each field whose text comes in pieces. */
+function* stringifyObject(
+  object: object,
+  longFields: Readonly<Record<string, () => Generator<string>>>,
+): Generator<string> {
   let before = '{'
   for (const [key, value] of Object.entries(object)) {
     if (value === undefined) continue
     yield `${before}${JSON.stringify(key)}:`
     before = ','
-    const stringifyField = long[key]
+    const stringifyField = longFields[key]
     if (stringifyField === undefined) yield JSON.stringify(value)
     else yield* stringifyField()
   }
@@ -397,10 +403,10 @@ function* stringifyObject(object: object, long: Readonly<Record<string, () => Ge
 }
 
 function* stringifyPartitions(partitions: ArchiveManifest['partitions']): Generator<string> {
-  let before = '['
+  let separator = '['
   for (const partition of partitions) {
-    yield before
-    before = ','
+    yield separator
+    separator = ','
     if (partition.segments.length <= ROWS_PER_CHUNK) yield JSON.stringify(partition)
     else yield* stringifyObject(partition, { segments: () => stringifyArray(partition.segments) })
   }

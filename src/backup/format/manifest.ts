@@ -20,6 +20,7 @@ import type {
 } from '../../ports/kafka-backup.ts'
 import { decodeGap, decodeLastReadDate } from './stored-reasons.ts'
 
+/** The older of the two formats. kdr still writes it whenever it can: see `chooseArchiveFormat`. */
 export const ARCHIVE_FORMAT = 'kdr-archive/1'
 export const ARCHIVE_FORMATS = [ARCHIVE_FORMAT, 'kdr-archive/2'] as const
 type ArchiveFormat = (typeof ARCHIVE_FORMATS)[number]
@@ -375,6 +376,7 @@ export type BackupStatus = GoodNews<'complete'> | 'empty' | 'incomplete'
 /** Returns the status to show. A backup is `complete` only if it has read a topic, and lacks nothing. */
 export const getBackupStatus = ({ status, topics }: Pick<BackupManifest, 'status' | 'topics'>): BackupStatus => {
   if (status !== 'complete') return 'incomplete'
+  // A reassuring status needs evidence of what was read, and `toEvidence` returns null for a count of 0.
   const evidence = toEvidence(topics, 'topic')
   return evidence === null ? 'empty' : claimGoodNews('complete', evidence)
 }

@@ -155,8 +155,9 @@ export const createPathColumn = (): PackedColumn<string> => {
   return {
     cells: 3,
     write: ({ floats, longs }, at, value) => {
-      const named = parseSegmentPath(value)
-      const segment = named !== null && named.baseOffset < OFFSET_LIMIT ? named : null
+      // Any other path goes into the pool as a whole, and -1 in the second cell says so.
+      const parsed = parseSegmentPath(value)
+      const segment = parsed !== null && parsed.baseOffset < OFFSET_LIMIT ? parsed : null
       floats[at] = pool.numberOf(segment?.topic ?? value)
       floats[at + 1] =
         segment === null ? -1 : segment.partition * SEGMENT_CODECS.length + SEGMENT_CODECS.indexOf(segment.codec)
@@ -187,6 +188,7 @@ const pageFinalizer = new FinalizationRegistry<{ readonly scratch: ScratchMemory
  */
 export class PackedRows<T extends object> {
   readonly #columns: readonly (readonly [key: string, column: PackedColumn<unknown>, at: number])[]
+  /** The number of cells in a row. */
   readonly #width: number
   readonly #perPage: number
   readonly #scratch: ScratchMemory
@@ -239,6 +241,7 @@ export class PackedRows<T extends object> {
     return createLazyArray(length, (index) => this.get(from + index))
   }
 
+  /** Returns the page with this row, and adds pages if the table does not reach that far yet. */
   #at(index: number): ScratchPage {
     const number = Math.floor(index / this.#perPage)
     while (this.#pages.length <= number) this.#pages.push(this.#scratch.take().id)

@@ -79,11 +79,13 @@ export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: s
   const visit = (version: SchemaVersion): void => {
     const name = toVersionKey(version)
     if (state.get(name) === 'done') return
+    // A version is 'open' while its references are being visited, so meeting it again means a cycle.
     if (state.get(name) === 'open')
       throw invalidManifestError(path, `${version.subject} ${version.version} refers to itself`)
 
     state.set(name, 'open')
     for (const reference of version.references) {
+      // A reference may omit the context of its subject. It then means the context of the schema that refers to it.
       const found =
         byName.get(toVersionKey({ ...reference, subject: qualifyReference(reference.subject, version.subject) })) ??
         byName.get(toVersionKey(reference))

@@ -57,6 +57,9 @@ export class ScratchMemory {
   readonly #pages = new Map<number, ScratchPage>()
   readonly #free: number[] = []
   #next = 0
+  /**
+   * The descriptor of the temporary file. It is undefined until a page must spill, and null if no folder accepts it.
+   */
   #file: number | null | undefined
 
   /** Keeps this many bytes in memory. `open` returns a file descriptor, or null if no folder accepts the file. */
@@ -93,6 +96,7 @@ export class ScratchMemory {
     }
   }
 
+  /** Adds a page to those in memory, as the most recently used one. */
   #keep(page: ScratchPage): ScratchPage {
     this.#pages.set(page.id, page)
     return page
@@ -106,6 +110,7 @@ export class ScratchMemory {
     return Object.assign(oldest, { id, changed: true })
   }
 
+  /** Writes a page to the temporary file if it has changed, and returns whether its memory may be reused. */
   #trySpill(page: ScratchPage): boolean {
     if (!page.changed) return true
     if (this.#file === undefined) this.#file = this.#open()

@@ -24,6 +24,7 @@ export const POSTPONED_REASON = '; the next backup reads what came after '
  */
 export const TRUNCATED_REASON = 'was truncated since then'
 
+/** The reason why a backup skips a topic into which a restore is still writing its records. */
 export const LOADING_REASON = 'a restore has not finished loading the topic'
 
 /**
@@ -51,7 +52,10 @@ export const withoutArchiveName = <Gap extends StoredReason>(gap: Gap): Gap => (
   why: gap.why.replace(/^\S+: /, ''),
 })
 
-/** Returns the code for a reason in the manifest's list `incomplete` or `inconsistent`. */
+/**
+ * Returns the code for a reason in the manifest's list `incomplete` or `inconsistent`. `unread-groups` means that kdr
+ * could not read some groups or their offsets.
+ */
 export const decodeIncomplete = (why: string): 'loading' | 'unread-groups' | 'other' => {
   if (why.includes(LOADING_REASON)) return 'loading'
   return /^consumer groups or|read the offsets of (?:share )?group |read the share groups/.test(why)
@@ -61,4 +65,5 @@ export const decodeIncomplete = (why: string): 'loading' | 'unread-groups' | 'ot
 
 /** Returns whether a topic was read again because of a truncation. It is false if kdr only suspected one. */
 export const isTruncationRestart = ({ why }: StoredReason): boolean =>
+  // The reason begins with the name of the partition.
   why.replace(/^\S+ /, '').startsWith(TRUNCATED_REASON)

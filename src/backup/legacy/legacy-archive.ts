@@ -1,6 +1,7 @@
 // Opens an archive of the old script, kafka-backup-script.sh, like an archive of kdr, so that the same restore works
-// for both. Its text becomes segments of record batches. The text has no index, so to find a segment kdr reads the
-// topic from its beginning, and caches the next segments up to a limit.
+// for both. The script saved the records as the text of the console consumer. That text becomes segments of record
+// batches. The text has no index, so to find a segment kdr reads the topic from its beginning, and caches the next
+// segments up to a limit.
 //
 // A segment is an entry of the archive with a few MiB of one partition's record batches.
 import { pushToGroup, sumBy } from '../../collections.ts'
@@ -67,10 +68,10 @@ async function* buildSegments(
   records: AsyncIterable<LegacyRecord>,
   onUnreadable: () => void,
 ): AsyncGenerator<LegacySegment> {
-  const open = new Map<number, { records: DecodedRecord[]; bytes: number; last: bigint }>()
+  const pendingByPartition = new Map<number, { records: DecodedRecord[]; bytes: number; last: bigint }>()
   for await (const { partition, ...record } of records) {
-    const pending = open.get(partition) ?? { records: [], bytes: 0, last: -1n }
-    open.set(partition, pending)
+    const pending = pendingByPartition.get(partition) ?? { records: [], bytes: 0, last: -1n }
+    pendingByPartition.set(partition, pending)
     if (record.offset <= pending.last) {
       onUnreadable()
       continue
@@ -84,7 +85,8 @@ async function* buildSegments(
     pending.records = []
     pending.bytes = 0
   }
-  for (const [partition, { records }] of open) if (records.length > 0) yield buildSegment(topic, partition, records)
+  for (const [partition, { records }] of pendingByPartition)
+    if (records.length > 0) yield buildSegment(topic, partition, records)
 }
 
 /**
@@ -145,6 +147,7 @@ const buildPartitionBackup = (
       -1,
     ),
     maxTimestamp: segments.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
+    // The sizes of single batches are not kept, so this is the largest average of a segment.
     largestBatch: segments.reduce(
       (largest, segment) => Math.max(largest, Math.ceil(segment.bytes / Math.max(1, segment.batches))),
       0,
@@ -220,14 +223,14 @@ const indexTopics = async (
 ): Promise<ReadonlyMap<string, LegacyTopicIndex>> => {
   const topics = new Map<string, LegacyTopicIndex>()
   for await (const { topic, records } of streamLegacyTopics(store, name, signal)) {
-    const read: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
-    topics.set(topic, read)
-    const unreadable = (): void => {
-      read.unreadable += 1
+    const index: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
+    topics.set(topic, index)
+    const countUnreadable = (): void => {
+      index.unreadable += 1
     }
     try {
-      for await (const { partition, segment } of buildSegments(topic, records(unreadable), unreadable))
-        pushToGroup(read.segments, partition, segment)
+      for await (const { partition, segment } of buildSegments(topic, records(countUnreadable), countUnreadable))
+        pushToGroup(index.segments, partition, segment)
     } catch (error) {
       throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
     }
@@ -243,17 +246,17 @@ export const openLegacyArchive = async (store: BackupStoreReader, name: string, 
   const damageIn = (place: string, what: string) =>
     corruptArchiveError({ where: `${toPartFileName(name)}: ${place}`, what })
   const legacy = await readLegacyBackup(store, name, signal)
-  const known = new Map(legacy.topics.map((topic) => [topic.name, topic]))
-  const read = await indexTopics(store, name, signal)
+  const describedTopics = new Map(legacy.topics.map((topic) => [topic.name, topic]))
+  const indexByTopic = await indexTopics(store, name, signal)
   const incomplete = [...legacy.unreadable]
   const topics: TopicBackup[] = []
   const partitions: PartitionBackup[] = []
 
-  for (const topicName of new Set([...known.keys(), ...legacy.withRecords])) {
-    const { segments, unreadable } = read.get(topicName) ?? EMPTY_TOPIC_INDEX
+  for (const topicName of new Set([...describedTopics.keys(), ...legacy.withRecords])) {
+    const { segments, unreadable } = indexByTopic.get(topicName) ?? EMPTY_TOPIC_INDEX
     if (unreadable > 0)
       incomplete.push(`topic ${topicName}: kdr cannot read ${unreadable} lines of its text as records`)
-    const topic = known.get(topicName) ?? guessTopic(topicName, segments)
+    const topic = describedTopics.get(topicName) ?? guessTopic(topicName, segments)
     topics.push(topic)
     if (partitions.length + topic.partitions > MAX_LEGACY_PARTITIONS)
       throw corruptArchiveError({

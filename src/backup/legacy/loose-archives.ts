@@ -35,7 +35,7 @@ export const classifyLooseArchives = async (
 ): Promise<ClassifiedArchives> => {
   const archives = await classifyUnlistedArchives(store, loose, signal)
   const others = archives.filter(({ kind }) => kind === 'foreign').flatMap(({ parts }) => parts)
-  const legacy = await mapConcurrently(
+  const isLegacy = await mapConcurrently(
     others,
     STORE_READ_CONCURRENCY,
     async ({ name }) =>
@@ -43,9 +43,9 @@ export const classifyLooseArchives = async (
   )
 
   return {
-    legacy: others.filter((_, at) => legacy[at] === true).map(describeLegacyArchive),
+    legacy: others.filter((_, at) => isLegacy[at] === true).map(describeLegacyArchive),
     own: archives.filter(({ kind }) => kind !== 'foreign'),
-    foreign: others.filter((_, at) => legacy[at] !== true),
+    foreign: others.filter((_, at) => isLegacy[at] !== true),
   }
 }
 

@@ -188,7 +188,7 @@ const MAX_TEXT_BYTES = 16 * MIB
  * file is already compressed, so the archive cannot have shrunk it much. A far larger size would be an attempt to fill
  * kdr's memory.
  */
-const isPlausibleSize = (size: number, archive: number): boolean => size <= MIB + archive * 16
+const isPlausibleSize = (size: number, archiveBytes: number): boolean => size <= MIB + archiveBytes * 16
 
 const legacyManifestSchema = v.object({
   backup_date: v.string(),
@@ -213,6 +213,7 @@ export interface LegacyBackup {
   readonly unreadable: readonly string[]
 }
 
+/** Returns the size of the archive, or null if it is missing or cannot be one of the old script. */
 const readArchiveSize = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<number | null> => {
   if (!LEGACY_NAME_PATTERN.test(name) || (await hasObject(store, toManifestFileName(name), signal))) return null
   return (await store.head(toPartFileName(name), signal))?.bytes ?? null
@@ -229,6 +230,7 @@ export const isLegacyArchive = async (
 ): Promise<boolean> => {
   if ((await readArchiveSize(store, name, signal)) === null) return false
   try {
+    // The reader accepts only files below the archive's folder, so one file is proof enough.
     for await (const _ of readTarEntries(store, name, signal)) return true
     return false
   } catch (error) {
@@ -265,6 +267,7 @@ interface LegacyContents {
   readonly withRecords: string[]
 }
 
+/** Adds what one file of the archive says to `texts`. Of a file with records, it notes only the topic. */
 const collectEntry = async (
   texts: LegacyContents,
   { path, size, content }: LegacyTarEntry,
@@ -339,13 +342,13 @@ export async function* streamLegacyTopics(
   name: string,
   signal: AbortSignal,
 ): AsyncGenerator<LegacyTopicRecords> {
-  const seen = new Set<string>()
+  const yieldedTopics = new Set<string>()
   let where = toPartFileName(name)
   try {
     for await (const { path, content } of readTarEntries(store, name, signal)) {
       const { topic = '', part } = parseTopicFilePath(path) ?? {}
-      if (part !== 'data.jsonl.gz' || seen.has(topic)) continue
-      seen.add(topic)
+      if (part !== 'data.jsonl.gz' || yieldedTopics.has(topic)) continue
+      yieldedTopics.add(topic)
       where = `${toPartFileName(name)}: ${topic}`
       yield { topic, records: (unreadable) => parseConsoleRecords(gunzipStream(content()), unreadable) }
     }

@@ -72,7 +72,7 @@ export async function* parseConsoleRecords(
   let length = 0
   let lineNumber = 1
 
-  const hold = (part: Buffer): void => {
+  const appendToLine = (part: Buffer): void => {
     length += part.length
     if (length > MAX_LINE_BYTES) parts = []
     else if (part.length > 0) parts.push(part)
@@ -90,16 +90,17 @@ export async function* parseConsoleRecords(
     const records: LegacyRecord[] = []
     let from = 0
     for (let end = findLineEnd(chunk, from); end >= 0; end = findLineEnd(chunk, from)) {
+      // A whole line that cannot be a record is counted at once, which saves copying it.
       if (length === 0 && (end - from < MIN_RECORD_BYTES || !canStartRecord(chunk[from]))) unreadable(lineNumber)
       else {
-        hold(chunk.subarray(from, end))
+        appendToLine(chunk.subarray(from, end))
         records.push(...takeLine())
       }
       from = end + 1
       lineNumber += 1
     }
 
-    hold(chunk.subarray(from))
+    appendToLine(chunk.subarray(from))
     return records
   }
 

@@ -107,11 +107,13 @@ const recordDamagedMerges = async (
 const finishKilledMerges = async (context: MergeContext): Promise<void> => {
   const { store, clock, cache, report, signal } = context
   await store.removeUnfinished({ olderThan: clock.now(), ours: MERGED_FILE_PATTERN }, signal)
-  const { backups, loose } = await scanBackupStore(store, signal, cache)
+  const { backups, loose: unlistedFiles } = await scanBackupStore(store, signal, cache)
   await recordDamagedMerges(context, backups)
-  const parts = loose.filter(({ name }) => MERGED_FILE_PATTERN.test(name))
+  const parts = unlistedFiles.filter(({ name }) => MERGED_FILE_PATTERN.test(name))
   const replaced = new Set(backups.flatMap(({ merged }) => merged?.replaces.map(({ name }) => name) ?? []))
   for (const { name, kind } of await classifyUnlistedArchives(store, parts, signal)) {
+    // An archive is `whole` if it was written to its end. If a later merge has replaced it, it lacks its manifest file
+    // because kdr was deleting it.
     if (kind !== 'whole' || replaced.has(name)) continue
     const file = await rebuildManifestFile(store, name, signal).catch(onCode(null, 'archive-corrupt'))
     if (file === null || (await findUnlistedProblem(context, file, null)) !== null) continue
@@ -153,6 +155,7 @@ const chooseEncryption = async (
   const recipients = last.manifest.encryption?.recipients
   if (recipients === undefined) return null
   if (keyring === null || encryption?.recipients.toSorted().join() !== recipients.toSorted().join()) return 'copy'
+  // Reading one entry shows whether the keyring opens the members.
   return last.entry(METADATA_ENTRY_PATHS.topics, signal).then(() => encryption, onCode('copy' as const, 'wrong-key'))
 }
 
@@ -169,6 +172,10 @@ const requireOneIdentity = (members: readonly IndexedArchive[]): void => {
   })
 }
 
+/**
+ * Builds the manifest with which the merged archive begins. It is that of the last member, except for the fields about
+ * the parent, which come from the first. It has no partitions or entries yet.
+ */
 const buildProvisionalManifest = async (
   context: MergeContext,
   plan: MergePlan,
@@ -192,6 +199,7 @@ const buildProvisionalManifest = async (
   }
 }
 
+/** Completes the provisional manifest with the merged partitions, and with the record of what was merged. */
 const buildFinalManifest = (
   provisional: ArchiveManifest,
   { members }: MergePlan,
@@ -236,7 +244,7 @@ const publish = async (
     })
 
   const { name: last, chain } = members.at(-1) as BackupManifest
-  const list = async (): Promise<void> => {
+  const writeManifestFile = async (): Promise<void> => {
     // A prune deletes a chain from its newest backup on. So if the last member still exists, the rest of the chain does
     // too.
     if (!(await hasObject(store, toManifestFileName(last), signal)))
@@ -244,7 +252,7 @@ const publish = async (
     await putSmallObject(store, toManifestFileName(file.name), file.text, signal)
   }
 
-  await (context.isLive?.(chain.id) === true ? list() : underStoreLock(context, list))
+  await (context.isLive?.(chain.id) === true ? writeManifestFile() : underStoreLock(context, writeManifestFile))
 }
 
 /**
@@ -264,26 +272,28 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
 
   const last = members.at(-1) as IndexedArchive
   const encryption = await chooseEncryption(context, last)
-  const copies = encryption === 'copy'
-  if (copies) requireOneIdentity(members)
+  const copiesEntries = encryption === 'copy'
+  if (copiesEntries) requireOneIdentity(members)
   const provisional = await buildProvisionalManifest(context, plan, members)
   const { name } = provisional
-  const writer = openArchiveWriter({ store, name, provisional, encryption: copies ? null : encryption }, signal)
+  const writer = openArchiveWriter({ store, name, provisional, encryption: copiesEntries ? null : encryption }, signal)
 
   try {
+    // First take over the metadata of the last member. Its private key (the identity) is needed only with copied
+    // entries, because the writer otherwise adds its own.
     for (const { path } of last.manifest.entries) {
       if (parseSegmentPath(path) !== null) continue
-      if (copies) await copyEntry({ writer, signal }, last, path)
+      if (copiesEntries) await copyEntry({ writer, signal }, last, path)
       else if (path !== IDENTITY_ENTRY_PATH) await writer.add(path, await last.entry(path, signal))
     }
     const written = await mergePartitions({
       members,
       writer,
-      compression: copies ? null : createCompressionPolicy(options.compression),
+      compression: copiesEntries ? null : createCompressionPolicy(options.compression),
       signal,
     })
     return await writer.finish(buildFinalManifest(provisional, plan, written, clock.now()), (text) =>
-      publish(context, plan, { name, text: Buffer.from(text) }, copies ? null : options.keyring),
+      publish(context, plan, { name, text: Buffer.from(text) }, copiesEntries ? null : options.keyring),
     )
   } catch (error) {
     await writer.abandon(error).catch(() => {})

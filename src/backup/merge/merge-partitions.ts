@@ -58,21 +58,22 @@ const sumUp = (segments: readonly ArchiveSegment[]) => {
  */
 function* groupSegments(segments: readonly MemberSegment[], nextStart: bigint): Generator<readonly MemberSegment[]> {
   let group: MemberSegment[] = []
-  let [bytes, wasReplaced] = [0, false]
+  let [bytes, wasReadAgain] = [0, false]
   for (const one of segments) {
-    const isReplaced = BigInt(one.segment.baseOffset) >= nextStart
-    if (group.length > 0 && (bytes + one.segment.bytes > JOINED_SEGMENT_BYTES || isReplaced !== wasReplaced)) {
+    const isReadAgain = BigInt(one.segment.baseOffset) >= nextStart
+    if (group.length > 0 && (bytes + one.segment.bytes > JOINED_SEGMENT_BYTES || isReadAgain !== wasReadAgain)) {
       yield group
       ;[group, bytes] = [[], 0]
     }
     group.push(one)
     bytes += one.segment.bytes
-    wasReplaced = isReplaced
+    wasReadAgain = isReadAgain
   }
 
   if (group.length > 0) yield group
 }
 
+/** Writes the segments of a group as one segment, and returns its row for the manifest. */
 const joinSegments = async (
   { writer, signal }: PartitionMerge,
   policy: CompressionPolicy,
@@ -103,14 +104,15 @@ export const copyEntry = (
   path: string,
 ) => withBorrowedBuffer(archive.rawEntry(path, signal), (bytes) => writer.addRaw(path, bytes))
 
+/** Writes the segments of one partition, joined where that is possible, and returns their rows for the manifest. */
 const writeSegments = async (merge: PartitionMerge, segments: readonly MemberSegment[], nextStart: bigint) => {
   const { compression } = merge
   const written: ArchiveSegment[] = []
   for (const group of groupSegments(segments, nextStart)) {
     // A single unencrypted segment that is already compressed with zstd is copied, because compressing it again would
     // gain nothing.
-    const isCompressed = group.length === 1 && group[0]?.archive.manifest.encryption === null
-    if (compression !== null && !(isCompressed && group[0]?.segment.path.endsWith('.zst')))
+    const isSingleUnencrypted = group.length === 1 && group[0]?.archive.manifest.encryption === null
+    if (compression !== null && !(isSingleUnencrypted && group[0]?.segment.path.endsWith('.zst')))
       written.push(await joinSegments(merge, compression, group))
     else
       for (const { archive, segment } of group) {
@@ -132,12 +134,14 @@ const mergePartition = async (
   const segments = await writeSegments(merge, [...iterateSegments(parts)], BigInt(findNextStart(last)))
   const earlierGaps = parts.slice(0, -1).flatMap(({ archive }, at) => {
     const mended = isMendedBy(archive.manifest, parts[at + 1]?.archive.manifest)
-    const counts = (gap: OffsetGap): boolean =>
+    // A gap does not count if it only postponed a read that the next member has made, or if it lies before the start.
+    const isStillMissing = (gap: OffsetGap): boolean =>
       !(mended && isPostponedGap(gap)) && BigInt(gap.to) >= BigInt(first.start)
-    return rows[at]?.gaps.filter(counts) ?? []
+    return rows[at]?.gaps.filter(isStillMissing) ?? []
   })
 
   const totals = sumUp(segments)
+  // This is the number of offsets that the segments cover. The defaults make it 0 if there is no segment.
   const span = BigInt(segments.at(-1)?.lastOffset ?? -1) - BigInt(segments[0]?.baseOffset ?? 0) + 1n
   const row: PartitionBackup = {
     ...last,

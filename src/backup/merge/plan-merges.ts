@@ -109,23 +109,26 @@ const splitAfterBestMoment = (run: readonly MergeCandidate[]): readonly (readonl
 const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, now: Instant) => {
   const runs: MergeCandidate[][] = []
   /** The runs so far, by the name of their last archive. */
-  const open = new Map<string | null, MergeCandidate[]>()
+  const runsByLast = new Map<string | null, MergeCandidate[]>()
   for (const archive of backups.toSorted((a, b) => a.backupManifest.chain.sequence - b.backupManifest.chain.sequence)) {
     const window = findWindow(archive, now)
     if (window === null || !isMergeable(archive)) continue
-    const run = open.get(archive.parent) ?? []
-    const before = run.at(-1)
+    const run = runsByLast.get(archive.parent) ?? []
+    const previous = run.at(-1)
+    // An archive joins the run of its parent only if it is the parent's only child, because a merge would take the
+    // parent away from the other children. `keys` are the keys for which an archive is encrypted.
     const continues =
-      before !== undefined &&
+      previous !== undefined &&
       children.get(archive.parent)?.length === 1 &&
-      findWindow(before, now) === window &&
-      before.keys === archive.keys &&
-      !isLastBackupOfTopic(before, archive) &&
+      findWindow(previous, now) === window &&
+      previous.keys === archive.keys &&
+      !isLastBackupOfTopic(previous, archive) &&
       run.length < MAX_MEMBERS &&
       sumBytes([...run, archive]) <= MAX_MERGE_BYTES
-    const own = continues ? run : []
-    if (own.push(archive) === 1) runs.push(own)
-    open.set(archive.backupManifest.name, own)
+    const ownRun = continues ? run : []
+    // A run with just this archive is a new one.
+    if (ownRun.push(archive) === 1) runs.push(ownRun)
+    runsByLast.set(archive.backupManifest.name, ownRun)
   }
   return runs.flatMap(splitAfterBestMoment).filter(({ length }) => length > 1)
 }

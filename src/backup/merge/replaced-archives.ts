@@ -153,6 +153,7 @@ export const listReplacedArchives = async (
   const halfDeleted = groupBy(listing.loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
   const removals = new Map<string, BackupRemoval>()
 
+  /** Adds the deletions of an archive's members, newest first, and of the members of those. */
   const addMembers = (archive: BackupManifest): void => {
     for (const { name } of archive.merged?.replaces ?? []) {
       const parts = halfDeleted.get(name) ?? []
@@ -180,9 +181,10 @@ export const listReplacedArchives = async (
 
   const leased = new Set(await listLeasedArchives(store, now, signal))
   // The journal of a restore has only the name of its last archive, and it may read any archive before that.
-  const restored = inUse.flatMap(({ backup }) => findArchiveOrStandIn(backup, listing, links) ?? [])
+  const beingRestored = inUse.flatMap(({ backup }) => findArchiveOrStandIn(backup, listing, links) ?? [])
   const isInUse = ({ name, chain }: BackupManifest): boolean =>
-    leased.has(name) || restored.some((last) => last.chain.id === chain.id && last.chain.sequence >= chain.sequence)
+    leased.has(name) ||
+    beingRestored.some((last) => last.chain.id === chain.id && last.chain.sequence >= chain.sequence)
   const needed = findNeeded(
     backups.filter((one) => !removals.has(one.name) || isInUse(one)),
     listing,

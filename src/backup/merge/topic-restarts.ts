@@ -73,17 +73,17 @@ export const listMergedRestarts = async (
   if (first.chain.parent === null) return undefined
 
   // The earliest restart of a topic counts. Only the first member can have one for a recreated or truncated log.
-  const all = members.flatMap(({ manifest }) => manifest.restarts ?? []).reverse()
-  const restarts = new Map(all.map((restart) => [restart.topic, restart]))
-  const known = new Set(first.topics)
-  const added = members.at(-1)?.manifest.topics.filter((topic) => !known.has(topic)) ?? []
+  const newestFirst = members.flatMap(({ manifest }) => manifest.restarts ?? []).reverse()
+  const restarts = new Map(newestFirst.map((restart) => [restart.topic, restart]))
+  const firstTopics = new Set(first.topics)
+  const added = members.at(-1)?.manifest.topics.filter((topic) => !firstTopics.has(topic)) ?? []
 
   if (added.length > 0) {
     const parent = linkBackups(await scanBackupStore(store, signal, cache)).parents.get(first.name)
     const { manifest } = await openArchive(store, parent?.name ?? first.chain.parent.name, null, signal)
-    const before = new Set(manifest.topics)
+    const parentTopics = new Set(manifest.topics)
     for (const topic of added)
-      if (before.has(topic)) restarts.set(topic, { topic, why: `${topic} was deleted and recreated` })
+      if (parentTopics.has(topic)) restarts.set(topic, { topic, why: `${topic} was deleted and recreated` })
   }
   return restarts.size === 0 ? undefined : [...restarts.values()]
 }

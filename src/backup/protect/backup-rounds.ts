@@ -67,6 +67,7 @@ type BackupSource = Pick<BackupContext, 'options' | 'ports'>
 interface LastBackup {
   readonly name: string
   readonly at: Instant
+  /** The digests of the cluster's state at this backup, or null if they cannot show that the cluster is idle. */
   readonly fingerprint: ClusterFingerprint | null
   /** Why the backup cannot restore the whole cluster consistently, or null if it can. */
   readonly flaw: Message | null
@@ -94,6 +95,7 @@ export class BackupRounds {
   #clusterId: string | null = null
   /** The id of the cluster that had the same broker addresses before it was lost and rebuilt. */
   #formerClusterId: string | null = null
+  /** Whether the configured keys can decrypt new backups. It is null until that is checked, and without keys. */
   #hasKey: Promise<boolean> | null = null
   #last: LastBackup | null = null
   /** The topics and end offsets of the last backup, against which a loss is detected. */
@@ -102,6 +104,7 @@ export class BackupRounds {
   #opened: OpenedTopics | null = null
   /** Whether the last round has seen the cluster with its data. */
   #watched = false
+  /** Since when backups have been incomplete or would have been, or null if the last round was good. */
   #incompleteSince: Instant | null = null
   /** The excluded topics, as they were last logged. */
   #excluded: string | null = null
@@ -112,6 +115,7 @@ export class BackupRounds {
   #lacks: readonly string[] = []
   /** The number of full backups in a row, and the time of the last backup or attempt. */
   #fulls = { count: 0, at: 0 }
+  /** The last complete export of the schemas. `key` is the high watermark that their topic had then. */
   #schemas: {
     readonly key: string
     readonly at: Instant
@@ -170,6 +174,8 @@ export class BackupRounds {
     if ((await this.#hasKey) === false)
       return 'the configured identity does not open backups for the configured recipients; correct backup.encryption'
     const latest = this.#view.findLatest(this.#clusterId)
+    // A chain with a generation, its number among the chains of the whole cluster, is ordered by that number. Any other
+    // chain is ordered by its date, so a wrong date matters only there.
     return latest !== null &&
       getGeneration(latest) === 0 &&
       parseInstant(latest.date) > ports.clock.now() + MAX_CLOCK_SKEW_MS
@@ -185,12 +191,12 @@ export class BackupRounds {
       [{ topic: options.schemasTopic, partition: 0 }],
       signal,
     )
-    const [key, now] = [end?.offset.known === true ? String(end.offset.value) : '', ports.clock.now()]
+    const [highWatermark, now] = [end?.offset.known === true ? String(end.offset.value) : '', ports.clock.now()]
     const cached = this.#schemas
-    if (cached?.key === key && !hasElapsed(ports.clock, cached.at, SCHEMAS_MAX_AGE_MS)) return cached.exported
+    if (cached?.key === highWatermark && !hasElapsed(ports.clock, cached.at, SCHEMAS_MAX_AGE_MS)) return cached.exported
 
     const exported = await ports.schemas(signal)
-    this.#schemas = (exported?.missing.length ?? 0) === 0 ? { key, at: now, exported } : null
+    this.#schemas = (exported?.missing.length ?? 0) === 0 ? { key: highWatermark, at: now, exported } : null
     return exported
   }
 
@@ -202,9 +208,10 @@ export class BackupRounds {
       options: { ...options, type: 'auto' as const },
       ports: { ...ports, schemas, cache: this.#view.cache },
     }
-    const [began, watched] = [ports.clock.now(), this.#watched]
+    const [began, wasWatched] = [ports.clock.now(), this.#watched]
     this.#watched = false
-    const last = (await this.#findCurrentBackup(source, signal)) ?? (await this.#writeBackup(source, watched, signal))
+    const last =
+      (await this.#findCurrentBackup(source, signal)) ?? (await this.#writeBackup(source, wasWatched, signal))
     this.#watched = true
 
     const flaw = last.flaw ?? (await this.#findRestoreObstacle())
@@ -218,24 +225,27 @@ export class BackupRounds {
   async #findCurrentBackup(source: BackupSource, signal: AbortSignal): Promise<LastBackup | null> {
     const last = this.#last
     const { links } = this.#view
+    // A merged archive may have replaced the last backup, and then stands in for it.
     const stored = last && links.findStandIn(last.name)
     if (!last?.fingerprint || !stored || !links.isUsable(stored.name) || this.#status.state !== 'active') return null
     const latest = this.#view.findLatest(this.#clusterId)
     if (latest === null || getOriginal(latest).name !== last.name || source.ports.clock.now() < last.at) return null
+
+    // This is the age that the backup will have in the next round, so that a new one comes before the limit is passed.
     const age = source.ports.clock.now() + this.#setup.schedule.every - last.at
     if (age > Math.min(last.fingerprint.maxAge, last.flaw === null ? age : FLAWED_RETRY_MS)) return null
     return (await isClusterUnchanged(source, last.fingerprint, stored.status === 'complete', signal)) ? last : null
   }
 
   /** Writes a backup. Its plan and its manifest must pass the checks that the header of this file lists. */
-  async #writeBackup({ options, ports }: BackupSource, watched: boolean, signal: AbortSignal): Promise<LastBackup> {
+  async #writeBackup({ options, ports }: BackupSource, wasWatched: boolean, signal: AbortSignal): Promise<LastBackup> {
     const status = this.#status
     const began = ports.clock.now()
     let fingerprint = null as ClusterFingerprint | null
     let manifest = null as ArchiveManifest | null
     const supervisor: BackupSupervisor = {
       approvePlan: async (plan) => {
-        await this.#requireClusterData(plan, watched, signal)
+        await this.#requireClusterData(plan, wasWatched, signal)
         this.#watched = true
         const { type, chain, forcedFull } = plan.chosen
         if (plan.incomplete.length > 0) this.#holdBackIncomplete(plan.incomplete, chain.parent?.name)
@@ -274,12 +284,14 @@ export class BackupRounds {
     return written
   }
 
+  /** Remembers a new backup as the last one, and logs what has changed about its topics. */
   #noteWritten(manifest: ArchiveManifest, fingerprint: ClusterFingerprint | null): LastBackup {
     const { name, backup_date: date, cluster_id: clusterId, restarts = [] } = manifest
     this.#view.remember(manifest)
     this.#clusterId = clusterId
     this.#reference = { date, extent: measureCluster(clusterId, manifest.partitions) }
     const isFull = manifest.chain.parent === null
+    // An incremental backup ends the row of full ones. `#beginFull` has already counted a full backup.
     this.#fulls = { count: isFull ? this.#fulls.count : 0, at: this.#setup.ports.clock.now() }
     this.#status.inconsistent = manifest.inconsistent ?? []
     const [restart] = restarts
@@ -336,18 +348,20 @@ export class BackupRounds {
   }
 
   /** Pauses kdr protect and throws while the cluster lacks the data of its last backup. */
-  async #requireClusterData(plan: BackupPlan, watched: boolean, signal: AbortSignal): Promise<void> {
+  async #requireClusterData(plan: BackupPlan, wasWatched: boolean, signal: AbortSignal): Promise<void> {
     const { ports, resumeCommand } = this.#setup
     const status = this.#status
     const brokers = plan.brokers.map(({ endpoint }) => endpoint)
     const last = await this.#view.findLastWhole({ id: plan.clusterId, formerId: this.#clusterId, brokers }, signal)
     if (last !== null && last.cluster_id !== plan.clusterId) this.#formerClusterId = last.cluster_id
-    const now = measureCluster(plan.clusterId, plan.chosen.plans, plan.metadata.excludedTopics)
+    const extent = measureCluster(plan.clusterId, plan.chosen.plans, plan.metadata.excludedTopics)
+    // A pause belongs to one backup. A newer backup, such as one that the operator has made, ends it.
     if (this.#pause?.backup.date !== last?.date) this.#pause = null
-    if (last !== null) this.#pause ??= await this.#findLoss(last, now, watched, signal)
+    if (last !== null) this.#pause ??= await this.#findLoss(last, extent, wasWatched, signal)
+
     const pause = this.#pause
-    const lacking = pause && findUnrestored(pause, plan, now, ports.clock.now())
-    this.#opened = pause === null || lacking === null ? null : findOpenedTopics(pause, plan, now)
+    const lacking = pause && findUnrestored(pause, plan, extent, ports.clock.now())
+    this.#opened = pause === null || lacking === null ? null : findOpenedTopics(pause, plan, extent)
     if (pause === null || lacking === null) {
       if (status.state === 'paused')
         status.log('info', 'the cluster has its data again, or a new backup: kdr continues')
@@ -366,10 +380,14 @@ export class BackupRounds {
     )
   }
 
+  /**
+   * Returns the pause to begin if the cluster has lost the data of this backup, or null if it has not. `wasWatched`
+   * says whether the round before saw the cluster with its data.
+   */
   async #findLoss(
     backup: BackupManifest,
-    now: ClusterExtent,
-    watched: boolean,
+    extent: ClusterExtent,
+    wasWatched: boolean,
     signal: AbortSignal,
   ): Promise<LossPause | null> {
     const { store } = this.#setup.ports
@@ -377,7 +395,7 @@ export class BackupRounds {
       const { manifest } = await openArchive(store, backup.name, null, signal)
       this.#reference = { date: backup.date, extent: measureCluster(manifest.cluster_id, manifest.partitions) }
     }
-    const loss = describeClusterLoss(this.#reference.extent, now, watched)
+    const loss = describeClusterLoss(this.#reference.extent, extent, wasWatched)
     if (loss === null) return null
 
     const chain = (await openBackupChain(store, backup.name, null, signal)).map(({ manifest }) => manifest)
@@ -408,11 +426,11 @@ const findUnrestored = (pause: LossPause, plan: BackupPlan, cluster: ClusterExte
  * temporary settings. Returns null until at least one topic from before the loss is among them.
  */
 const findOpenedTopics = (pause: LossPause, plan: BackupPlan, cluster: ClusterExtent): OpenedTopics | null => {
-  const closed = new Set([
+  const unfinished = new Set([
     ...listUnrestoredTopics(pause.restoredEnds, cluster),
     ...findLoadingTopics(plan.metadata.topics),
   ])
-  const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !closed.has(topic))
+  const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !unfinished.has(topic))
   return topics.some((topic) => pause.restoredEnds.has(topic))
     ? { after: getOriginal(pause.backup).name, topics, cluster }
     : null

@@ -42,11 +42,11 @@ const createBookmarksTopic = async (
   const { topics, brokers } = await target.backup.topics([name], signal)
   if (topics.length > 0) return
 
-  const needed = { 'cleanup.policy': 'delete', 'retention.ms': `${keep}` }
-  const limited = { ...needed, 'retention.bytes': `${GIB}`, 'segment.bytes': `${128 * MIB}` }
+  const requiredConfigs = { 'cleanup.policy': 'delete', 'retention.ms': `${keep}` }
+  const configsWithLimits = { ...requiredConfigs, 'retention.bytes': `${GIB}`, 'segment.bytes': `${128 * MIB}` }
   let refusal: string | undefined
   // A managed service may refuse the limits.
-  for (const configs of [limited, needed]) {
+  for (const configs of [configsWithLimits, requiredConfigs]) {
     const topic = { name, partitions: 1, replicationFactor: Math.min(3, brokers.length), configs }
     refusal = (await restore.createTopics([topic], signal)).get(name)
     if (refusal === undefined || refusal.startsWith('TOPIC_ALREADY_EXISTS')) return
@@ -78,7 +78,7 @@ const haveSameGroups = ({ groups }: PartitionBookmarks, other: PartitionBookmark
 
 /**
  * Copies the anchors of the last round for the offsets that have not changed, and marks the offsets that need a new
- * anchor as due.
+ * anchor as due. With `refresh`, all offsets of a compacted topic are due.
  */
 const carryOver = (row: PartitionBookmarks, before: AnchoredPartition | undefined, refresh: boolean) => {
   const next: AnchoredPartition = { row, anchors: new Map(), due: new Set(), readAt: before?.readAt ?? 0 }
@@ -90,31 +90,34 @@ const carryOver = (row: PartitionBookmarks, before: AnchoredPartition | undefine
   return next
 }
 
-/** Returns the function that runs one round, and throws if it has saved nothing. `write` writes to the standby. */
+/**
+ * Returns the function that runs one round, and throws if it has saved nothing. `write` writes to the standby, and
+ * `keep` is the retention of the bookmarks topic.
+ */
 export const createBookmarkSaver = (
   linked: MirrorLink | (() => MirrorLink),
   write: BookmarkWritePorts,
   keep: Millis,
 ) => {
-  let last = new PartitionMap<AnchoredPartition>()
+  let previous = new PartitionMap<AnchoredPartition>()
   let series: { readonly id: string; readonly began: Instant; readonly rounds: number } | null = null
   return async (signal: AbortSignal): Promise<SavedBookmarks> => {
     const link = typeof linked === 'function' ? linked() : linked
     const { source, route, clock } = link
     const { at, partitions, logs } = await readSourcePositions(link, signal)
-    const isOver = series === null || at - series.began >= SERIES_LENGTH_MS
-    const now = new PartitionMap(partitions.map((row) => [row, carryOver(row, last.get(row), isOver)]))
-    const mirrored = [...now.values()].filter(({ row }) => logs.get(row) !== undefined)
-    const isResting = ({ row }: AnchoredPartition, offset: bigint) =>
-      last.get(row)?.due.has(offset) === true || last.get(row)?.anchors.has(offset) === true
+    const isSeriesOver = series === null || at - series.began >= SERIES_LENGTH_MS
+    const current = new PartitionMap(partitions.map((row) => [row, carryOver(row, previous.get(row), isSeriesOver)]))
+    const mirrored = [...current.values()].filter(({ row }) => logs.get(row) !== undefined)
+    const isUnmoved = ({ row }: AnchoredPartition, offset: bigint) =>
+      previous.get(row)?.due.has(offset) === true || previous.get(row)?.anchors.has(offset) === true
 
     // The partitions whose anchors were read longest ago come first. Within a partition, an offset that has not moved
     // since the last round comes first, because its anchor is likely to stay valid.
     const wanted = mirrored
-      .flatMap((entry) => [...entry.due].map((offset) => ({ entry, offset, resting: isResting(entry, offset) })))
+      .flatMap((entry) => [...entry.due].map((offset) => ({ entry, offset, resting: isUnmoved(entry, offset) })))
       .sort((a, b) => a.entry.readAt - b.entry.readAt || Number(b.resting) - Number(a.resting))
       .slice(0, MAX_ANCHORS_PER_ROUND)
-    const fresh = new Set<LogAnchor>()
+    const newAnchors = new Set<LogAnchor>()
     const shared = shareReads(source)
     const problems = new Map<string, string>()
     await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ entry, offset }) => {
@@ -123,29 +126,35 @@ export const createBookmarkSaver = (
       if (problems.has(formatPartition(row))) return
       const read = async () => {
         const anchor = await readAnchor(shared, requireMirrorLog(logs, row), offset, {}, signal)
-        if (anchor !== null) fresh.add(anchor)
+        if (anchor !== null) newAnchors.add(anchor)
         anchors.set(offset, anchor ?? anchors.get(offset) ?? null)
         due.delete(offset)
       }
       await read().catch(onKdrError(signal, ({ message }) => problems.set(formatPartition(row), message)))
     })
 
-    const hasLostRow = [...last.values()].some(({ row }) => now.get(row) === undefined)
+    // A later round can only add or change partitions. So a new series must begin if a partition has gone.
+    const hasLostRow = [...previous.values()].some(({ row }) => current.get(row) === undefined)
     const { id, began, rounds } =
-      series === null || isOver || hasLostRow ? { id: clock.randomHex(8), began: at, rounds: 0 } : series
-    const rows = [...now.values()].flatMap(({ row, anchors }) => {
-      const added = [...anchors.values()].flatMap((each) => (each && (rounds === 0 || fresh.has(each)) ? each : []))
-      const before = last.get(row)?.row
+      series === null || isSeriesOver || hasLostRow ? { id: clock.randomHex(8), began: at, rounds: 0 } : series
+    const rows = [...current.values()].flatMap(({ row, anchors }) => {
+      const added = [...anchors.values()].flatMap((each) =>
+        each && (rounds === 0 || newAnchors.has(each)) ? each : [],
+      )
+      const before = previous.get(row)?.row
       const isSame = rounds > 0 && added.length === 0 && before !== undefined && haveSameGroups(row, before)
       return isSame ? [] : { ...row, anchors: added }
     })
-    ;[last, series] = [now, null]
+
+    // The series is cleared until the write has succeeded, so that the round after a failed write begins a new one.
+    ;[previous, series] = [current, null]
     if (rounds === 0) await createBookmarksTopic(link, write, keep, signal)
 
     const [problem] = problems.values()
     for (const record of encodeBookmarkRound({ series: id, round: rounds, at, problem }, rows))
       await write.kafka.append({ topic: toBookmarksTopic(route), partition: 0 }, [record], signal)
     series = { id, began, rounds: rounds + 1 }
+
     const positions = mirrored.flatMap(({ row, anchors }) => row.groups.map(({ offset }) => anchors.has(offset)))
     const unanchored = positions.filter((isAnchored) => !isAnchored).length
     return { at, partitions, ends: [], positions: positions.length, unanchored, problem: problem ?? null }

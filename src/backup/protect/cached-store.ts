@@ -76,6 +76,7 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
     return listing
   }
 
+  /** Finds an object in the cached listing. Returns null if it is not there, or lies in a subfolder. */
   const findListed = async (name: string, signal: AbortSignal): Promise<StoredObject | null> => {
     if (getFolder(name) !== '') return null
     const { objects, changes } = getListing('', signal)
@@ -123,6 +124,7 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
         cached?.length === object.bytes
           ? cached
           : contents.add(name, await readWholeObject(store, object, signal).catch(forgetAndThrow))
+      // The caller gets a copy, because it may change the bytes.
       return Buffer.from(content.subarray(range.start, range.end))
     },
     put: async (name, source, signal) => {

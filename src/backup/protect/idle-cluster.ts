@@ -120,8 +120,9 @@ export const isClusterUnchanged = async (
   }
   if (logs.end() !== before.logs) return false
 
-  const unseen = cluster.complete.known && cluster.missing.length === 0 ? [] : ['topics']
-  const metadata = await captureClusterMetadata(ports, kept, unseen, signal, excluded)
-  const groups = await readGroupsForBackup(ports, unseen, signal)
-  return (unseen.length === 0) === complete && digestContents({ metadata, groups }) === before.contents
+  // This list collects what kdr cannot read. Only whether it stays empty matters.
+  const readFailures = cluster.complete.known && cluster.missing.length === 0 ? [] : ['topics']
+  const metadata = await captureClusterMetadata(ports, kept, readFailures, signal, excluded)
+  const groups = await readGroupsForBackup(ports, readFailures, signal)
+  return (readFailures.length === 0) === complete && digestContents({ metadata, groups }) === before.contents
 }

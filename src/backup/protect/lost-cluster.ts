@@ -42,24 +42,24 @@ export const measureCluster = (
 ): ClusterExtent => {
   const topics = new Map<string, { readonly id: string | null; readonly end: number | null }>()
   for (const { topic, topicId, end, problem = null } of partitions) {
-    const before = topics.has(topic) ? (topics.get(topic)?.end ?? null) : 0
+    const sumSoFar = topics.has(topic) ? (topics.get(topic)?.end ?? null) : 0
     if (isRestoredTopic(topic))
-      topics.set(topic, { id: topicId, end: before === null || problem !== null ? null : before + Number(end) })
+      topics.set(topic, { id: topicId, end: sumSoFar === null || problem !== null ? null : sumSoFar + Number(end) })
   }
   for (const { name, id } of excluded) topics.set(name, { id, end: Number.POSITIVE_INFINITY })
   return { clusterId, topics }
 }
 
 /**
- * Returns whether the cluster has not been rebuilt between `before` and `now`, that is, whether it still has every
+ * Returns whether the cluster has not been rebuilt between `before` and `current`, that is, whether it still has every
  * topic that had records. A rebuild may keep the cluster id, but gives the topics new ids. On a Kafka without topic
  * ids, only a topic that has shrunk shows a rebuild.
  */
-export const isSameRebuild = (before: ClusterExtent, now: ClusterExtent): boolean =>
-  before.clusterId === now.clusterId &&
+export const isSameRebuild = (before: ClusterExtent, current: ClusterExtent): boolean =>
+  before.clusterId === current.clusterId &&
   [...before.topics].every(([name, { id, end }]) => {
     if (end === 0) return true
-    const topic = now.topics.get(name)
+    const topic = current.topics.get(name)
     if (topic === undefined || topic.id !== id) return false
     return id !== null || topic.end === null || topic.end >= (end ?? 0)
   })
@@ -74,6 +74,7 @@ export const describeClusterLoss = (before: ClusterExtent, now: ClusterExtent, w
   if (filled.length === 0) return null
   if (before.clusterId !== now.clusterId) return `the cluster has the id ${now.clusterId}, not ${before.clusterId}`
 
+  // A topic counts as lost if it is gone, has another id, or has shrunk to less than half.
   const lost = filled.filter(([name, { id, end }]) => {
     const topic = now.topics.get(name)
     return topic === undefined || topic.id !== id || (topic.end !== null && topic.end < (end ?? 0) / 2)
@@ -95,15 +96,17 @@ export const computeRestoredEnds = (chain: readonly ArchiveManifest[]): Readonly
   const ends = new Map<string, number>()
   for (const manifest of chain) {
     const findNextStart = createNextStartFinder(manifest)
+    // Only the topics of the last backup are restored, so each backup starts the sums again.
     ends.clear()
     for (const row of manifest.partitions) {
       const key = `${formatPartition(row)} ${row.topicId}`
       const before = stored.get(key) ?? { records: 0, first: Number(row.start) }
+      // The next backup may read the end of this one again. Those offsets are subtracted, so that none counts twice.
       const records = before.records + Math.max(0, row.records - (Number(row.end) - Number(findNextStart(row))))
-      const holes = records < Number(row.end) - before.first
+      const hasHoles = records < Number(row.end) - before.first
       stored.set(key, { ...before, records })
       if (records > 0 && isRestoredTopic(row.topic))
-        ends.set(row.topic, (ends.get(row.topic) ?? 0) + (holes ? records : Number(row.end)))
+        ends.set(row.topic, (ends.get(row.topic) ?? 0) + (hasHoles ? records : Number(row.end)))
     }
   }
   return ends
@@ -112,6 +115,6 @@ export const computeRestoredEnds = (chain: readonly ArchiveManifest[]): Readonly
 /** Returns the topics that lack records of the backup. */
 export const listUnrestoredTopics = (
   restoredEnds: ReadonlyMap<string, number>,
-  now: ClusterExtent,
+  current: ClusterExtent,
 ): readonly string[] =>
-  [...restoredEnds].flatMap(([topic, end]) => ((now.topics.get(topic)?.end ?? -1) >= end ? [] : [topic]))
+  [...restoredEnds].flatMap(([topic, end]) => ((current.topics.get(topic)?.end ?? -1) >= end ? [] : [topic]))

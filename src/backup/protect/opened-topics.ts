@@ -65,6 +65,7 @@ export class OpenedTopicsBackup {
     const { backup, kafka, clock } = ports
     if (!(await this.#isStillOpen(opened, signal))) return
 
+    // Try the numbered folders in order, until one is empty or belongs to the present rebuild.
     const earlier: string[] = []
     for (;;) {
       const { location, isOwn } = await withFolder(getFolderName(opened.after, earlier.length + 1), async (store) => {

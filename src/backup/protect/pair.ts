@@ -30,17 +30,23 @@ const LINK_REFRESH_MS = minutes(1)
 
 const noBookmarksError = (why: string) => new KdrError(why, { code: 'no-bookmarks' })
 
-/** Returns the function that runs one round for a pair, and records its results in `seen`. */
-const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: ProtectStatus, clock: Clock) => {
+/** Returns the function that runs one round for a pair, and records its results in `protection`. */
+const createPairRound = (pair: ProtectedPair, protection: PairProtection, status: ProtectStatus, clock: Clock) => {
   let opened: Awaited<ReturnType<ProtectedPair['open']>> | undefined
   let current: { link: Awaited<ReturnType<typeof readMirrorLink>>; readAt: Instant } | undefined
   let saver: { readonly source: string; readonly save: ReturnType<typeof createBookmarkSaver> } | undefined
 
-  return async (own: AbortSignal): Promise<void> => {
-    const signal = clock.deadline(ROUND_TIMEOUT_MS, own)
+  return async (taskSignal: AbortSignal): Promise<void> => {
+    const signal = clock.deadline(ROUND_TIMEOUT_MS, taskSignal)
     opened ??= await pair.open()
-    const { record, direction, unread } = await readActiveSide(opened.ports, SIDE_TIMEOUT_MS, signal)
+    const {
+      record,
+      direction,
+      unread: unansweredClusters,
+    } = await readActiveSide(opened.ports, SIDE_TIMEOUT_MS, signal)
     const { source, target } = direction
+    // `record` is the state of the pair, which kdr keeps on both clusters. `movingTo` is set during a failover or
+    // failback.
     if (record?.movingTo != null) throw noBookmarksError(`paused while run ${record.run} moves the clients`)
     if (awaitsFailback(record))
       throw noBookmarksError(
@@ -50,10 +56,10 @@ const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: Prot
     if (current?.link.route.source !== source.alias || clock.now() - current.readAt >= LINK_REFRESH_MS)
       current = { link: await readMirrorLink(pair.settings, direction, signal), readAt: clock.now() }
     const { link } = current
-    seen.heartbeat = valueOr(await readMirroredHeartbeat(link.target, link.route, signal), null)
+    protection.heartbeat = valueOr(await readMirroredHeartbeat(link.target, link.route, signal), null)
     // Save nothing while one cluster does not answer. It may have the record of a later failover, so kdr cannot be sure
     // which cluster is active.
-    if (unread[0] !== undefined) throw noBookmarksError(unread[0])
+    if (unansweredClusters[0] !== undefined) throw noBookmarksError(unansweredClusters[0])
 
     if (saver?.source !== source.alias) {
       const { every, keep } = pair.settings.bookmarks
@@ -63,7 +69,7 @@ const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: Prot
     }
 
     const { at, positions, unanchored, problem } = await saver.save(signal)
-    seen.saved = { at, positions, unanchored }
+    protection.saved = { at, positions, unanchored }
     if (problem !== null) throw noBookmarksError(`${plural(unanchored, 'position')} without records: ${problem}`)
   }
 }
@@ -76,9 +82,9 @@ export const runPairProtectors = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const protect = (pair: ProtectedPair) => {
-    const seen: PairProtection = { settings: pair.settings, heartbeat: null, saved: null }
-    status.pairs.push(seen)
-    const round = createPairRound(pair, seen, status, clock)
+    const protection: PairProtection = { settings: pair.settings, heartbeat: null, saved: null }
+    status.pairs.push(protection)
+    const round = createPairRound(pair, protection, status, clock)
     const task = `bookmarks of ${pair.settings.name}` as const
     return repeatEvery(clock, pair.settings.bookmarks.every, () => attemptTask(status, task, round, signal), signal)
   }
@@ -97,6 +103,7 @@ export const judgeBookmarks = ({ pairs, problems }: ProtectStatus, now: Instant)
     const state = saved === null ? 'no bookmarks yet' : `bookmarks that are ${formatDuration(now - saved.at)} old`
     return advise`${settings.name} has ${state}${problem === undefined ? '' : advise`; ${problem}`}`
   })
+  // `healthy` needs evidence, and `toEvidence` returns null for a count of 0. So a list without pairs is not healthy.
   const evidence = toEvidence(faults.length === 0 ? pairs.length : 0, 'pair')
   return evidence === null
     ? { status: 'unhealthy', age: null, why: joinAdvice(faults, '; ') || 'kdr protect is starting' }

@@ -114,12 +114,14 @@ const waitForLease = async (
   signal: AbortSignal,
 ) => {
   const { store, clock } = ports
-  const length = Math.min(MAX_LEASE_MS, Math.max(MIN_LEASE_MS, 2 * schedule.every))
+  const leaseDuration = Math.min(MAX_LEASE_MS, Math.max(MIN_LEASE_MS, 2 * schedule.every))
   let observedAt = Number.NEGATIVE_INFINITY
 
   const tryLease = async (): Promise<StoreLease | null> => {
     try {
-      return await withOwnSignal(signal, (own) => store.lease(PROTECT_LEASE_KEY, options.holder, length, own.signal))
+      return await withOwnSignal(signal, (own) =>
+        store.lease(PROTECT_LEASE_KEY, options.holder, leaseDuration, own.signal),
+      )
     } catch (error) {
       if (signal.aborted || hasCode(error, 'store-unfit')) throw error
       if (!hasCode(error, 'store-locked')) {
@@ -153,9 +155,10 @@ const protectUnderLease = async (
   const { setup, status, rounds, opened, verifier, renewer, upkeep } = context
   const { ports, options, schedule } = setup
   const { signal } = stop
-  let [isTidy, hasPlanned] = [false, false]
+  let [isTidy, mayMaintain] = [false, false]
 
-  const checkStore = async (own: AbortSignal): Promise<void> => {
+  /** Checks that this process still has the lease, cleans up after killed backups if needed, and reads the store. */
+  const checkStore = async (taskSignal: AbortSignal): Promise<void> => {
     await lease.check().catch((error: unknown) => {
       status.moment = null
       if (hasCode(error, 'store-locked')) stop.abort(error)
@@ -167,30 +170,34 @@ const protectUnderLease = async (
     // backup.
     if (!isTidy && !renewer.isRunning) {
       ports.store.forgetListing()
-      await cleanUpKilledBackups({ options, ports, report, signal: own }, OWN_FILE_PATTERN)
+      await cleanUpKilledBackups({ options, ports, report, signal: taskSignal }, OWN_FILE_PATTERN)
       isTidy = true
     }
 
-    await rounds.observeStore(own)
+    await rounds.observeStore(taskSignal)
   }
 
   const runRound = async (): Promise<void> => {
-    const hasStore = await attemptTask(status, 'store', checkStore, signal)
+    const isStoreWorking = await attemptTask(status, 'store', checkStore, signal)
     // If the store has failed, an interrupted write may have left a file behind, so clean up again once it works.
-    isTidy &&= hasStore
-    if (hasStore) await attemptTask(status, 'backup', (own) => rounds.backUp(own), signal)
-    hasPlanned = hasStore && rounds.seesClusterData
+    isTidy &&= isStoreWorking
+    if (isStoreWorking) await attemptTask(status, 'backup', (taskSignal) => rounds.backUp(taskSignal), signal)
+    mayMaintain = isStoreWorking && rounds.seesClusterData
   }
 
-  // `lane` repeats a maintenance task, but only while the last round has seen the cluster with its data. Otherwise a
+  // `repeatMaintenance` repeats a task, but only while the last round has seen the cluster with its data. Otherwise a
   // recovery may be reading the store, so kdr leaves it exactly as it is.
-  const lane = (task: ProtectTask, interval: Millis, work: (own: AbortSignal) => Promise<unknown>) =>
+  const repeatMaintenance = (
+    task: ProtectTask,
+    interval: Millis,
+    work: (taskSignal: AbortSignal) => Promise<unknown>,
+  ) =>
     repeatEvery(
       ports.clock,
       interval,
       () => attemptTask(status, task, work, signal),
       signal,
-      () => hasPlanned,
+      () => mayMaintain,
     )
 
   const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
@@ -198,15 +205,22 @@ const protectUnderLease = async (
   // itself.
   const batchInterval = Math.min(minutes(5), 30 * schedule.every)
   const backUpOpened = () =>
-    attemptTask(status, 'backup of the opened topics', (own) => opened.backUp(rounds.openedTopics, own), signal)
+    attemptTask(
+      status,
+      'backup of the opened topics',
+      (taskSignal) => opened.backUp(rounds.openedTopics, taskSignal),
+      signal,
+    )
   await Promise.allSettled([
     repeatEvery(ports.clock, schedule.every, runRound, signal),
     repeatEvery(ports.clock, upkeepInterval, backUpOpened, signal),
-    lane('survey', schedule.survey, async (own) => writeSavedSurvey(ports.store, await setup.takeSurvey(own), own)),
-    lane('verify', upkeepInterval, (own) => verifier.verify(rounds.clusterId, own)),
-    lane('renew', upkeepInterval, (own) => renewer.renew(rounds, own)),
-    lane('merge', batchInterval, (own) => upkeep.merge(rounds.clusterId, own)),
-    lane('delete', batchInterval, (own) => upkeep.remove(own)),
+    repeatMaintenance('survey', schedule.survey, async (taskSignal) =>
+      writeSavedSurvey(ports.store, await setup.takeSurvey(taskSignal), taskSignal),
+    ),
+    repeatMaintenance('verify', upkeepInterval, (taskSignal) => verifier.verify(rounds.clusterId, taskSignal)),
+    repeatMaintenance('renew', upkeepInterval, (taskSignal) => renewer.renew(rounds, taskSignal)),
+    repeatMaintenance('merge', batchInterval, (taskSignal) => upkeep.merge(rounds.clusterId, taskSignal)),
+    repeatMaintenance('delete', batchInterval, (taskSignal) => upkeep.remove(taskSignal)),
   ])
 }
 

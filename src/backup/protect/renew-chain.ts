@@ -38,16 +38,19 @@ export const findRenewalReason = (
   if (full === undefined || age < MIN_CHAIN_AGE_MS) return null
   if (sumBy(increments, ({ bytes }) => bytes) >= full.bytes) return `the increments have outgrown ${full.name}`
   if (keepDays === undefined) return null
+  // An older kdr merged chains into full backups. Such a backup keeps erased values until one from the cluster replaces
+  // it.
   if (full.merged !== undefined) return `${full.name} was merged from older backups`
   return age >= days(keepDays) ? `${full.name} is older than ${plural(keepDays, 'day')}` : null
 }
 
 /** Returns why the new full backup is worse than the last backup of the old chain, or null if it is not. */
 const findSetback = (full: ArchiveManifest, last: ArchiveManifest): string | null => {
-  const read = full.partitions.filter(({ gaps }) => !gaps.some((gap) => decodeGap(gap) === 'deleted'))
+  // A topic that was deleted while the full backup read it counts as lost.
+  const undeleted = full.partitions.filter(({ gaps }) => !gaps.some((gap) => decodeGap(gap) === 'deleted'))
   const loss = describeClusterLoss(
     measureCluster(last.cluster_id, last.partitions),
-    measureCluster(full.cluster_id, read),
+    measureCluster(full.cluster_id, undeleted),
     false,
   )
   return loss ?? (last.status === 'complete' ? listReadFailures(full)[0] : null) ?? null
@@ -122,11 +125,13 @@ export class ChainRenewer {
   #hasSuccessor(last: BackupManifest): boolean {
     const isSuccessor = (one: BackupManifest): boolean =>
       one.cluster_id === last.cluster_id &&
+      // A chain that began later has a higher generation.
       getGeneration(one) > getGeneration(last) &&
       !hasElapsed(this.#setup.ports.clock, parseInstant(one.date), MIN_CHAIN_AGE_MS)
     return this.#status.runningFull !== null || this.#view.listing.backups.some(isSuccessor)
   }
 
+  /** Writes the full backup of the new chain. It is discarded if it is worse than `last`, the end of the old chain. */
   async #writeFullBackup(last: BackupManifest, formerClusterId: string | null, signal: AbortSignal): Promise<void> {
     const [{ options, ports }, status] = [this.#setup, this.#status]
     const began = ports.clock.now()

@@ -88,6 +88,7 @@ export interface RestorableMoment {
 export const PROTECT_TASKS = ['store', 'backup', 'survey', 'verify', 'renew', 'merge', 'delete'] as const
 export type ProtectTask = (typeof PROTECT_TASKS)[number] | 'backup of the opened topics' | `bookmarks of ${string}`
 
+/** What kdr protect knows of a pair: a primary cluster and a standby cluster, with MirrorMaker between them. */
 export interface PairProtection {
   readonly settings: PairSettings
   /** The time of the newest heartbeat that MirrorMaker has copied to the standby, or null if that is not known. */
@@ -100,8 +101,8 @@ export interface PairProtection {
 }
 
 /**
- * The states of kdr protect. In `standby`, another kdr protect is working on the same store. In `paused`, the cluster
- * has lost its data.
+ * The states of kdr protect. In `standby`, which has nothing to do with a standby cluster, another kdr protect is
+ * working on the same store. In `paused`, the cluster has lost its data.
  */
 export const PROTECT_STATES = ['starting', 'standby', 'active', 'paused'] as const
 
@@ -170,6 +171,7 @@ export interface ProtectHealth {
 /** How much the clocks of two machines may differ. A moment further in the future has no known age. */
 export const MAX_CLOCK_SKEW_MS = seconds(5)
 
+/** Returns a suffix for the health message that says what keeps the restorable moment old. It may be empty. */
 const describeObstacle = ({ problems, runningFull, state, inconsistent }: ProtectStatus): Message => {
   const problem = problems.get('store') ?? problems.get('backup')
   if (runningFull !== null) return `; kdr is writing ${runningFull}`
@@ -181,6 +183,9 @@ const describeObstacle = ({ problems, runningFull, state, inconsistent }: Protec
 /** Judges the cluster as protected if its restorable moment is at most `maxAge` old. */
 export const judgeProtection = (status: ProtectStatus, now: Instant, maxAge: Millis): ProtectHealth => {
   const { moment } = status
+
+  // `healthy` needs evidence, here one backup that is not dated in the future. `toEvidence` returns null for a count of
+  // 0.
   const evidence = toEvidence(moment !== null && moment.at <= now + MAX_CLOCK_SKEW_MS ? 1 : 0, 'backup')
   if (moment === null || evidence === null)
     return { status: 'unhealthy', age: null, why: advise`no restorable moment is known${describeObstacle(status)}` }

@@ -26,6 +26,7 @@ import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import type { CachedStore } from './cached-store.ts'
 import type { RestorableMoment } from './status.ts'
 
+/** The few facts from an archive's manifest that the view remembers. */
 interface BackupTraits {
   /** The backup has only some of the cluster's topics. */
   readonly partial: boolean
@@ -82,6 +83,7 @@ export class ProtectedStoreView {
     return findInheritedLack(this.#firstIncomplete, parent, child)?.name ?? null
   }
 
+  /** Keeps the traits of a backup that this process has just written, so that its archive need not be opened. */
   remember(manifest: ArchiveManifest): void {
     this.#traits.set(manifest.name, toTraits(manifest))
   }
@@ -97,6 +99,10 @@ export class ProtectedStoreView {
     return this.#firstIncomplete.get(this.links.findStandIn(name)?.name ?? name)?.name ?? null
   }
 
+  /**
+   * Returns the newest of the candidates that has every topic and that `accept` accepts, or null. If a merged archive
+   * stands in for that backup, it returns the merged one.
+   */
   async #findNewest(
     candidates: readonly BackupManifest[],
     accept: (traits: BackupTraits) => boolean,
@@ -123,6 +129,7 @@ export class ProtectedStoreView {
     if (clusterId === null) return null
     const restorable = listRestorableBackups(this.listing, clusterId, this.links)
     const found = await this.#findNewest(restorable, ({ consistent }) => consistent, signal)
+    // A chain that is encrypted for other keys than the configured ones does not count as restorable.
     if (found === null || (await findKeyChange(this, listChain(found, this.links), this.#encryption, signal)) !== null)
       return null
     const backup = getOriginal(found).name
@@ -140,6 +147,8 @@ export class ProtectedStoreView {
     signal: AbortSignal,
   ): Promise<BackupManifest | null> {
     const ofCluster = (id: string | null) => this.#backups.filter((one) => one.cluster_id === id && one.topics > 0)
+    // After its own ids, try the other clusters of the store, newest first. One of those counts if it had one of these
+    // broker addresses.
     for (const id of new Set([cluster.id, cluster.formerId, ...this.#backups.map((one) => one.cluster_id).reverse()])) {
       const last = await this.#findNewest(ofCluster(id), () => true, signal)
       if (last === null) continue

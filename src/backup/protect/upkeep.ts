@@ -56,7 +56,9 @@ export class StoreUpkeep {
   readonly #status: ProtectStatus
   readonly #view: ProtectedStoreView
   #surveysPrunedAt = 0
+  /** When kdr last looked for old chains, and the result of `summarizeChainAges` at that time. */
   #pruned = { at: 0, chains: '' }
+  /** When the store last denied a deletion for lack of permission. */
   #deniedAt = 0
   /** The chains that kdr has already logged as staying beyond the retention rule. */
   #overdue: readonly string[] = []
@@ -94,6 +96,7 @@ export class StoreUpkeep {
         const merged = await merge(plan).catch((error: unknown) => {
           const chainId = plan.members[0]?.chain.id
           if (signal.aborted || hasCode(error, 'store-locked')) throw error
+          // A missing passphrase is an error only for the chain that is still growing. An older chain is left unmerged.
           if (hasCode(error, 'wrong-key') && !isLive(chainId)) this.#unmergeable.add(chainId)
           else errors.push(error)
           return null
@@ -147,6 +150,7 @@ export class StoreUpkeep {
     if (chains === this.#pruned.chains && !hasElapsed(clock, this.#pruned.at, PRUNE_INTERVAL_MS)) return
 
     const listExpired = async (): Promise<readonly BackupRemoval[]> => {
+      // `forgetsAhead` accepts patterns of topics to forget that match nothing in the store.
       const rules = { ...policy, forgetsAhead: true, inUse: await listInUse() } as const
       const plan = await planStorePrune(store, rules, { now: clock.now(), cache: view.cache }, signal)
       for (const chain of plan.overdue.filter(({ name }) => !this.#overdue.includes(name)))

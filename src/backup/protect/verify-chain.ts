@@ -48,6 +48,7 @@ export class ChainVerifier {
       const now = ports.clock.now()
       const readAt = this.#readAt.get(archive.manifest.sha256) ?? Number.NEGATIVE_INFINITY
       if (!hasElapsed(ports.clock, readAt, schedule.verify)) continue
+      // A repeated reading must come from the store, because the cache would hide new damage.
       if (Number.isFinite(readAt)) this.#view.store.forgetContents()
       if (!(await this.#readArchive(archive, signal))) return
       this.#readAt.set(archive.manifest.sha256, now)
@@ -64,12 +65,13 @@ export class ChainVerifier {
     const { store, clock } = this.#setup.ports
     const records = await listVerifications(store, signal)
     const readAt = new Map<string, Instant>()
-    let later = Number.NEGATIVE_INFINITY
+    let lastResultAt = Number.NEGATIVE_INFINITY
     for (const { name, manifest, merged } of chain.toReversed()) {
       for (const { backup, at, outcome } of records)
-        if (backup === name && outcome !== 'corrupt') later = Math.max(later, at)
-      const mergedAt = merged === undefined ? later : parseInstant(merged.at)
-      const times = [later, mergedAt, this.#readAt.get(manifest.sha256) ?? later]
+        if (backup === name && outcome !== 'corrupt') lastResultAt = Math.max(lastResultAt, at)
+      const mergedAt = merged === undefined ? lastResultAt : parseInstant(merged.at)
+      // A time in the future comes from a wrong clock, and does not count. With no time left, the result is -Infinity.
+      const times = [lastResultAt, mergedAt, this.#readAt.get(manifest.sha256) ?? lastResultAt]
       readAt.set(manifest.sha256, Math.max(...times.filter((at) => at <= clock.now() + MAX_CLOCK_SKEW_MS)))
     }
 
@@ -88,6 +90,8 @@ export class ChainVerifier {
     const [problem] = problems ?? []
     if (problems === null || problem === undefined) return problems !== null
 
+    // An archive that is being deleted looks damaged too. Its manifest file goes first, so check that this still
+    // exists.
     this.#view.store.forgetListing()
     if (!(await hasObject(store, toManifestFileName(name), signal))) return false
 
@@ -107,8 +111,8 @@ export class ChainVerifier {
     const at = [...this.#readAt.values()].reduce((oldest, one) => Math.min(oldest, one))
     const outcome = this.#view.findIncompleteLink(name) === null ? 'intact' : 'incomplete'
     this.#status.verifiedAt = outcome === 'intact' ? at : null
-    const [before, file] = [this.#recorded, toVerificationFileName({ backup: name, at, outcome })]
-    if (before === file) return
+    const [previousFile, file] = [this.#recorded, toVerificationFileName({ backup: name, at, outcome })]
+    if (previousFile === file) return
 
     // The result leaves out the list of verified archives (`links`). Listing them would clear any damage that another
     // kdr has just recorded for one of them.
@@ -119,6 +123,6 @@ export class ChainVerifier {
       signal,
     )
     this.#recorded = file
-    if (before !== null) await removeIfPermitted(store, [before], signal)
+    if (previousFile !== null) await removeIfPermitted(store, [previousFile], signal)
   }
 }

@@ -93,15 +93,16 @@ export const computeCoverage = ({ partitions }: ArchiveManifest): CoverageByTopi
   return topics
 }
 
+/** Combines what the chain so far (`before`) and the next archive (`own`) have of one topic. */
 const mergeTopicCoverage = (before: TopicCoverage, own: TopicCoverage): TopicCoverage => {
   if (before.missing.size === 0 && own.missing.size === 0) return own
   const missing = new Map<number, MissingOffsets>()
-  for (let at = 0; at < own.partitions; at += 1) {
-    const [earlier, now] = [before.missing.get(at), own.missing.get(at)]
-    if (earlier === undefined && now === undefined) continue
-    const nothingBefore = at >= before.partitions || earlier?.all === true
-    const ranges = [...(earlier?.ranges ?? []), ...(now?.ranges ?? [])]
-    missing.set(at, { ranges, all: nothingBefore && now?.all === true })
+  for (let partition = 0; partition < own.partitions; partition += 1) {
+    const [missingBefore, missingInOwn] = [before.missing.get(partition), own.missing.get(partition)]
+    if (missingBefore === undefined && missingInOwn === undefined) continue
+    const nothingBefore = partition >= before.partitions || missingBefore?.all === true
+    const ranges = [...(missingBefore?.ranges ?? []), ...(missingInOwn?.ranges ?? [])]
+    missing.set(partition, { ranges, all: nothingBefore && missingInOwn?.all === true })
   }
   return { ...own, missing }
 }
@@ -256,14 +257,14 @@ export const readStoreInventory = async (
   cache?: CatalogCache,
 ): Promise<StoreInventory> => {
   const { damaged, ...listing } = await scanBackupStore(store, signal, cache)
-  const going = new Set(replaced.flatMap(({ name, objects }) => [name, ...objects]))
-  const backups = listing.backups.filter(({ name }) => !going.has(name))
-  const loose = listing.loose.filter(({ name }) => !going.has(name))
+  const replacedNames = new Set(replaced.flatMap(({ name, objects }) => [name, ...objects]))
+  const backups = listing.backups.filter(({ name }) => !replacedNames.has(name))
+  const loose = listing.loose.filter(({ name }) => !replacedNames.has(name))
   const corrupt = new Map(damaged.map(({ name, why }) => [name, why]))
-  const largest = backups.reduce((most, { manifest }) => Math.max(most, manifest.bytes), 1)
-  const concurrency = Math.max(1, Math.min(16, Math.floor(MAX_MANIFEST_MEMORY_BYTES / largest)))
-  const named = new Set(listing.backups.map(({ name }) => name))
-  const invalid = damaged.filter(({ name }) => !named.has(name))
+  const largestManifestBytes = backups.reduce((most, { manifest }) => Math.max(most, manifest.bytes), 1)
+  const concurrency = Math.max(1, Math.min(16, Math.floor(MAX_MANIFEST_MEMORY_BYTES / largestManifestBytes)))
+  const readableNames = new Set(listing.backups.map(({ name }) => name))
+  const invalid = damaged.filter(({ name }) => !readableNames.has(name))
 
   return {
     ...(replaced.length === 0 ? {} : { replaced }),
@@ -312,6 +313,7 @@ export interface StoredChain {
   readonly copies: Map<string, RestorePoint[]>
 }
 
+/** A backup that has been added to its chain. */
 interface ResolvedChainLink {
   readonly chain: StoredChain
   readonly backupManifest: BackupManifest
@@ -345,6 +347,7 @@ const createChain = (full: BackupManifest): StoredChain => ({
 
 const NO_COVERAGE: CoverageByTopic = new Map()
 
+/** Adds a backup to the chain of its parent, or begins a new chain, and records its restore points. */
 const addToChain = (
   { backupManifest, topics, restarted = [], recipients, broken }: InventoriedBackup,
   parent: ResolvedChainLink | null,
@@ -355,6 +358,7 @@ const addToChain = (
   chain.newest = Math.max(chain.newest, at)
   if (broken !== null) chain.broken ??= `${backupManifest.name}: ${broken}`
   const before = parent === null ? NO_COVERAGE : parent.coverage
+  // If this backup has everything that its parent lacked, the parent no longer makes the chain incomplete.
   const mends = parent !== null && isMendedBy(parent.backupManifest, backupManifest)
   const coverage = broken !== null || before === null ? null : extendCoverage(before, topics, restarted, mends)
   const completeBefore = (mends ? parent.completeBefore : parent?.complete) ?? true

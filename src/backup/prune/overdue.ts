@@ -21,9 +21,11 @@ export interface OverdueChain {
   readonly backups: readonly string[]
 }
 
+/** The contents of a store, and the chains that a prune keeps in it. */
 interface KeptBackups {
   readonly inventory: StoreInventory
   readonly chains: readonly StoredChain[]
+  /** The backups whose chain does not reach back to a full backup. */
   readonly orphans: readonly BackupManifest[]
   readonly kept: KeepReasons
   /** The chains that the rule would keep even if no topic needed a last copy. */
@@ -37,6 +39,7 @@ interface KeptBackups {
 const listRemains = ({ inventory: { loose, unreadable }, orphans }: KeptBackups) => {
   const unlisted = [
     ...loose.flatMap(({ name, kind, chain, parts }) =>
+      // Of the archives without a manifest file, these are kdr's complete ones and those whose end is unreadable.
       kind === 'whole' || kind === 'unclear' ? [{ name, chain: chain?.id, files: parts }] : [],
     ),
     ...unreadable,
@@ -69,22 +72,29 @@ export const listOverdueChains = (
   now: Instant,
 ): readonly OverdueChain[] => {
   const { chains, kept, byRule } = store
-  const limit = Math.min(now, chains.findLast(({ broken }) => broken === null)?.newest ?? 0) - days(keepDays ?? 0)
-  const active = new Set(chains.filter(({ newest }) => newest >= limit).map(({ full }) => full.cluster_id))
+  const expiredBefore =
+    Math.min(now, chains.findLast(({ broken }) => broken === null)?.newest ?? 0) - days(keepDays ?? 0)
+  const activeClusters = new Set(
+    chains.filter(({ newest }) => newest >= expiredBefore).map(({ full }) => full.cluster_id),
+  )
 
+  /**
+   * Returns why an expired chain stays, or undefined if it is not overdue. The rule counts within each cluster, so it
+   * keeps the last chains of a cluster that makes no more backups forever. Those are overdue too.
+   */
   const explain = (chain: StoredChain): Message | undefined => {
     if (!byRule.has(chain)) return kept.get(chain)
     const { cluster_id: id } = chain.full
-    return keepDays === undefined || active.has(id) ? undefined : `among the last backups of cluster ${id}`
+    return keepDays === undefined || activeClusters.has(id) ? undefined : `among the last backups of cluster ${id}`
   }
 
   return [
     ...chains.flatMap((chain) => {
-      const why = chain.newest < limit ? explain(chain) : undefined
+      const why = chain.newest < expiredBefore ? explain(chain) : undefined
       return why === undefined ? [] : [toOverdueChain(chain.backups, why)]
     }),
     ...listRemains(store)
-      .filter((backups) => backups.every(({ at }) => at < limit))
+      .filter((backups) => backups.every(({ at }) => at < expiredBefore))
       .map((backups) => toOverdueChain(backups, 'a file of its chain is missing or unreadable')),
   ]
 }

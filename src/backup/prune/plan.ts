@@ -61,6 +61,7 @@ const planUnlistedArchive = (
     why: child === undefined ? why : advise`${child} continues it; ${why}`,
   })
 
+  // The kind is `whole` if the archive ends with its final manifest, and `unclear` if its end is unreadable.
   if (kind === 'foreign') return keep('kdr did not write it')
   if (kind === 'whole')
     return keep(
@@ -159,12 +160,15 @@ const findLeaseReason = ({ backups }: StoredChain, leased: ReadonlySet<string>):
 }
 
 /**
- * Returns why kdr cannot tell what the deletion of the chain would lose, or null if it can. `needed` is the result of
- * `findUnrestorableByChain`.
+ * Returns why kdr cannot tell what the deletion of the chain would lose, or null if it can. `unrestorable` is the
+ * result of `findUnrestorableByChain`.
  */
-const findUnreadableReason = ({ full, broken }: StoredChain, needed: ReadonlyMap<string, string>): string | null => {
+const findUnreadableReason = (
+  { full, broken }: StoredChain,
+  unrestorable: ReadonlyMap<string, string>,
+): string | null => {
   if (broken !== null) return `kdr does not delete unreadable backups: ${broken}`
-  const child = needed.get(full.chain.id)
+  const child = unrestorable.get(full.chain.id)
   return child === undefined ? null : `${child} belongs to this chain and cannot be restored as it is`
 }
 
@@ -176,11 +180,11 @@ const listForgottenTopics = (
 ): ForgottenTopic[] =>
   [...copies]
     .filter(([key]) => matches(key, globs))
-    .map(([key, of]) => ({
+    .map(([key, chains]) => ({
       topic: nameOf(key),
       cluster,
-      copies: of.length,
-      going: of.filter((chain) => !kept.has(chain)).length,
+      copies: chains.length,
+      going: chains.filter((chain) => !kept.has(chain)).length,
     }))
     .sort((one, other) => (one.topic < other.topic ? -1 : 1))
 
@@ -212,10 +216,11 @@ const describeKeys = (recipients: string): string =>
 const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): readonly Message[] => {
   const keysOf = (stays: boolean) =>
     chains.filter((chain) => kept.has(chain) === stays).flatMap(({ recipients }) => [...recipients])
-  const left = new Set(keysOf(true))
-  const gone = keysOf(false).find((one) => !left.has(one))
-  const [other] = left
-  if (gone === undefined || other === undefined || left.has('')) return []
+  const remainingKeys = new Set(keysOf(true))
+  const gone = keysOf(false).find((one) => !remainingKeys.has(one))
+  const [other] = remainingKeys
+  // The empty text stands for a backup without encryption, which the operator can always open.
+  if (gone === undefined || other === undefined || remainingKeys.has('')) return []
   return [
     advise`after this, no backup can be opened ${describeKeys(gone)}:
       first check that you can open the others ${describeKeys(other)} (${kdr('backup', 'verify', 'latest', '--level', 'record')})`,
@@ -309,14 +314,14 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     )
 
   const kept = applyRules(policy)
-  const needed = findUnrestorableByChain(inventory, orphans)
+  const unrestorable = findUnrestorableByChain(inventory, orphans)
   const leased = new Set(policy.leased)
   const beingRead = new Set<string>()
   for (const chain of chains) {
-    const reader = findInUseReason(chain, inventory, inUse) ?? findLeaseReason(chain, leased)
-    const why = findUntrustedReason(chain, now) ?? findUnreadableReason(chain, needed) ?? reader
+    const readingReason = findInUseReason(chain, inventory, inUse) ?? findLeaseReason(chain, leased)
+    const why = findUntrustedReason(chain, now) ?? findUnreadableReason(chain, unrestorable) ?? readingReason
     if (why !== null) kept.set(chain, why)
-    if (reader !== null) beingRead.add(chain.full.name)
+    if (readingReason !== null) beingRead.add(chain.full.name)
   }
 
   // Apply the rules again as if every topic were given up, so that no chain stays as a last copy. The result shows what

@@ -73,8 +73,10 @@ const restoreManifestFile = async (
  * begun.
  */
 const removeBackup = async (store: BackupStore, { name, objects, parts }: BackupRemoval): Promise<string | null> => {
+  // This signal is never aborted.
   const { signal } = new AbortController()
-  const content =
+  // If the backup has a manifest file, that is the first object. Keep its content, in case it must be written again.
+  const manifestContent =
     objects.length > parts
       ? await readSmallObject(store, objects[0] ?? '', signal).catch(onCode(null, 'object-archived'))
       : null
@@ -84,7 +86,7 @@ const removeBackup = async (store: BackupStore, { name, objects, parts }: Backup
     return null
   } catch (error) {
     const locked = hasCode(error, 'object-locked')
-    const restoring = restoreManifestFile(store, objects, content, signal)
+    const restoring = restoreManifestFile(store, objects, manifestContent, signal)
     // After a failure of the store, writing the manifest file again may fail as well. Ignore that, so that the operator
     // gets the first error.
     await (locked ? restoring : restoring.catch(() => {}))
@@ -105,7 +107,7 @@ export const removeBackups = async (
 ): Promise<PruneResult> => {
   const removed: BackupRemoval[] = []
   const locked: { name: string; why: string }[] = []
-  const needed = new Set<string | null>()
+  const parentsOfKept = new Set<string | null>()
 
   const remove = async (removal: BackupRemoval): Promise<string | null> => {
     journal.recordIntent(removal)
@@ -117,11 +119,11 @@ export const removeBackups = async (
 
   for (const removal of removals) {
     if (signal.aborted) return { removed, locked, stopped: true }
-    const why = needed.has(removal.name) ? 'a later backup of its chain still exists' : await remove(removal)
+    const why = parentsOfKept.has(removal.name) ? 'a later backup of its chain still exists' : await remove(removal)
     if (why === null) removed.push(removal)
     else {
       locked.push({ name: removal.name, why })
-      needed.add(removal.parent)
+      parentsOfKept.add(removal.parent)
     }
   }
   return { removed, locked, stopped: false }
@@ -136,6 +138,7 @@ export const removeReplacedArchives = async (
   removals: readonly BackupRemoval[],
   signal: AbortSignal,
 ): Promise<PruneResult> => {
+  // The last `parts` objects of a removal are its archive, and the one before them is its manifest file.
   const manifestFiles = removals.flatMap(({ objects, parts }) => objects.slice(0, -parts))
   const how = { hide: true, atOnce: true } as const
   await store.remove(manifestFiles, signal, how)

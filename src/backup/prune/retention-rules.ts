@@ -136,16 +136,18 @@ const findChainsWithUniqueOffsets = (
 ): readonly StoredChain[] => {
   const found: StoredChain[] = []
   // The offsets that all chains so far lack. It is null until one chain has the partition.
-  let missing: readonly MissingOffsetRange[] | null = null
+  let stillMissing: readonly MissingOffsetRange[] | null = null
   for (const chain of copies) {
     const [newest] = getRestorePoints(chain, key)
     if (newest === undefined || partition >= newest.coverage.partitions) continue
     const missingOffsets = newest.coverage.missing.get(partition)
     if (missingOffsets?.all === true) continue
     const ranges: readonly MissingOffsetRange[] = missingOffsets?.ranges ?? []
-    const adds: readonly MissingOffsetRange[] = missing === null ? [] : subtractOffsetRanges(missing, ranges)
-    if (missing === null || adds.length > 0) found.push(chain)
-    missing = missing === null ? ranges : subtractOffsetRanges(missing, adds)
+    const addedRanges: readonly MissingOffsetRange[] =
+      stillMissing === null ? [] : subtractOffsetRanges(stillMissing, ranges)
+    if (stillMissing === null || addedRanges.length > 0) found.push(chain)
+    stillMissing = stillMissing === null ? ranges : subtractOffsetRanges(stillMissing, addedRanges)
+    // This chain has the whole partition, so no older one can add anything.
     if (missingOffsets === undefined) break
   }
   return found
@@ -154,12 +156,13 @@ const findChainsWithUniqueOffsets = (
 /** Lists the partitions of a topic that have gaps in its newest copy, or that only an older copy has. */
 const listIncompletePartitions = (copies: readonly StoredChain[], key: string): readonly number[] => {
   const newest = copies[0] && getRestorePoints(copies[0], key)[0]
-  const most = copies.reduce(
+  const partitionCount = copies.reduce(
     (count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.coverage.partitions ?? 0),
     0,
   )
-  if (newest === undefined || (newest.coverage.missing.size === 0 && newest.coverage.partitions >= most)) return []
-  return Array.from({ length: most }, (_, partition) => partition).filter((partition) =>
+  if (newest === undefined || (newest.coverage.missing.size === 0 && newest.coverage.partitions >= partitionCount))
+    return []
+  return Array.from({ length: partitionCount }, (_, partition) => partition).filter((partition) =>
     isPartitionIncomplete(newest, partition),
   )
 }
@@ -210,32 +213,35 @@ export const applyRetentionRules = (
 ): KeepReasons => {
   const { keepDays, keepFull = 0, forget = [] } = policy
   const uniqueOffsetsRule = createRule('the last copy of some offsets')
-  const whole = createRule('the last complete copy')
-  const last = createRule('the last copy')
-  const newest = createRule(keepFull === 1 ? 'the newest' : `one of the newest ${keepFull}`)
+  const lastCompleteRule = createRule('the last complete copy')
+  const lastCopyRule = createRule('the last copy')
+  const keepFullRule = createRule(keepFull === 1 ? 'the newest' : `one of the newest ${keepFull}`)
+
+  // The cluster's metadata counts like a topic. It needs no last copy once a rebuilt cluster has backups of its own.
   for (const [key, copies] of topics.copies) {
     if (key === CLUSTER_METADATA_KEY ? successors.length > 0 : topics.matches(key, forget)) continue
     const name = topics.nameOf(key)
     const keepComplete = (what: string, isComplete: (point: RestorePoint) => boolean) =>
-      keep(whole, findNewestChain(copies, key, isComplete), what)
+      keep(lastCompleteRule, findNewestChain(copies, key, isComplete), what)
     keepComplete(name, ({ complete }) => complete)
     keepComplete(name, ({ coverage }) => coverage.missing.size === 0)
-    keep(last, copies[0], name)
+    keep(lastCopyRule, copies[0], name)
     for (const partition of listIncompletePartitions(copies, key)) {
       keepComplete(`${name}-${partition}`, (point) => !isPartitionIncomplete(point, partition))
       for (const chain of findChainsWithUniqueOffsets(copies, key, partition))
         keep(uniqueOffsetsRule, chain, `${name}-${partition}`)
     }
-    for (const chain of copies.slice(0, keepFull)) keep(newest, chain, name)
+    for (const chain of copies.slice(0, keepFull)) keep(keepFullRule, chain, name)
   }
 
   const kept: KeepReasons = new Map()
   // Keep the chain that was begun last (it has the highest generation number). Until it has its first incremental
   // backup, the chain before it has newer backups.
-  const [next] = chains.toSorted((one, other) => getGeneration(other.full) - getGeneration(one.full))
-  if (next !== undefined && getGeneration(next.full) > 0 && successors.length === 0)
-    kept.set(next, 'the next backup continues it')
-  for (const rule of [uniqueOffsetsRule, whole, last, newest])
+  const [lastBegun] = chains.toSorted((one, other) => getGeneration(other.full) - getGeneration(one.full))
+  if (lastBegun !== undefined && getGeneration(lastBegun.full) > 0 && successors.length === 0)
+    kept.set(lastBegun, 'the next backup continues it')
+  // A later reason overwrites an earlier one, so the operator sees the most ordinary reason for each chain.
+  for (const rule of [uniqueOffsetsRule, lastCompleteRule, lastCopyRule, keepFullRule])
     for (const [chain, names] of rule.topics) kept.set(chain, `${rule.label}${formatTopicSuffix(names)}`)
   if (keepDays !== undefined)
     for (const chain of filterRecentChains(chains, successors, keepDays, now))

@@ -33,6 +33,7 @@ interface ChunkRing {
   readonly chunks: readonly Buffer[]
   /** The number of full chunks so far. */
   full: number
+  /** The bytes in the chunk that is being filled. */
   used: number
 }
 
@@ -122,7 +123,10 @@ const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES) => {
     get written() {
       return written
     },
-    /** Returns the chunks of the stream, aligned to memory pages. */
+    /**
+     * Returns the chunks of the stream, aligned to memory pages. `lasting` tells the store how many chunks stay valid
+     * after it has asked for the next one.
+     */
     chunks: (): ChunkSource => Object.assign(chunks(), { lasting: RING_CHUNKS - 1 }),
   }
 }
@@ -162,7 +166,7 @@ export const openPartFileWriter = (
     for (const { stream } of parts) stream.fail(reason)
   }
 
-  const next = (): OpenPartFile => {
+  const openNextPart = (): OpenPartFile => {
     const stream = openMemberStream(chunkBytes)
     const file = toPartFileName(name, first + parts.length)
     const part = { name: file, stream, stored: store.put(file, stream.chunks(), signal) }
@@ -174,8 +178,10 @@ export const openPartFileWriter = (
     return part
   }
 
-  let last = next()
-  const end = async ({ name: file, stream, stored }: OpenPartFile): Promise<ArchivePartFile> => {
+  let currentPart = openNextPart()
+
+  /** Writes the end of the tar into a part, and waits until the store has all its bytes. */
+  const endPart = async ({ name: file, stream, stored }: OpenPartFile): Promise<ArchivePartFile> => {
     await stream.push(Promise.resolve(buildStoredMember([buildTarEndBlocks()])))
     stream.close()
     const { bytes } = await stored
@@ -184,8 +190,8 @@ export const openPartFileWriter = (
     return { name: file, bytes }
   }
 
-  const endLast = (): void => {
-    const ending = end(last)
+  const endCurrentPart = (): void => {
+    const ending = endPart(currentPart)
     ending.catch(fail)
     ended.push(ending)
   }
@@ -193,19 +199,19 @@ export const openPartFileWriter = (
   return {
     /** Adds a member. Resolves when its memory may be reused. */
     push: async (member: Promise<Iterable<Buffer>>) => {
-      if (last.stream.written >= partLimit && !failed && (count === null || parts.length < count)) {
-        endLast()
-        last = next()
+      if (currentPart.stream.written >= partLimit && !failed && (count === null || parts.length < count)) {
+        endCurrentPart()
+        currentPart = openNextPart()
       }
       const part = first - 1 + parts.length
-      return { ...(await last.stream.push(member)), part }
+      return { ...(await currentPart.stream.push(member)), part }
     },
     /** Ends the archive. Resolves with all files when the store has their last byte. */
     close: async (): Promise<readonly ArchivePartFile[]> => {
-      endLast()
+      endCurrentPart()
       while (count !== null && parts.length < count && !failed) {
-        last = next()
-        endLast()
+        currentPart = openNextPart()
+        endCurrentPart()
       }
       return await Promise.all(ended)
     },

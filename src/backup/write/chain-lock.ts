@@ -16,6 +16,7 @@ import { linkBackups, listChain } from '../read/links.ts'
  */
 const RECHECK_INTERVAL_MS: Millis = hours(1)
 
+/** The files whose locks have been extended to the expiry date `until`. */
 interface LockedChains {
   readonly until: Instant
   readonly files: Set<string>

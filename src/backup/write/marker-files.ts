@@ -56,16 +56,16 @@ export const unreadableShardFileError = (
   })
 
 async function* streamLines(store: BackupStoreReader, file: string, signal: AbortSignal): AsyncGenerator<string> {
-  let left = Buffer.alloc(0)
+  let partialLine = Buffer.alloc(0)
   for await (const chunk of store.stream(file, null, signal)) {
-    let text = Buffer.concat([left, chunk])
+    let text = Buffer.concat([partialLine, chunk])
     for (let end = text.indexOf(10); end >= 0; end = text.indexOf(10)) {
       yield text.toString('utf8', 0, end)
       text = text.subarray(end + 1)
     }
-    left = Buffer.from(text)
+    partialLine = Buffer.from(text)
   }
-  if (left.length > 0) throw unreadableShardFileError(store, file, 'it is cut off')
+  if (partialLine.length > 0) throw unreadableShardFileError(store, file, 'it is cut off')
 }
 
 /**

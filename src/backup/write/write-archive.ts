@@ -133,6 +133,7 @@ const encodeSegment = async (
 ) => {
   if (compression === 'none')
     return encrypter === null ? plainContent(path, pieces, false) : encryptContent(path, pieces, encrypter)
+  // The entry's own gzip member does this compression, so the content stays plain.
   if (compression === 'gzip' && encrypter === null) return plainContent(path, pieces, true)
   const { ending, compress } = SEGMENT_CODECS[compression]
   const content = await transformJoined(pieces, compress)
@@ -160,12 +161,12 @@ const ALL_PARTS: ArchivePartRange = { first: 1, count: null }
  * error, the caller must call `abandon` to delete the archive. `finish` does this itself.
  */
 export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSignal): ArchiveWriter => {
-  const { store, name, provisional, encryption, parts = ALL_PARTS, before } = options
+  const { store, name, provisional, encryption, parts = ALL_PARTS, before: earlierWriters } = options
   const mtime = toTarMtime(provisional.backup_date)
   /** The entries in the order of the calls, which is that of the archive. */
   const entries = createEntryRows()
-  for (const entry of before?.entries ?? []) entries.push(entry)
-  let added = entries.length
+  for (const entry of earlierWriters?.entries ?? []) entries.push(entry)
+  let entryCount = entries.length
   let finished = false
   const provisionalContent = plainContent(
     MANIFEST_ENTRY_PATH,
@@ -174,14 +175,14 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
   )
 
   const files = openPartFileWriter(store, name, () => buildEntryMember(provisionalContent, mtime), parts, signal)
-  const stopped = (): void => files.fail(signal.reason)
-  if (signal.aborted) stopped()
-  signal.addEventListener('abort', stopped, { once: true })
+  const onAbort = (): void => files.fail(signal.reason)
+  if (signal.aborted) onAbort()
+  signal.addEventListener('abort', onAbort, { once: true })
 
   /** Reserves the next place among the entries. Callers that do not await the promise get the error from `finish`. */
   const addEntry = (path: string, write: () => Promise<ManifestEntry>): Promise<ManifestEntry> => {
     if (!isArchiveEntryPath(path)) return Promise.reject(new Error(`an archive cannot have an entry ${path}`))
-    const index = added++
+    const index = entryCount++
     const record = (entry: ManifestEntry): ManifestEntry => {
       entries.set(index, entry)
       return entry
@@ -189,6 +190,10 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     return suppressUnhandledRejection(write().then(record))
   }
 
+  /**
+   * Writes an entry while its SHA-256 is computed. Its place in the archive is taken at once, before the content is
+   * ready, so that the entries keep the order of the calls.
+   */
   const writeContent = async (content: EntryContent | Promise<EntryContent>): Promise<ManifestEntry> => {
     const pending = Promise.resolve(content)
     const digesting = suppressUnhandledRejection(pending.then(({ pieces }) => computeSha256InWorker(pieces)))
@@ -202,6 +207,7 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
   const pushText = (path: string, bytes: number, text: Iterable<Buffer>) =>
     files.push(deflateMemberStream(buildTarEntry(path, bytes, mtime, freeEachAfterUse(text))))
 
+  /** Writes an entry from text in pieces. A first pass measures the text, because the tar header needs its size. */
   const writeText = async (path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry> => {
     if (encryption !== null) return writeContent(encryptContent(path, [...pieces()], encryption))
     const digest = createHash('sha256')
@@ -221,14 +227,15 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
       throw new Error('the manifest belongs to another backup than the provisional one')
 
     const final: ArchiveManifest = { ...manifest, entries: entries.list() }
-    const own = await readBackNewManifest(name, freeEachAfterUse(serializeArchiveManifest(final)))
-    const location = await pushText(MANIFEST_ENTRY_PATH, own.bytes, serializeArchiveManifest(final))
-    const backupManifest = buildBackupManifest(final, [...(before?.parts ?? []), ...(await files.close())], {
+    // Parsing the manifest proves that kdr can read it again, and gives its size and its SHA-256.
+    const readBack = await readBackNewManifest(name, freeEachAfterUse(serializeArchiveManifest(final)))
+    const location = await pushText(MANIFEST_ENTRY_PATH, readBack.bytes, serializeArchiveManifest(final))
+    const backupManifest = buildBackupManifest(final, [...(earlierWriters?.parts ?? []), ...(await files.close())], {
       ...location,
-      ...own,
+      ...readBack,
     })
     const manifestJson = serializeBackupManifest(backupManifest)
-    checkNewManifestFile(name, manifestJson, own)
+    checkNewManifestFile(name, manifestJson, readBack)
     await (publish?.(manifestJson) ?? putSmallObject(store, toManifestFileName(name), manifestJson, signal))
     finished = true
     return backupManifest
@@ -263,13 +270,13 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
         await abandon(error).catch(() => {})
         throw error
       } finally {
-        signal.removeEventListener('abort', stopped)
+        signal.removeEventListener('abort', onAbort)
       }
     },
     finishParts: async () => {
       const ended = await files.close()
       finished = true
-      signal.removeEventListener('abort', stopped)
+      signal.removeEventListener('abort', onAbort)
       return { parts: ended, entries: entries.list() }
     },
     abandon,

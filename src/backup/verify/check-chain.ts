@@ -1,4 +1,4 @@
-// Does the work of `kdr backup verify` on a chain. Several workers may each check a share of it.
+// Does the work of `kdr backup verify` on a chain. Several workers may each check a share of it, called a shard.
 //
 // 1. Find the archives of the chain, and note those that are missing or unreadable.
 // 2. Check every byte of the files (verify-file.ts).
@@ -8,6 +8,9 @@
 //
 // A chain is a full backup with the incremental backups that continue it. A worker is one of the kdr processes that
 // share a verification.
+//
+// Every worker does step 2 for its shard, and at record level also decodes the batches of its shard. The other checks
+// cannot be split, so the first worker alone does them.
 
 import { sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
@@ -29,6 +32,10 @@ interface ChainLinkStatus {
   readonly problem: ArchiveProblem | null
 }
 
+/**
+ * Reads the manifests of one backup of the chain. Damage becomes the `problem` of the result. So does a missing backup,
+ * unless it is the one that the operator has requested.
+ */
 const readChainLink = async (
   store: BackupStoreReader,
   name: string,
@@ -77,7 +84,9 @@ interface ChainCheckTask {
   readonly store: BackupStoreReader
   readonly opener: ArchiveKeyring | null
   readonly level: BackupVerifyResult['level']
+  /** The shard of this worker. */
   readonly share: VerifyShard
+  /** The progress line on the screen. Its `share` is the fraction of the work that is done, from 0 to 1. */
   readonly line: { update(now: { doing: string; bytes: number; records: number | null; share: number }): void }
   readonly signal: AbortSignal
 }
@@ -95,9 +104,12 @@ const catchCorruption = async (
   }
 }
 
+/** The result of checking the files of one shard. */
 interface ChainCheckTally<T> {
   readonly found: T
+  /** The bytes that this worker has checked. */
   readonly seen: number
+  /** The bytes that all workers must check together. */
   readonly whole: number
 }
 
@@ -109,46 +121,54 @@ const checkFiles = async (
   task: ChainCheckTask,
   links: readonly ChainLinkStatus[],
 ): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
-  const { store, opener, level, share, line, signal } = task
+  const { store, opener: keyring, level, share: shard, line: progressLine, signal } = task
   const { countVerifiableBytes, verifyArchiveFiles } = await import('./verify-file.ts')
-  const found = links.flatMap(({ problem }) => problem ?? [])
-  const whole = sumBy(links, ({ backupManifest }) =>
+  const problems = links.flatMap(({ problem }) => problem ?? [])
+  const totalBytes = sumBy(links, ({ backupManifest }) =>
     backupManifest === null ? 0 : countVerifiableBytes(backupManifest),
   )
-  const [from, to] = [Math.floor((whole * share.index) / share.of), Math.floor((whole * (share.index + 1)) / share.of)]
+  const [rangeStart, rangeEnd] = [
+    Math.floor((totalBytes * shard.index) / shard.of),
+    Math.floor((totalBytes * (shard.index + 1)) / shard.of),
+  ]
 
   // At record level, the files are read twice, so this first reading makes up half of the progress.
-  const rounds = level === 'file' ? 1 : 2
-  let [first, before] = [0, 0]
+  const passes = level === 'file' ? 1 : 2
+  // The range of a worker counts the bytes of all archives, one after the other. So does `archiveStart`.
+  let [archiveStart, bytesRead] = [0, 0]
   for (const { name, backupManifest } of links) {
     if (backupManifest === null) continue
-    const last = first + countVerifiableBytes(backupManifest)
-    if (from < last && to > first) {
-      let now = 0
+    const archiveEnd = archiveStart + countVerifiableBytes(backupManifest)
+    if (rangeStart < archiveEnd && rangeEnd > archiveStart) {
+      let archiveBytesRead = 0
       const onProgress = (bytes: number): void => {
-        now = bytes
-        line.update({
+        archiveBytesRead = bytes
+        progressLine.update({
           doing: `reading ${name}`,
-          bytes: before + bytes,
+          bytes: bytesRead + bytes,
           records: null,
-          share: Math.min(1, (before + bytes) / (to - from)) / rounds,
+          share: Math.min(1, (bytesRead + bytes) / (rangeEnd - rangeStart)) / passes,
         })
       }
-      found.push(
+      problems.push(
         ...(await catchCorruption(
-          () => verifyArchiveFiles(store, name, opener, onProgress, signal, { from: from - first, to: to - first }),
+          () =>
+            verifyArchiveFiles(store, name, keyring, onProgress, signal, {
+              from: rangeStart - archiveStart,
+              to: rangeEnd - archiveStart,
+            }),
           name,
         )),
       )
-      before += now
+      bytesRead += archiveBytesRead
     }
-    first = last
+    archiveStart = archiveEnd
   }
 
   // The entries of an archive are not split between workers, so a worker reads a little more or less than its range.
   // Set the progress to its final value.
-  line.update({ doing: `reading ${links.at(-1)?.name}`, bytes: before, records: null, share: 1 / rounds })
-  return { found, seen: before, whole }
+  progressLine.update({ doing: `reading ${links.at(-1)?.name}`, bytes: bytesRead, records: null, share: 1 / passes })
+  return { found: problems, seen: bytesRead, whole: totalBytes }
 }
 
 /** Returns the missing parts of an incomplete backup. */
@@ -167,13 +187,16 @@ const NO_KEY_WARNING =
   'this backup is encrypted and kdr has no key: ' +
   'the digest of every entry is right, but kdr could not check the contents'
 
-/** Compares the lists of topics in an archive, for a verification at file level. */
+/**
+ * Compares the lists of topics in an archive, for a verification at file level. The `at` of a finding is the index of
+ * its partition, and -1 stands for the archive's metadata.
+ */
 const checkTopicLists = async (
   archive: BackupArchive,
-  { opener, signal }: ChainCheckTask,
+  { opener: keyring, signal }: ChainCheckTask,
 ): Promise<readonly PartitionFindings[]> => {
   const { name, encryption } = archive.manifest
-  if (encryption !== null && opener === null)
+  if (encryption !== null && keyring === null)
     return [{ at: -1, problems: [], warnings: [{ what: NO_KEY_WARNING, where: name }] }]
 
   const { findMetadataProblems } = await import('./check-manifest.ts')
@@ -189,50 +212,62 @@ const checkTopicLists = async (
   ]
 }
 
-/** Decodes every batch of the partitions in this worker's share. */
-const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheckTask, already: number) => {
-  const { share, line, signal } = task
+/**
+ * Decodes every batch of the partitions in this worker's shard. `fileBytesRead` is what `checkFiles` has read, from
+ * which the progress continues. In the result, `seen` counts the partitions of this shard, and `whole` those of all
+ * shards.
+ */
+const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheckTask, fileBytesRead: number) => {
+  const { share: shard, line: progressLine, signal } = task
   const { verifyArchiveRecords } = await import('./verify-records.ts')
   const sizes = archives.flatMap(({ manifest }) => Array.from(manifest.partitions, ({ bytes }) => ({ bytes })))
-  const shareOf = assignShardsBySize(sizes, share.of)
-  const own = sizes.reduce((sum, { bytes }, at) => sum + (shareOf[at] === share.index ? bytes : 0), 0)
+  const shardOf = assignShardsBySize(sizes, shard.of)
+  const shardBytes = sizes.reduce((sum, { bytes }, at) => sum + (shardOf[at] === shard.index ? bytes : 0), 0)
   const found: (readonly PartitionFindings[])[] = []
-  let [first, seen, records, decoded] = [0, 0, 0, 0]
+  let [nextIndex, checkedPartitions, records, decodedBytes] = [0, 0, 0, 0]
 
   for (const archive of archives) {
-    const before = first
-    const part = { lists: share.index === 0, has: (at: number): boolean => shareOf[before + at] === share.index }
-    let now = 0
+    const firstIndex = nextIndex
+    // Only the first worker compares the archive's lists of topics and groups.
+    const scope = { lists: shard.index === 0, has: (at: number): boolean => shardOf[firstIndex + at] === shard.index }
+    let archiveBytesRead = 0
     const onProgress = (bytes: number): void => {
-      now = bytes
-      const done = own === 0 ? 1 : Math.min(1, (decoded + bytes) / own)
-      line.update({
+      archiveBytesRead = bytes
+      const fractionDecoded = shardBytes === 0 ? 1 : Math.min(1, (decodedBytes + bytes) / shardBytes)
+      progressLine.update({
         doing: `decoding ${archive.manifest.name}`,
-        bytes: already + decoded + bytes,
+        bytes: fileBytesRead + decodedBytes + bytes,
         records,
-        share: (1 + done) / 2,
+        // Checking the files was the first half of the progress.
+        share: (1 + fractionDecoded) / 2,
       })
     }
-    const result = await verifyArchiveRecords(archive, onProgress, signal, part)
+    const result = await verifyArchiveRecords(archive, onProgress, signal, scope)
     found.push(result.found)
     records += result.records
-    seen += result.partitions
-    decoded += now
-    first += archive.manifest.partitions.length
+    checkedPartitions += result.partitions
+    decodedBytes += archiveBytesRead
+    nextIndex += archive.manifest.partitions.length
   }
 
-  line.update({ doing: `decoding ${archives.at(-1)?.manifest.name}`, bytes: already + decoded, records, share: 1 })
-  return { found, records, seen, whole: sizes.length }
+  progressLine.update({
+    doing: `decoding ${archives.at(-1)?.manifest.name}`,
+    bytes: fileBytesRead + decodedBytes,
+    records,
+    share: 1,
+  })
+  return { found, records, seen: checkedPartitions, whole: sizes.length }
 }
 
-/** Checks this worker's share of a chain, and returns its findings. Throws errors of the store and the key. */
+/** Checks this worker's shard of a chain, and returns its findings. Throws errors of the store and the key. */
 export const checkBackupChain = async (
   task: ChainCheckTask,
   links: readonly ChainLinkStatus[],
 ): Promise<VerifyFindings> => {
-  const { store, opener, level, share, signal } = task
+  const { store, opener: keyring, level, share: shard, signal } = task
   const files = await checkFiles(task, links)
-  const extent = (partitions: number, of: 'seen' | 'whole'): VerifyCoverage => ({ bytes: files[of], partitions })
+  // `seen` is what this worker has checked, and `whole` is what all workers must check together.
+  const toCoverage = (partitions: number, of: 'seen' | 'whole'): VerifyCoverage => ({ bytes: files[of], partitions })
   const findings: VerifyFindings = {
     schema: 'kdr/verified-share/1',
     chain: links.map(({ name, backupManifest }) => ({ name, sha256: backupManifest?.manifest.sha256 ?? null })),
@@ -241,21 +276,22 @@ export const checkBackupChain = async (
     contents: [],
     lacking: [],
     records: null,
-    seen: extent(0, 'seen'),
-    whole: extent(0, 'whole'),
+    seen: toCoverage(0, 'seen'),
+    whole: toCoverage(0, 'whole'),
   }
 
-  const isFirstShare = share.index === 0
-  if (files.found.length > 0 || (!isFirstShare && level === 'file')) return findings
+  const isFirstWorker = shard.index === 0
+  // Damaged files make further checks pointless. At file level, only the first worker has anything left to do.
+  if (files.found.length > 0 || (!isFirstWorker && level === 'file')) return findings
 
   const last = links.at(-1)?.name ?? ''
-  if (isFirstShare) {
+  if (isFirstWorker) {
     const broken = await catchCorruption(async () => {
       // Check the links between the archives that were read above, and do not list the store again. A merge may have
       // replaced some of them meanwhile.
       const parents = new Map(links.map(({ name }, at) => [name, links[at - 1]?.name]))
       const route: ChainRoute = { last, known: [...parents.keys()], findParent: ({ name }) => parents.get(name) }
-      await openBackupChain(store, last, opener, signal, route)
+      await openBackupChain(store, last, keyring, signal, route)
       return []
     }, last)
     if (broken.length > 0) return { ...findings, broken }
@@ -263,27 +299,42 @@ export const checkBackupChain = async (
 
   const archives: BackupArchive[] = []
   const contents: (readonly PartitionFindings[])[] = []
-  let read: VerifyFindings = findings
+  let withRecordFindings: VerifyFindings = findings
   // Every worker reads all manifests and metadata, and so may meet damage that lies in another worker's range of bytes.
   const damaged = await catchCorruption(async () => {
-    for (const { name } of links) archives.push(await openArchive(store, name, opener, signal))
+    for (const { name } of links) archives.push(await openArchive(store, name, keyring, signal))
     if (level === 'file') for (const archive of archives) contents.push(await checkTopicLists(archive, task))
     else {
-      const { found, records, seen, whole } = await checkRecords(archives, task, files.seen)
+      const {
+        found,
+        records,
+        seen: checkedPartitions,
+        whole: allPartitions,
+      } = await checkRecords(archives, task, files.seen)
       contents.push(...found)
-      read = { ...findings, contents, records, seen: extent(seen, 'seen'), whole: extent(whole, 'whole') }
+      withRecordFindings = {
+        ...findings,
+        contents,
+        records,
+        seen: toCoverage(checkedPartitions, 'seen'),
+        whole: toCoverage(allPartitions, 'whole'),
+      }
     }
     return []
   }, last)
   if (damaged.length > 0) return { ...findings, files: damaged }
-  if (!isFirstShare) return read
+
+  // The warnings below are about the chain as a whole, so only the first worker adds them.
+  if (!isFirstWorker) return withRecordFindings
 
   const { findRestartsInChain } = await import('../restore/stored-partitions.ts')
-  const recreated = findRestartsInChain(archives, archives.at(-1)?.manifest.topics ?? []).map(({ why, archive }) => ({
-    what: `${why} within the chain: a restore brings back the topic that begins here`,
-    where: archive,
-  }))
-  const empty =
+  const restartWarnings = findRestartsInChain(archives, archives.at(-1)?.manifest.topics ?? []).map(
+    ({ why, archive }) => ({
+      what: `${why} within the chain: a restore brings back the topic that begins here`,
+      where: archive,
+    }),
+  )
+  const emptyWarnings =
     archives.at(-1)?.manifest.topics.length === 0
       ? [{ what: 'it has no topic, so a restore brings back no record', where: last }]
       : []
@@ -293,11 +344,19 @@ export const checkBackupChain = async (
     .at(-1)
     ?.metadata(signal)
     .catch(onCode(undefined, 'wrong-key', 'archive-corrupt'))
-  const unsaved = (metadata?.deployment?.lacks ?? []).map((lack) => ({ what: `it lacks ${lack}`, where: last }))
+  const deploymentWarnings = (metadata?.deployment?.lacks ?? []).map((lack) => ({
+    what: `it lacks ${lack}`,
+    where: last,
+  }))
 
   return {
-    ...read,
-    contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty, ...unsaved] }]],
+    ...withRecordFindings,
+    // The last list is for the chain as a whole. `at` only sorts the findings of a list, and this list has just one.
+    contents: [
+      ...contents,
+      [{ at: 0, problems: [], warnings: [...restartWarnings, ...emptyWarnings, ...deploymentWarnings] }],
+    ],
+    // An incomplete backup is not reported if the next backup has read everything that it lacked.
     lacking: archives
       .filter(({ manifest }, at) => !isMendedBy(manifest, archives[at + 1]?.manifest))
       .flatMap(listMissingContent),

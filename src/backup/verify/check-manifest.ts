@@ -75,6 +75,8 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
     length,
   }: Pick<ManifestEntry, 'part' | 'path' | 'offset' | 'length'>): void => {
     const end = partEnds.get(part)
+    // Every part begins with a provisional copy of the manifest, which is not among the entries. So no entry can be at
+    // 0.
     if (end === undefined && offset === 0)
       report(`${parts[part - 1]?.name} does not begin with its provisional manifest`)
     if (end !== undefined && offset !== end)
@@ -92,6 +94,7 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
       if (part > parts.length) report(`${path} should be in part ${part}, but there are only ${parts.length}`)
       else checkPosition(entry)
       lastPart = Math.max(lastPart, part)
+      // `segmentPath` is null for a metadata entry, which is JSON.
       if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES)
         report(`${path} is too large: ${bytes} bytes`)
       if (encrypted !== (encryption !== null && path !== IDENTITY_ENTRY_PATH))
@@ -101,6 +104,7 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
       const [first, last] = [BigInt(baseOffset), BigInt(lastOffset)]
       if (parseSegmentPath(path)?.baseOffset !== first)
         report(`${path} is listed with offset ${baseOffset}, which does not match its path`)
+      // A segment that is neither compressed (no `.gz` or `.zst`) nor encrypted has the same size as its entry.
       if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes)
         report(`${path} has two sizes in the manifest`)
       if (bytes > MAX_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
@@ -139,11 +143,11 @@ const findManifestFileProblems = (
   backupManifest: BackupManifest,
   manifest: ArchiveManifest,
 ): string[] => {
-  const derived: Readonly<Record<string, unknown>> = {
+  const expectedFields: Readonly<Record<string, unknown>> = {
     ...buildBackupManifest(manifest, backupManifest.parts, backupManifest.manifest),
   }
   const differing = Object.entries(backupManifest).flatMap(([key, value]) =>
-    JSON.stringify(value) === JSON.stringify(derived[key]) ? [] : [key],
+    JSON.stringify(value) === JSON.stringify(expectedFields[key]) ? [] : [key],
   )
   if (differing.length > 0) return [`it differs from the manifest in the archive: ${differing.join(', ')}`]
   const { content } = splitChecksum(
@@ -152,7 +156,7 @@ const findManifestFileProblems = (
   return toCanonicalJson(content) === toCanonicalJson(backupManifest) ? [] : ['it has fields that kdr did not write']
 }
 
-/** Checks the names of the backup and its parts, before kdr can read the manifest. */
+/** Returns the problems with the names of a backup and its parts. This needs only the manifest file. */
 export const findBackupNameProblems = (backupManifest: BackupManifest, name: string): readonly string[] =>
   compact([
     backupManifest.name !== name && `it belongs to ${backupManifest.name}`,
@@ -231,6 +235,7 @@ const findTopicContradiction = (
   if (rows === undefined) return `the manifest has no partition of ${name}`
   if (rows.count !== partitions || rows.highest >= partitions)
     return `${name} should have ${partitions} partitions, but the manifest has ${rows.count}`
+  // If even the topic's first row has another id, partition 0 is the one to report.
   const other = rows.id === id ? rows.other : { partition: 0, topicId: rows.id }
   return other === null
     ? null

@@ -58,6 +58,7 @@ export interface BackupVerifyResult {
   readonly name: string
   readonly level: 'file' | 'record'
   readonly outcome: GoodNews<'intact'> | 'incomplete' | 'corrupt'
+  /** The names of the backups in the chain, the full backup first. */
   readonly links: readonly string[]
   readonly problems: readonly ArchiveProblem[]
   readonly warnings: readonly ArchiveProblem[]
@@ -69,11 +70,11 @@ const toProblemKey = ({ what, where }: ArchiveProblem): string => JSON.stringify
 
 /** Joins the problems of all shards, without those that an earlier shard found too. Repeats within one shard stay. */
 const mergeProblems = (lists: readonly (readonly ArchiveProblem[])[]): readonly ArchiveProblem[] => {
-  const before = new Set<string>()
+  const reported = new Set<string>()
   const all: ArchiveProblem[] = []
   for (const list of lists) {
-    all.push(...list.filter((problem) => !before.has(toProblemKey(problem))))
-    for (const problem of list) before.add(toProblemKey(problem))
+    all.push(...list.filter((problem) => !reported.has(toProblemKey(problem))))
+    for (const problem of list) reported.add(toProblemKey(problem))
   }
   return all
 }
@@ -85,27 +86,35 @@ export const flattenFindings = (found: readonly PartitionFindings[]): Omit<Parti
 }
 
 /**
- * Returns the bytes that the shards have read. Throws `not-verified` unless they belong to one backup and cover all of
- * it.
+ * Returns the bytes that the shards have read, as the `Evidence` without which kdr cannot call a backup intact. Throws
+ * `not-verified` unless the shards belong to one backup and cover all of it.
  */
 const requireFullCoverage = (shards: readonly VerifyFindings[]): Evidence => {
   const [first] = shards
-  const same = shards.every(
+  const isSameBackup = shards.every(
     ({ chain, whole }) => JSON.stringify([chain, whole]) === JSON.stringify([first?.chain, first?.whole]),
   )
-  const seen = {
+  const checked = {
     bytes: sumBy(shards, (shard) => shard.seen.bytes),
     partitions: sumBy(shards, (shard) => shard.seen.partitions),
   }
-  const evidence = toEvidence(seen.bytes, 'byte')
-  if (evidence !== null && same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions)
+  const evidence = toEvidence(checked.bytes, 'byte')
+  if (
+    evidence !== null &&
+    isSameBackup &&
+    checked.bytes === first?.whole.bytes &&
+    checked.partitions === first.whole.partitions
+  )
     return evidence
 
-  throw new KdrError(same ? 'a part of the backup was not verified' : 'the backup changed while kdr verified it', {
-    code: 'not-verified',
-    exit: 'unknown',
-    hint: 'verify it again, with the same version of kdr in every worker',
-  })
+  throw new KdrError(
+    isSameBackup ? 'a part of the backup was not verified' : 'the backup changed while kdr verified it',
+    {
+      code: 'not-verified',
+      exit: 'unknown',
+      hint: 'verify it again, with the same version of kdr in every worker',
+    },
+  )
 }
 
 /**
@@ -117,22 +126,23 @@ export const mergeVerifyFindings = (
   level: BackupVerifyResult['level'],
 ): BackupVerifyResult => {
   const links = shards[0]?.chain.map(({ name }) => name) ?? []
-  const about = { name: links.at(-1) ?? '', level, links }
-  const files = mergeProblems(shards.map((shard) => shard.files))
-  const damage = files.length > 0 ? files : mergeProblems(shards.map(({ broken }) => broken))
-  if (damage.length > 0) return { ...about, outcome: 'corrupt', problems: damage, warnings: [], records: null }
+  const identity = { name: links.at(-1) ?? '', level, links }
+  const fileProblems = mergeProblems(shards.map((shard) => shard.files))
+  const damage = fileProblems.length > 0 ? fileProblems : mergeProblems(shards.map(({ broken }) => broken))
+  if (damage.length > 0) return { ...identity, outcome: 'corrupt', problems: damage, warnings: [], records: null }
 
   const evidence = requireFullCoverage(shards)
+  // There is one list of findings for each archive. The extra `null` stands for the last list, about the whole chain.
   const contents = [...links, null].map((_, index) =>
     flattenFindings(shards.flatMap((shard) => shard.contents[index] ?? [])),
   )
   const problems = contents.flatMap((each) => each.problems)
   const lacking = shards.flatMap((shard) => shard.lacking)
-  const undamaged = lacking.length > 0 ? 'incomplete' : claimGoodNews('intact', evidence)
+  const outcomeIfUndamaged = lacking.length > 0 ? 'incomplete' : claimGoodNews('intact', evidence)
 
   return {
-    ...about,
-    outcome: problems.length > 0 ? 'corrupt' : undamaged,
+    ...identity,
+    outcome: problems.length > 0 ? 'corrupt' : outcomeIfUndamaged,
     problems: [...problems, ...lacking],
     warnings: contents.flatMap((each) => each.warnings),
     records: level === 'file' ? null : sumBy(shards, ({ records }) => records ?? 0),
@@ -175,6 +185,7 @@ export const toVerificationFileName = ({ backup, at, outcome }: VerificationReco
 export const findCorruptBackups = (records: readonly VerificationRecord[]): ReadonlySet<string> => {
   const corrupt = new Set<string>()
   const isCorrupt = ({ outcome }: VerificationRecord): number => Number(outcome === 'corrupt')
+  // Of two results in the same second, the one that has found damage counts as the later one.
   for (const record of records.toSorted((one, other) => one.at - other.at || isCorrupt(one) - isCorrupt(other)))
     if (isCorrupt(record)) corrupt.add(record.backup)
     else corrupt.delete(record.backup)
@@ -196,23 +207,27 @@ export const recordVerification = async (
   result: Partial<Pick<BackupVerifyResult, 'links' | 'problems'>> & object,
   signal: AbortSignal,
 ): Promise<void> => {
-  const before = await listVerifications(store, signal)
+  const earlierRecords = await listVerifications(store, signal)
   const { links = [], problems = [] } = result
-  const wasCorrupt = findCorruptBackups(before)
-  const others =
+  const wasCorrupt = findCorruptBackups(earlierRecords)
+  const affectedLinks =
     record.outcome === 'corrupt'
       ? compact(problems.map((problem) => findDamagedArchive(problem, links)))
       : links.filter((name) => wasCorrupt.has(name))
-  const backups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))
-  const about = new Set([...others.filter((name) => backups.has(name)), record.backup])
-  const written = Array.from(about, (backup) => toVerificationFileName({ ...record, backup }))
+
+  const storedBackups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))
+  const backupsToRecord = new Set([...affectedLinks.filter((name) => storedBackups.has(name)), record.backup])
+  const written = Array.from(backupsToRecord, (backup) => toVerificationFileName({ ...record, backup }))
 
   // Another worker may have had the same result within the same second.
   for (const name of written) await putIfAbsent(store, name, `${JSON.stringify(result, null, 2)}\n`, signal)
-  const old = before.filter(({ backup, at }) => (about.has(backup) ? at <= record.at : !backups.has(backup)))
+
+  const obsoleteRecords = earlierRecords.filter(({ backup, at }) =>
+    backupsToRecord.has(backup) ? at <= record.at : !storedBackups.has(backup),
+  )
   await removeIfPermitted(
     store,
-    old.map(toVerificationFileName).filter((name) => !written.includes(name)),
+    obsoleteRecords.map(toVerificationFileName).filter((name) => !written.includes(name)),
     signal,
   )
 }

@@ -79,6 +79,7 @@ const MAX_PROVISIONAL_BYTES = 64 * MIB
 /** Reports the bytes read so far and the total. */
 export type VerifyProgressListener = (bytesRead: number, total: number) => void
 
+/** The check of one gzip member, with the member's place in its part file. */
 interface GzipMemberCheck extends FileRange {
   readonly where: string
   /** Returns the problems of the member, one line each. Throws ArchiveDamageError. */
@@ -90,23 +91,24 @@ interface GzipMemberCheck extends FileRange {
  * from its own gzip member and tar header. Throws ArchiveDamageError.
  */
 const checkProvisionalManifest = async (member: Buffer, manifest: ArchiveManifest): Promise<readonly string[]> => {
+  // The last 4 bytes of a gzip member give the size of its content.
   const length = member.length < 4 ? 0 : member.readUInt32LE(member.length - 4)
   if (length < TAR_BLOCK_BYTES || length > MAX_PROVISIONAL_BYTES)
     throw new ArchiveDamageError('its gzip member is corrupted')
 
   const tar = await readGzipMember(member, length)
   const bytes = readTarEntrySize(tar, MANIFEST_ENTRY_PATH) ?? 0
-  const head = buildTarHeader(MANIFEST_ENTRY_PATH, bytes, 0).length
+  const headerBytes = buildTarHeader(MANIFEST_ENTRY_PATH, bytes, 0).length
   const problem = findTarHeaderProblem(
-    tar.subarray(0, head),
+    tar.subarray(0, headerBytes),
     MANIFEST_ENTRY_PATH,
     bytes,
     toTarMtime(manifest.backup_date),
   )
   if (problem !== null) return [problem]
-  if (tar.subarray(head + bytes).some((byte) => byte !== 0)) return ['there is data after its content']
+  if (tar.subarray(headerBytes + bytes).some((byte) => byte !== 0)) return ['there is data after its content']
 
-  const found = parseArchiveManifest(tar.subarray(head, head + bytes), MANIFEST_ENTRY_PATH)
+  const found = parseArchiveManifest(tar.subarray(headerBytes, headerBytes + bytes), MANIFEST_ENTRY_PATH)
   const differing = (['name', 'backup_date', 'backup_type', 'chain'] as const).filter(
     (key) => JSON.stringify(found[key]) !== JSON.stringify(manifest[key]),
   )
@@ -137,14 +139,16 @@ function* listMemberChecks(
   for (const [partIndex, { name, bytes }] of backupManifest.parts.entries()) {
     const read = (start: number, end: number): Promise<Buffer> => store.read(name, { start, end }, signal)
     const endOffset = bytes - PART_END_MEMBER.length
-    const rest = partIndex + 1 === backupManifest.parts.length ? backupManifest.manifest.offset : endOffset
-    const begin = row.done !== true && row.value.part === partIndex + 1 ? row.value.offset : rest
+    // The provisional manifest reaches up to the part's first entry. In a part without entries, it reaches up to the
+    // final manifest or the end of the tar.
+    const entriesEnd = partIndex + 1 === backupManifest.parts.length ? backupManifest.manifest.offset : endOffset
+    const provisionalEnd = row.done !== true && row.value.part === partIndex + 1 ? row.value.offset : entriesEnd
     yield {
       where: `${name}: provisional ${MANIFEST_ENTRY_PATH}`,
       file: name,
       start: 0,
-      end: begin,
-      check: async () => checkProvisionalManifest(await read(0, begin), manifest),
+      end: provisionalEnd,
+      check: async () => checkProvisionalManifest(await read(0, provisionalEnd), manifest),
     }
     for (; row.done !== true && row.value.part === partIndex + 1; row = rows.next()) {
       const entry: ManifestEntry = row.value
@@ -174,11 +178,11 @@ const WHOLE_SPAN: VerifyByteSpan = { from: 0, to: Number.POSITIVE_INFINITY }
 
 /** Yields the members that begin in the span, so that each member belongs to exactly one of several spans. */
 function* filterBySpan(members: Iterable<GzipMemberCheck>, { from, to }: VerifyByteSpan): Generator<GzipMemberCheck> {
-  let at = 0
+  let position = 0
   for (const member of members) {
-    if (at >= to) return
-    if (at >= from) yield member
-    at += member.end - member.start
+    if (position >= to) return
+    if (position >= from) yield member
+    position += member.end - member.start
   }
 }
 
@@ -241,6 +245,7 @@ export const verifyArchiveFiles = async (
   const archive = await loadManifestPair(store, name, signal).catch((error: unknown) =>
     toProblem(error, toManifestFileName(name)),
   )
+  // Only a problem has the field `what`: kdr could not load the manifests.
   if ('what' in archive) return [archive]
   // If the manifest is inconsistent, its offsets cannot be trusted to find the entries, so stop here.
   if (archive.problems.length > 0) return archive.problems
@@ -275,6 +280,7 @@ export const checkPartBoundaries = (
   signal: AbortSignal,
 ): Promise<readonly ArchiveProblem[]> => {
   const reader = createJoinedReader(store)
+  // No entry is wanted, so only the provisional manifests and the ends of the parts remain to be checked.
   const members = listMemberChecks(
     reader,
     archive,

@@ -20,25 +20,31 @@ const MAX_REPORTED_PROBLEMS = 20
 /** Confluent's wire format: a zero byte, then the schema id, big-endian. */
 const SCHEMA_HEADER_BYTES = 5
 
+/** A committed offset of a consumer group in the backup. */
 interface GroupOffsetToVerify {
   readonly group: string
   readonly offset: bigint
+  /** How many records of this archive lie before the offset, as the backup has stored it. It may be null. */
   readonly archivedIndex: number | null
 }
 
 /** Counts the contents of one partition from its records, and collects its problems. */
 class PartitionScan {
   readonly #problems = createProblemList<ArchiveProblem>(MAX_REPORTED_PROBLEMS)
+  /** How many keys and values seem to use each schema id. */
   readonly schemaIds = new Map<number, number>()
   readonly #where: string
   /** The committed offsets, sorted like the records, so that one pass is enough. */
   readonly #positions: readonly GroupOffsetToVerify[]
+  /** For each of the `#positions` that the scan has passed, the number of records before it. */
   readonly #before: number[] = []
   records = 0
   bytes = 0
   /** The offsets without a record since the first batch, counted as kdr backup create does. */
   holes = 0n
+  /** Whether the scan has seen a batch yet. */
   begun = false
+  /** The offset after the last batch so far. */
   next: bigint
   minTimestamp = -1
   maxTimestamp = -1
@@ -58,6 +64,7 @@ class PartitionScan {
     return this.#problems.summarize((what) => ({ what, where: this.#where }))
   }
 
+  /** Counts one record and its schema ids. The records must come in the order of their offsets. */
   record(record: DecodedRecord): void {
     for (
       let next = this.#positions[this.#before.length];
@@ -112,17 +119,17 @@ const checkBatch = (scan: PartitionScan, batch: BatchView, where: string): void 
   const records = decodeOrReport(scan, batch, where)
   if (records.length !== batch.count)
     scan.report(`${at} should have ${batch.count} records, but has ${records.length}`, where)
-  let before = batch.baseOffset - 1n
+  let previousOffset = batch.baseOffset - 1n
 
   for (const record of records) {
-    if (record.offset <= before || record.offset > batch.lastOffset)
+    if (record.offset <= previousOffset || record.offset > batch.lastOffset)
       scan.report(`${at} has a record at offset ${record.offset}, out of order`, where)
-    before = record.offset
+    previousOffset = record.offset
     scan.record(record)
   }
 
-  const span = batch.lastOffset - batch.baseOffset + 1n - BigInt(records.length)
-  scan.holes += span + (scan.begun ? batch.baseOffset - scan.next : 0n)
+  const holesInBatch = batch.lastOffset - batch.baseOffset + 1n - BigInt(records.length)
+  scan.holes += holesInBatch + (scan.begun ? batch.baseOffset - scan.next : 0n)
   scan.begun = true
   scan.largestBatch = Math.max(scan.largestBatch, batch.bytes.length)
   scan.bytes += batch.bytes.length
@@ -144,14 +151,15 @@ const reportMismatch = (
 const pickEarlier = (earliest: number, time: number): number =>
   time >= 0 && (earliest < 0 || time < earliest) ? time : earliest
 
+/** Checks the batches of a segment, and compares their counts, offsets and timestamps with its row in the manifest. */
 const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffer): void => {
-  const [records, size] = [scan.records, scan.bytes]
+  const [recordsBefore, size] = [scan.records, scan.bytes]
   let batches = 0
   let [min, headerMin, max] = [-1, -1, -1]
-  let first: bigint | null = null
+  let firstOffset: bigint | null = null
   for (const batch of walkBatches(bytes)) {
     batches += 1
-    first ??= batch.baseOffset
+    firstOffset ??= batch.baseOffset
     const times = getRecordTimeRange(batch)
     min = pickEarlier(min, times.min)
     headerMin = pickEarlier(headerMin, getBatchTimeRange(batch).min)
@@ -164,15 +172,17 @@ const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffe
   if (segment.minTimestamp === headerMin) min = headerMin
   if (scan.bytes - size !== bytes.length)
     scan.report(`the last ${bytes.length - (scan.bytes - size)} bytes are not a complete batch`, segment.path)
-  reportMismatch(scan, segment.path, 'records', segment.records, scan.records - records)
+  reportMismatch(scan, segment.path, 'records', segment.records, scan.records - recordsBefore)
   reportMismatch(scan, segment.path, 'batches', segment.batches, batches)
   reportMismatch(scan, segment.path, 'as its earliest timestamp', segment.minTimestamp, min)
   reportMismatch(scan, segment.path, 'as its latest timestamp', segment.maxTimestamp, max)
-  if (first !== null) reportMismatch(scan, segment.path, 'as its first offset', BigInt(segment.baseOffset), first)
+  if (firstOffset !== null)
+    reportMismatch(scan, segment.path, 'as its first offset', BigInt(segment.baseOffset), firstOffset)
   if (batches > 0) reportMismatch(scan, segment.path, 'as its last offset', BigInt(segment.lastOffset), scan.next - 1n)
   scan.addTimestamps(min, max)
 }
 
+/** Compares the totals of a finished scan with the partition's row in the manifest. */
 const checkPartitionTotals = (
   scan: PartitionScan,
   partition: PartitionBackup,
@@ -255,7 +265,7 @@ const scanPartition = async (
   archive: BackupArchive,
   partition: PartitionBackup,
   scan: PartitionScan,
-  read: (bytes: number) => void,
+  onBytesRead: (bytes: number) => void,
   signal: AbortSignal,
 ) => {
   for (const segment of partition.segments) {
@@ -263,12 +273,12 @@ const scanPartition = async (
     try {
       await withBorrowedBuffer(archive.segment(partition, segment, signal), (bytes) => {
         checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, bytes)
-        read(bytes.length)
+        onBytesRead(bytes.length)
       })
     } catch (error) {
       if (!(error instanceof KdrError && error.exit === 'corrupt')) throw error
       scan.report(errorMessage(error))
-      read(0)
+      onBytesRead(0)
     }
   }
 }
@@ -285,24 +295,25 @@ export const verifyArchiveRecords = async (
 ) => {
   const { manifest, backupManifest } = archive
   const metadata = await archive.metadata(signal)
-  const known = collectSchemaIds(metadata.schemas)
+  const savedSchemaIds = collectSchemaIds(metadata.schemas)
   const byPartition = indexGroupOffsets(metadata)
   /** The findings of the partitions with a problem or a warning. With only a warning, the archive itself is good. */
   const found: PartitionFindings[] = []
 
-  const note = (at: number, problems: readonly ArchiveProblem[], warnings: readonly ArchiveProblem[]): void => {
+  const addFindings = (at: number, problems: readonly ArchiveProblem[], warnings: readonly ArchiveProblem[]): void => {
     if (problems.length + warnings.length > 0) found.push({ at, problems, warnings })
   }
 
   if (scope.lists) {
-    const lost = findGroupsWithoutOffsets(manifest, metadata).map(
+    // These findings are about the metadata, for which the index -1 stands.
+    const groupWarnings = findGroupsWithoutOffsets(manifest, metadata).map(
       (group) => `the backup has no offsets of group ${group}`,
     )
-    note(-1, findMetadataProblems(manifest, metadata), toArchiveProblems(backupManifest.name, lost))
+    addFindings(-1, findMetadataProblems(manifest, metadata), toArchiveProblems(backupManifest.name, groupWarnings))
   }
 
   let [partitions, records, bytes] = [0, 0, 0]
-  const read = (more: number): void => {
+  const addBytesRead = (more: number): void => {
     bytes += more
     progress(bytes)
   }
@@ -312,15 +323,15 @@ export const verifyArchiveRecords = async (
     const where = `${backupManifest.name}: ${formatPartition(partition)}`
     const positions = byPartition.get(formatPartition(partition)) ?? []
     const scan = new PartitionScan(where, BigInt(partition.start), positions)
-    await scanPartition(archive, partition, scan, read, signal)
+    await scanPartition(archive, partition, scan, addBytesRead, signal)
     checkPartitionTotals(scan, partition, where, manifest.merged !== undefined)
     partitions += 1
     records += scan.records
     const warnings = [
       ...describeOffsetsAfterEnd(positions, partition),
-      ...describeMissingSchemas(scan.schemaIds, known),
+      ...describeMissingSchemas(scan.schemaIds, savedSchemaIds),
     ]
-    note(at, scan.problems, toArchiveProblems(where, warnings))
+    addFindings(at, scan.problems, toArchiveProblems(where, warnings))
   }
   return { found, partitions, records }
 }

@@ -79,19 +79,19 @@ export const agreeOnBackupToVerify = async (
   signal: AbortSignal,
 ) => {
   const file = `${JOB_MARKERS_FOLDER}${jobToken}.verify.txt`
-  const before = await readSmallObject(store, file, signal)
-  if (before !== null) return parseAgreedName(store, file, String(before))
+  const agreed = await readSmallObject(store, file, signal)
+  if (agreed !== null) return parseAgreedName(store, file, String(agreed))
 
   const name = await choose()
   const oldMarkers = (await listStoredObjects(store, JOB_MARKERS_FOLDER, signal)).flatMap((marker) =>
     isOldJobMarker(marker, now) ? [marker.name] : [],
   )
   await removeIfPermitted(store, oldMarkers, signal)
-  const first = await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal).then(
+  const wasFirst = await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal).then(
     () => true,
     onCode(false, 'object-exists'),
   )
-  return first ? name : parseAgreedName(store, file, String((await readSmallObject(store, file, signal)) ?? name))
+  return wasFirst ? name : parseAgreedName(store, file, String((await readSmallObject(store, file, signal)) ?? name))
 }
 
 /** Returns whether this worker wrote its findings before it was restarted. */

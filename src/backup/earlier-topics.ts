@@ -41,6 +41,7 @@ export const readEarlierTopics = async (
     )
   }
   const readBackup = async (): Promise<readonly NamedSurvey[]> => {
+    // kdr's own test topics (probes) do not count as topics of the cluster.
     if (!clusterId.known || !partitions.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name)))
       return []
     const { backups } = await scanBackupStore(store, signal)

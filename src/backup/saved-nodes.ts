@@ -36,6 +36,9 @@ const parseSavedNodes = (text: string): readonly SavedNode[] | null => {
   }
 }
 
+/**
+ * Reads the project's newest file. `sequence` is its number, or 0 if there is none. `nodes` is null if it is damaged.
+ */
 const readNewest = async (store: BackupStoreReader, project: string, signal: AbortSignal) => {
   const name = (await listStoredNames(store, toPrefix(project), signal)).findLast((each) => SEQUENCE_PATTERN.test(each))
   if (name === undefined) return { sequence: 0, nodes: [] }
@@ -54,18 +57,18 @@ export const readSavedNodes = async (
 ): Promise<readonly SavedNode[]> => (await readNewest(store, project, signal)).nodes ?? []
 
 /**
- * Writes a new file if the nodes in `seen` differ from the saved ones. A null value removes its node, and nodes that
- * are not in `seen` stay as they were. Throws the store's errors.
+ * Writes a new file if the nodes in `current` differ from the saved ones. A null value removes its node, and nodes that
+ * are not in `current` stay as they were. Throws the store's errors.
  */
 export const writeSavedNodes = async (
   store: BackupStore,
   project: string,
-  seen: ReadonlyMap<string, SavedNode | null>,
+  current: ReadonlyMap<string, SavedNode | null>,
   signal: AbortSignal,
 ): Promise<void> => {
   const newest = await readNewest(store, project, signal)
-  const others = (newest.nodes ?? []).filter(({ name }) => !seen.has(name))
-  const nodes = compact([...others, ...seen.values()]).sort((a, b) => a.name.localeCompare(b.name, 'en'))
+  const others = (newest.nodes ?? []).filter(({ name }) => !current.has(name))
+  const nodes = compact([...others, ...current.values()]).sort((a, b) => a.name.localeCompare(b.name, 'en'))
   if (JSON.stringify(newest.nodes) === JSON.stringify(nodes)) return
   const name = `${toPrefix(project)}${String(newest.sequence + 1).padStart(6, '0')}.json`
   await putIfAbsent(store, name, `${JSON.stringify(withChecksum({ schema: SAVED_NODES_FORMAT, nodes }))}\n`, signal)

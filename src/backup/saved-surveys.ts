@@ -252,11 +252,11 @@ export const pruneSavedSurveys = async (
   signal: AbortSignal,
 ): Promise<number> => {
   const all = await listSavedSurveys(store, signal)
-  const mine = all.filter((survey) => survey.cluster === toClusterSlug(cluster))
-  const shared = all.filter(
+  const own = all.filter((survey) => survey.cluster === toClusterSlug(cluster))
+  const ambiguous = all.filter(
     (survey) => survey.cluster === toOldClusterSlug(cluster) && now - survey.takenAt > KEEP_DAILY_MS,
   )
-  const names = unique([...findExpiredSurveys(mine, now), ...shared]).map(({ name }) => toSurveyObjectName(name))
+  const names = unique([...findExpiredSurveys(own, now), ...ambiguous]).map(({ name }) => toSurveyObjectName(name))
   if (names.length > 0) await store.remove(names, signal)
   return names.length
 }
@@ -275,14 +275,14 @@ export const listThinnedSurveyFiles = async (
   { cluster, now, every }: { readonly cluster: string; readonly now: Instant; readonly every: Millis },
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
-  const mine = (await listSavedSurveys(store, signal)).filter((survey) => survey.cluster === toClusterSlug(cluster))
+  const own = (await listSavedSurveys(store, signal)).filter((survey) => survey.cluster === toClusterSlug(cluster))
   const toSlot = ({ takenAt }: SavedSurveyFile): number => Math.floor(takenAt / THIN_SLOT_MS)
-  const thinned = mine.filter((survey, at) => {
-    const next = mine[at + 1]
+  const thinned = own.filter((survey, at) => {
+    const next = own[at + 1]
     if (next === undefined || now - survey.takenAt <= THIN_AFTER_MS || (survey.whole && !next.whole)) return false
     return toSlot(next) === toSlot(survey) && next.takenAt - survey.takenAt < 2 * every
   })
-  return unique([...findExpiredSurveys(mine, now), ...thinned]).map(({ name }) => toSurveyObjectName(name))
+  return unique([...findExpiredSurveys(own, now), ...thinned]).map(({ name }) => toSurveyObjectName(name))
 }
 
 /**

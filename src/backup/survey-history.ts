@@ -63,8 +63,9 @@ const findLastSurveyWithTopic = async (
     return null
   }
 
-  const since = surveys.filter(({ takenAt }) => takenAt < seenAt).length
-  let [first, last, found] = [since, surveys.length - 1, -1]
+  // The surveys are in order, so this count is the index of the first one from `seenAt` on.
+  const firstAfterSeen = surveys.filter(({ takenAt }) => takenAt < seenAt).length
+  let [first, last, found] = [firstAfterSeen, surveys.length - 1, -1]
   while (first <= last) {
     const middle = Math.floor((first + last) / 2)
     const nearest = await findOwnSurvey(middle, first)
@@ -74,10 +75,11 @@ const findLastSurveyWithTopic = async (
   }
   if (found >= 0) return found
 
-  const before = await findOwnSurvey(since - 1, 0)
+  const before = await findOwnSurvey(firstAfterSeen - 1, 0)
   return before?.has === true ? before.at : -1
 }
 
+/** Returns a copy of the survey that has these partitions, and their topics, instead of its own. */
 const replacePartitions = (survey: SavedSurvey, rows: readonly SavedPartition[]): SavedSurvey => ({
   ...survey,
   topics: [...new Set(rows.map(({ topic }) => topic))],
@@ -143,6 +145,7 @@ export const findLastSurveyBeforeLoss = async (
     if (at >= 0) idsBySurvey.set(at, (idsBySurvey.get(at) ?? new Set()).add(topic.id))
   }
 
+  // Each item has the index of a survey, and the ids of the lost topics for which that survey is the last one.
   const [newest, ...earlier] = [...idsBySurvey].sort(([a], [b]) => b - a)
   const stored = newest === undefined ? undefined : surveys[newest[0]]
   const survey = stored === undefined ? null : await read(stored)

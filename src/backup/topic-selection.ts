@@ -169,6 +169,8 @@ export const selectTopicsToRestore = (
     .filter((topic) => !isInternal(topic))
     .map((source) => ({ source, name: toTargetName(options, source.name) }))
   const isExcluded = createTopicMatcher({ topics: excludeTopics })
+  // Without patterns, the matcher accepts every topic, hence the check of the length. A backup marks the topic of the
+  // schemas as `internal`.
   const isDeferred = ({ source }: TopicToRestore) =>
     excludeTopics.length > 0 && !source.internal && isExcluded(source.name)
 

@@ -25,6 +25,7 @@ interface RefusalPeriod extends FenceTimes {
 }
 
 interface ClientFacts {
+  /** Whether the list is shown before the records are loaded. */
   readonly isBeforeLoad: boolean
   /**
    * The offsets topics of the Kafka Connect workers that kdr cannot stop. `mustStopConnect` is true until the operator
@@ -32,6 +33,7 @@ interface ClientFacts {
    */
   readonly outsideConnect: readonly string[]
   readonly mustStopConnect: boolean
+  /** The groups of Kafka Streams applications that keep local state. */
   readonly statefulGroups: readonly string[]
   /** The topics that no fence protects. */
   readonly unfenced: readonly string[]
@@ -39,6 +41,7 @@ interface ClientFacts {
   readonly met: { readonly topics: readonly string[]; readonly groups: readonly string[] }
   /** When clients were refused, or null if the cluster has no authorizer. */
   readonly refusal: RefusalPeriod | null
+  /** The groups that had members at the time of the backup, and have none now. */
   readonly idleGroups: readonly string[]
 }
 
@@ -54,14 +57,14 @@ const formatPeriod = (from: string, until: string | null): string =>
  * "If", because the brokers do not reveal its value.
  */
 const describeRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: RefusalPeriod): string => {
-  const whole = formatPeriod(startedAt, until)
+  const sinceStart = formatPeriod(startedAt, until)
   if (!mayAllowEveryone) {
     const cause = fencedAt === null ? 'until its ACLs were back' : 'first for lack of ACLs, then by the fence'
-    return `The new cluster refused clients ${whole}, ${cause}`
+    return `The new cluster refused clients ${sinceStart}, ${cause}`
   }
   const unlessAllowed = 'If allow.everyone.if.no.acl.found is false, the new cluster refused'
   return fencedAt === null
-    ? `${unlessAllowed} clients ${whole}, until its ACLs were back`
+    ? `${unlessAllowed} clients ${sinceStart}, until its ACLs were back`
     : `The fence refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatTime(startedAt)}`
 }
 
@@ -72,6 +75,7 @@ const adviseOnDroppedRecords = (refusal: RefusalPeriod): FollowUp => ({
     `check your producers for dropped records. ${describeRefusal(refusal)}. ` +
     'Some producers drop a record that is refused, and kdr cannot count these records',
   command: null,
+  // If the brokers may have allowed everyone, a refusal is certain only from the time of the fence.
   period: { from: (refusal.mayAllowEveryone && refusal.fencedAt) || refusal.startedAt, until: refusal.until },
 })
 
@@ -133,10 +137,10 @@ const listClientNeeds = (facts: ClientFacts): readonly FollowUp[] => [
 
 /** Returns the groups that had members at the time of the backup, and have none now. */
 const listIdleGroups = async (metadata: BackupMetadata, world: ReadWorld): Promise<readonly string[]> => {
-  const active = listGroupsWithOffsets(metadata).filter(isGroupRunning)
-  if (active.length === 0) return []
+  const activeAtBackup = listGroupsWithOffsets(metadata).filter(isGroupRunning)
+  if (activeAtBackup.length === 0) return []
   const now = await world.survey(['rights'])
-  return active.flatMap(({ group }) => (isRunningIn(now, group) ? [] : [group]))
+  return activeAtBackup.flatMap(({ group }) => (isRunningIn(now, group) ? [] : [group]))
 }
 
 /** The points of a run at which it shows the list. Each list replaces the earlier one in the final summary. */
@@ -156,6 +160,9 @@ export const showClientNeeds = (
   const readFacts = async (world: ReadWorld): Promise<ClientFacts> => {
     const metadata = await readChosenMetadata(progress.result, world)
     const { fenced, groups, connect, decidedAt } = progress.order.value()
+
+    // Three kinds of topics are not ready: `planned` ones are not loaded yet, `unrestored` ones got a client's records
+    // too early, and `unconfirmed` ones wait until the operator confirms that the Connect workers are stopped.
     const { unrestored, unconfirmed, planned } = progress.next(world)
     const times = fence.readTimes()
 
@@ -164,16 +171,16 @@ export const showClientNeeds = (
     const lastOpening =
       planned.length + unrestored.size + unconfirmed.length === 0 ? world.listOpened().at(-1) : undefined
     const until = (times?.fencedAt === null ? decidedAt : lastOpening?.at) ?? null
-    const isFenced = new Set(fenced)
+    const fencedTopics = new Set(fenced)
 
     // A resumed run lists the needs again, and some topics may be open by then.
-    const isOpen = new Set(world.listOpened().flatMap(({ topics }) => topics))
+    const openTopics = new Set(world.listOpened().flatMap(({ topics }) => topics))
     return {
       isBeforeLoad,
       outsideConnect: connect.outside,
       mustStopConnect: unconfirmed.length > 0,
       statefulGroups: listStatefulGroups(metadata),
-      unfenced: planned.filter((topic) => !isFenced.has(topic) && !isOpen.has(topic)),
+      unfenced: planned.filter((topic) => !fencedTopics.has(topic) && !openTopics.has(topic)),
       met: {
         topics: unique([...progress.listWritten(), ...(isBeforeLoad ? [] : fenced)]),
         groups: (fenced.length > 0 && !isBeforeLoad ? groups : progress.listEarlyGroups()).map(({ group }) => group),

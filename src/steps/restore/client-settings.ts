@@ -23,6 +23,7 @@ const READ_TIMEOUT_MS = minutes(1)
 /** How to poll for a changed setting. Brokers learn of a change a moment after the controller has accepted it. */
 const READ_BACK = { every: 250, timeout: seconds(30) }
 
+/** Whether the restore has all topics of the backup, under their old names. */
 const isWholeRestore = ({ options }: RestoreContext): boolean =>
   options.topics.length === 0 && options.topicPrefix === null
 
@@ -56,12 +57,12 @@ const compareClientSettings = async (
   wanted: readonly ClientSettings[],
 ) => {
   const groups = wanted.filter(({ type }) => type === 'group').map(({ name }) => name)
-  const read = await backup
+  const answer = await backup
     .clientSettings(groups, clock.deadline(READ_TIMEOUT_MS))
     .catch((error: unknown) => unknown(errorMessage(error), 'DescribeConfigs'))
-  const existing = new Map(valueOr(read, []).map((each) => [describeResource(each), each.configs]))
+  const existing = new Map(valueOr(answer, []).map((each) => [describeResource(each), each.configs]))
 
-  const select = (matches: (found: string | undefined, value: string) => boolean) =>
+  const selectSettings = (matches: (found: string | undefined, value: string) => boolean) =>
     wanted.flatMap((each) => {
       const found = existing.get(describeResource(each)) ?? {}
       const entries = Object.entries(each.configs).filter(([key, value]) => matches(found[key], value))
@@ -69,9 +70,9 @@ const compareClientSettings = async (
     })
 
   return {
-    unreadable: read.known ? null : read.why,
-    missing: select((found) => found === undefined),
-    changed: select((found, value) => found !== undefined && found !== value),
+    unreadable: answer.known ? null : answer.why,
+    missing: selectSettings((found) => found === undefined),
+    changed: selectSettings((found, value) => found !== undefined && found !== value),
   }
 }
 
@@ -95,6 +96,7 @@ const setClientSettings = async (
   return results
 }
 
+/** Builds the step that applies the settings which the cluster lacks. It never changes an existing value. */
 export const restoreClientSettings = (restore: RestoreContext): Step =>
   perform<
     { readonly settings: readonly ClientSettings[] },
@@ -123,6 +125,7 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
     act: async (world, { settings }, signal) => {
       const results = []
       for (const each of settings) results.push(...(await setClientSettings(world, each, signal)))
+
       const accepted = results.filter(({ refusal }) => refusal === null).map((each) => each.settings)
       const { missing } = await poll(world.clock, () => compareClientSettings(world, accepted), {
         ...READ_BACK,
@@ -140,8 +143,8 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
 const listLostTokens = async (world: ReadWorld, { delegationTokens = [] }: BackupMetadata) => {
   const valid = delegationTokens.filter(({ validUntil }) => validUntil > world.clock.now())
   if (valid.length === 0) return []
-  const read = await world.backup.delegationTokens(world.clock.deadline(READ_TIMEOUT_MS))
-  const existing = new Set(valueOr(read, []).map(({ id }) => id))
+  const answer = await world.backup.delegationTokens(world.clock.deadline(READ_TIMEOUT_MS))
+  const existing = new Set(valueOr(answer, []).map(({ id }) => id))
   return valid
     .filter(({ id }) => !existing.has(id))
     .map(({ id, owner }) => ({

@@ -69,7 +69,10 @@ const readFirstOffsetsSince = async (
   })
 }
 
-/** A partition that has records, or filler, up to `end`. */
+/**
+ * A partition that has gained records or filler since the last check. `start` is its log start offset, and `end` is its
+ * high watermark, but at most the planned end. `plan.base` is the offset of its first restored record.
+ */
 interface GrownPartition {
   readonly plan: PartitionRestorePlan
   readonly start: bigint
@@ -88,22 +91,26 @@ const findMixedPartitions = async (
   grown: readonly GrownPartition[],
   signal: AbortSignal,
 ): Promise<readonly GrownPartition[]> => {
-  const stored = await openStoredPartitions(restore, world, signal)
+  const backupPartitions = await openStoredPartitions(restore, world, signal)
+  /** Returns the partitions that have a record with a timestamp of at least `time` before the offset `getLimit`. */
   const filterByTimestamp = async (
     rows: readonly GrownPartition[],
     time: Instant,
     getLimit: (row: GrownPartition) => bigint,
   ) => {
-    const firsts = await readFirstOffsetsSince(
+    const firstOffsets = await readFirstOffsetsSince(
       world,
       rows.map(({ plan }) => plan),
       time,
       signal,
     )
-    return rows.filter((row, at) => (firsts[at] ?? -1n) >= 0n && (firsts[at] ?? -1n) < getLimit(row))
+    return rows.filter((row, at) => (firstOffsets[at] ?? -1n) >= 0n && (firstOffsets[at] ?? -1n) < getLimit(row))
   }
 
-  const newest = [...stored.values()].reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1)
+  const newestTimestamp = [...backupPartitions.values()].reduce(
+    (most, { maxTimestamp }) => Math.max(most, maxTimestamp),
+    -1,
+  )
   const mixed = [
     // Filler has no timestamp, and no restored record is newer than the backup.
     ...(await filterByTimestamp(
@@ -111,16 +118,21 @@ const findMixedPartitions = async (
       0,
       ({ plan }) => plan.base,
     )),
-    ...(await filterByTimestamp(newest < MAX_INSTANT ? grown : [], newest + 1, ({ end }) => end)),
+    ...(await filterByTimestamp(newestTimestamp < MAX_INSTANT ? grown : [], newestTimestamp + 1, ({ end }) => end)),
   ]
 
   // A client may have set an old timestamp. Its record still shifts all later records, so compare the last one.
-  const found = new Set(mixed.map(({ plan }) => plan.target))
-  const others = grown.filter(({ plan, end }) => end > plan.base && !found.has(plan.target))
-  await mapConcurrently(others, computeCompareConcurrency(stored.values()), async (row) => {
+  const mixedTopics = new Set(mixed.map(({ plan }) => plan.target))
+  const toCompare = grown.filter(({ plan, end }) => end > plan.base && !mixedTopics.has(plan.target))
+  await mapConcurrently(toCompare, computeCompareConcurrency(backupPartitions.values()), async (row) => {
     const { plan, end } = row
     const [expected, actual] = await Promise.all([
-      readBackupRecord(getStoredPartition(stored, plan), Number(end - 1n - plan.base), restore.options.toTime, signal),
+      readBackupRecord(
+        getStoredPartition(backupPartitions, plan),
+        Number(end - 1n - plan.base),
+        restore.options.toTime,
+        signal,
+      ),
       readTargetRecord(world.backup, toTargetPartition(plan), end - 1n, signal),
     ])
     if (expected === null || actual === null || !isSameRecordContent(expected, actual)) mixed.push(row)
@@ -138,17 +150,24 @@ const findMixedPartitions = async (
 export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRestorePlan) => false) => {
   let excluded: ReadonlySet<string> = new Set()
   /** The offset up to which each partition is known to have only what kdr has written. */
-  const checked = new PartitionMap<bigint>()
+  const checkedUpTo = new PartitionMap<bigint>()
   const exclude = (...topics: readonly string[]): void => {
     if (topics.some((topic) => !excluded.has(topic))) excluded = new Set([...excluded, ...topics])
   }
 
+  /**
+   * Takes the topics that a client has used out of the plan. `now` is a survey (one reading of the cluster's state).
+   */
   const check: ClientWriteWatch['check'] = async (now, world, signal) => {
+    // Once the step `written` has journalled the topics, the list is final.
     if (written.valueOrNull() !== null) return
-    const unfit = restore.plan
+
+    const blockedOrMismatched = restore.plan
       .value()
       .topics.filter((plan) => isBlocked(plan) || describeTopicMismatches(now, [plan]).length > 0)
-    exclude(...unfit.map(({ target }) => target))
+    exclude(...blockedOrMismatched.map(({ target }) => target))
+
+    // In a dry run the offsets may be only predicted, and there are then no records to compare.
     if (now.contents.by === PROJECTED_SOURCE) return
 
     const grown = restore.plan.value().partitions.flatMap((plan) => {
@@ -156,12 +175,12 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
       // A topic that has its final settings is already restored, and Kafka may have compacted it since.
       if (extent === null || (overrides !== null && !hasLoadModeConfigs(overrides))) return []
       const end = minOffset(extent.end, getPlannedEndOffset(plan))
-      return end > maxOffset(extent.start, checked.get(plan) ?? 0n) ? [{ plan, start: extent.start, end }] : []
+      return end > maxOffset(extent.start, checkedUpTo.get(plan) ?? 0n) ? [{ plan, start: extent.start, end }] : []
     })
     if (grown.length === 0) return
 
     exclude(...unique((await findMixedPartitions(stage, world, grown, signal)).map(({ plan }) => plan.target)))
-    for (const { plan, end } of grown) checked.set(plan, end)
+    for (const { plan, end } of grown) checkedUpTo.set(plan, end)
   }
 
   const written: Decision<{ readonly topics: readonly string[] }> = decide({
@@ -175,11 +194,11 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
       if (world.hasSettled(VERIFY_STEP_ID)) return { target: { topics: [] } }
 
       const signal = world.clock.deadline(hours(12))
-      const listUnwritten = async (now: Survey) => {
+      const listRemainingPartitions = async (now: Survey) => {
         await check(now, world, signal)
         return restore.plan.value().partitions
       }
-      const { unreadable } = await waitForOffsets(world, listUnwritten, signal)
+      const { unreadable } = await waitForOffsets(world, listRemainingPartitions, signal)
       return unreadable === null ? { target: { topics: [...excluded] } } : { unknown: unreadable }
     },
     isRoutine: ({ topics }) => topics.length === 0,
@@ -188,6 +207,7 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
         ? 'no client came too early'
         : `not loaded, because clients came first: ${joinTruncated(topics, 10)}`,
   })
+
   const restore: RestoreContext = {
     ...stage,
     plan: narrowPlan(stage.plan, () => written.valueOrNull()?.topics ?? excluded, 'except'),
@@ -196,7 +216,7 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
       exclude,
       isExcluded: (topic) => excluded.has(topic),
       markLoaded: () => {
-        for (const plan of restore.plan.value().partitions) checked.set(plan, getPlannedEndOffset(plan))
+        for (const plan of restore.plan.value().partitions) checkedUpTo.set(plan, getPlannedEndOffset(plan))
       },
     },
   }

@@ -64,6 +64,7 @@ const listUnfinishedTopics = ({ plan }: RestoreContext, now: Survey): readonly s
     ].map(({ target }) => target),
   )
 
+/** Returns the topics together with the groups that read them. No client of either may run. */
 const buildScope = (topics: readonly string[], readers: ClientBaseline['readers']): ClientScope => {
   const names = new Set(topics)
   const groups = readers.filter((reader) => reader.topics.some((topic) => names.has(topic)))
@@ -83,14 +84,18 @@ const describeClients = (now: Survey, scope: ClientScope): Pick<ClientBaseline, 
   const running = listRunningClients(now, scope)
   if (running.length > 0) return { summary: `stop these clients: ${describeRunningClients(running)}`, isClear: false }
 
+  // kdr notices a producer only by watching its topic grow, so it can be sure only of the topics that it has watched.
   const unwatched = describeUnwatchedTopics(now, scope)
-  const hidden = now.clients.value.groups.filter(({ topics }) => topics === null).map(({ group }) => group)
+  const groupsWithUnknownTopics = now.clients.value.groups
+    .filter(({ topics }) => topics === null)
+    .map(({ group }) => group)
   const doubts = compact([
-    hidden.length > 0 && `it cannot see what these groups subscribe to: ${joinTruncated(hidden)}`,
+    groupsWithUnknownTopics.length > 0 &&
+      `it cannot see what these groups subscribe to: ${joinTruncated(groupsWithUnknownTopics)}`,
     !getAccessPart(now, 'groups').known && 'some groups may be hidden from it',
   ])
-  const seen = unwatched ?? `kdr sees no client of ${plural(scope.topics.length, 'topic')}`
-  return { summary: [seen, ...doubts].join('; '), isClear: unwatched === null && doubts.length === 0 }
+  const observation = unwatched ?? `kdr sees no client of ${plural(scope.topics.length, 'topic')}`
+  return { summary: [observation, ...doubts].join('; '), isClear: unwatched === null && doubts.length === 0 }
 }
 
 export const findRunningClients = (restore: RestoreContext): Decision<ClientBaseline> =>
@@ -107,12 +112,14 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
       const now = await world.survey(['partitions', 'contents', 'rights', 'clients'])
       const plans = indexTopicPlans(restore.plan.value())
       const unfinished = new Set(listUnfinishedTopics(restore, now))
+      /** Whether the topic still has the temporary settings of an earlier restore that did not finish. */
       const isLoading = (topic: string) => hasLoadModeConfigs(findTopicOverrides(now, topic) ?? new Map())
       const isReplaced = (topic: string) => plans.get(topic)?.was === 'replace'
       const partitions = groupBy(restore.plan.value().partitions, ({ target }) => target)
-      const own = (topic: string) => partitions.get(topic) ?? []
+      const getPartitions = (topic: string) => partitions.get(topic) ?? []
+
       const loaded = [...partitions.keys()].filter(
-        (topic) => own(topic).some(getsRecords) && (unfinished.has(topic) || isLoading(topic)),
+        (topic) => getPartitions(topic).some(getsRecords) && (unfinished.has(topic) || isLoading(topic)),
       )
       const isEmpty = (plan: PartitionRestorePlan) => findTargetExtent(now, plan)?.end === 0n
       const readers = (restore.options.topicPrefix === null ? groups : [])
@@ -124,13 +131,13 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
 
       // Record only offsets that can be valid. Kafka deletes offsets with a replaced topic, and kdr commits none while
       // a topic is still loading.
-      const kept = new Set(loaded.filter((topic) => !isReplaced(topic) && !isLoading(topic)))
+      const topicsWithValidOffsets = new Set(loaded.filter((topic) => !isReplaced(topic) && !isLoading(topic)))
       return {
         target: {
           loaded,
-          empty: loaded.filter((topic) => own(topic).every(isEmpty)),
+          empty: loaded.filter((topic) => getPartitions(topic).every(isEmpty)),
           readers,
-          offsets: listCommittedOffsets(now, kept).map(({ key }) => key),
+          offsets: listCommittedOffsets(now, topicsWithValidOffsets).map(({ key }) => key),
           ...describeClients(now, buildScope([...unfinished], readers)),
         },
       }
@@ -155,10 +162,13 @@ export const findEarlyReaders = (
   now: Survey,
   groups: readonly RunningGroup[],
 ): readonly (NotRestoredItem & { readonly group: string })[] => {
-  const before = new Set(offsets)
+  const offsetsBeforeLoad = new Set(offsets)
   const bases = new PartitionMap(plan.value().partitions.map((each) => [toTargetPartition(each), each.base]))
+
+  // A group has read restored records if it has committed a new offset beyond `base`, which is the offset of the first
+  // restored record.
   const committed = listCommittedOffsets(now, new Set(loaded)).filter(
-    (row) => !before.has(row.key) && row.offset > (bases.get(row) ?? 0n),
+    (row) => !offsetsBeforeLoad.has(row.key) && row.offset > (bases.get(row) ?? 0n),
   )
   const running = listRunningReaders(groups, now.rights, { topics: loaded, groups: [] }).flatMap(({ group, topics }) =>
     topics.map((topic) => ({ group, topic })),

@@ -41,6 +41,7 @@ export const confirmConnectStopped = ({ order, result, next, connectStopped }: P
     }),
     act: async (world, _, signal) => {
       // Skip the topics that kdr is going to replace anyway, because their partitions may differ from the plan.
+      // `unconfirmed` has the offsets topics that wait for this confirmation, and `unrestored` the topics to replace.
       const { unconfirmed, unrestored } = next(world)
       const plans = result.plan
         .value()

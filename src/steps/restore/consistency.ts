@@ -23,6 +23,10 @@ const NO_EARLIER_BACKUP_REASON =
   'it has transactions or state, and kdr has no backup of it from before --to-time: ' +
   'filtered by timestamps, it may be in a state that the cluster never had'
 
+/**
+ * Describes "rewound" topics: with --to-time, these come from an earlier backup than the others, and so lack its later
+ * records.
+ */
 const describeRewind = ({ name, date, topics, stateful, skippedRecords }: RewoundTopics): NotRestoredItem => ({
   what:
     `records of ${joinTruncated(topics)} after ${date}` +
@@ -66,24 +70,30 @@ export const judgeRestoreConsistency = async (
   signal: AbortSignal,
 ): Promise<RestoreConsistency> => {
   const restored = new Set(plan.partitions.map(({ topic }) => topic))
-  const moment = rewound.find(({ stateful }) => stateful)?.name
-  const cut = archives.find(({ manifest }) => manifest.name === moment) ?? archives.at(-1)
-  const unchecked =
-    cut === undefined || lossy !== null || hasConsistentCut(cut)
+
+  // Topics with transactions or state come from the newest archive, unless --to-time has taken them back to an earlier
+  // one. That archive has a "consistent cut" if kdr has checked that it splits no transaction. An older kdr did not
+  // check that. A `lossy` archive is from the backup script that kdr replaces.
+  const stateBackupName = rewound.find(({ stateful }) => stateful)?.name
+  const stateArchive = archives.find(({ manifest }) => manifest.name === stateBackupName) ?? archives.at(-1)
+  const uncheckedTopics =
+    stateArchive === undefined || lossy !== null || hasConsistentCut(stateArchive)
       ? []
       : [...(await findTransactionalTopics(archives, restored, signal)).keys()]
-  const applications = [
+
+  // `unrewound` lists the topics that need an archive from before --to-time, and have none.
+  const inconsistencies = [
     ...(archives.at(-1)?.manifest.inconsistent ?? []).filter(({ topics }) => topics.some((one) => restored.has(one))),
     ...unrewound.map((topic) => ({ what: `topic ${topic}`, why: NO_EARLIER_BACKUP_REASON })),
   ]
 
   return {
-    inconsistent: applications.map(({ what }) => what),
+    inconsistent: inconsistencies.map(({ what }) => what),
     mergedAway: sumBy(rewound, ({ isMerged, skippedRecords }) => (isMerged ? skippedRecords : 0)),
     notRestored: compact([
       ...rewound.map(describeRewind),
-      unchecked.length > 0 && describeOlderArchive(unchecked),
-      ...listOpenState([...restored], applications, 'it may be newer than the backup'),
+      uncheckedTopics.length > 0 && describeOlderArchive(uncheckedTopics),
+      ...listOpenState([...restored], inconsistencies, 'it may be newer than the backup'),
     ]),
   }
 }

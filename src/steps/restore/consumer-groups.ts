@@ -77,7 +77,10 @@ const describeActiveGroup = (state: string, planned: GroupOffset, committed: big
   )
 }
 
-/** Explains why kdr must not change this group's offsets, or returns null if it may. */
+/**
+ * Explains why kdr must not change this group's offsets, or returns null if it may. `existing` is the group as the
+ * cluster has it, and `recreated` has the topics that this run has created or found empty.
+ */
 const findGroupConflict = (
   group: string,
   existing: GroupContents | undefined,
@@ -96,25 +99,27 @@ const findGroupConflict = (
 
   // A higher committed offset does not count in a topic that this run has recreated or found empty, because it refers
   // to the old topic.
-  const further = (offset: GroupOffset) =>
+  const isAhead = (offset: GroupOffset) =>
     !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
-  const behind = misplaced.some((offset) => !further(offset))
+  const behind = misplaced.some((offset) => !isAhead(offset))
   if (isGroupRunning(existing)) {
     const why = describeActiveGroup(existing.state, first, committedOffset(first))
     return { why: behind ? `${why}: stop its consumers and run the same restore again` : why, behind }
   }
 
-  const other = misplaced.find(
+  // kdr may overwrite an offset that points to expired records of the backup, or into the old topic of the same name.
+  // It keeps any other offset, because the group may have committed it since the backup.
+  const conflicting = misplaced.find(
     (offset) =>
       committedOffset(offset) !== undefined &&
       committedOffset(offset) !== expired.get(offset) &&
       !recreated.has(offset.topic),
   )
-  if (other === undefined) return null
+  if (conflicting === undefined) return null
 
   const why =
-    `it has committed offset ${committedOffset(other)} for ${formatPartition(other)}, ` +
-    `the backup has ${other.offset}`
+    `it has committed offset ${committedOffset(conflicting)} for ${formatPartition(conflicting)}, ` +
+    `the backup has ${conflicting.offset}`
   return {
     why: behind
       ? advise`${why}: if the backup is right, set it with ${kdr('recover', 'offsets', '--group', group)}`
@@ -125,13 +130,13 @@ const findGroupConflict = (
 
 const describeExpiredRange = (
   group: string,
-  at: GroupOffset,
+  planned: GroupOffset,
   expired: ExpiredGroupOffsets,
 ): readonly NotRestoredItem[] => {
-  const firstExpired = expired.get(at)
+  const firstExpired = expired.get(planned)
   if (firstExpired === undefined) return []
-  const why = `these records have expired since: the group continues at ${at.offset}`
-  return [{ what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`, why }]
+  const why = `these records have expired since: the group continues at ${planned.offset}`
+  return [{ what: `group ${group}: ${formatPartition(planned)} ${firstExpired} to ${planned.offset}`, why }]
 }
 
 /** Whether the group has running consumers. Returns false if the groups could not be read. */
@@ -140,6 +145,10 @@ export const isRunningIn = (now: Survey, group: string): boolean =>
 
 const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [], shareGroups: [], running: [] }
 
+/**
+ * Translates the offsets of every group in the backup, and sorts the groups: those that get their offsets now, those
+ * that must wait until their consumers stop, and those that kdr only reports.
+ */
 const resolveGroupPlan = async (
   restore: RestoreContext,
   clients: ClientBaseline,
@@ -152,9 +161,9 @@ const resolveGroupPlan = async (
   const running =
     clients.loaded.length === 0 ? [] : await world.backup.runningGroups(signal).catch(unlessAborted(signal, () => []))
   const now = await world.survey(['rights'])
-  const early = findEarlyReaders(restore, clients, now, running)
-  const notRestored: NotRestoredItem[] = early.map(({ what, why }) => ({ what, why }))
-  const behind = early.map(({ group }) => group)
+  const earlyReaders = findEarlyReaders(restore, clients, now, running)
+  const notRestored: NotRestoredItem[] = earlyReaders.map(({ what, why }) => ({ what, why }))
+  const behind = earlyReaders.map(({ group }) => group)
   if (!restore.options.groups) return { target: { ...NO_GROUPS, notRestored, behind } }
 
   const existing = getAccessPart(now, 'groups')
@@ -166,39 +175,44 @@ const resolveGroupPlan = async (
   const metadata = await newest.metadata(signal)
   // Report the groups that the backup lists without offsets only if all topics are restored. In a backup of selected
   // topics, such groups are normal.
-  const lost = restore.options.topics.length === 0 ? [...findGroupsWithoutOffsets(newest.manifest, metadata)] : []
+  const groupsWithoutOffsets =
+    restore.options.topics.length === 0 ? [...findGroupsWithoutOffsets(newest.manifest, metadata)] : []
   // Older releases saved only the names of share groups, without their offsets.
   const shareGroups = new Set(metadata.shareGroups?.map(({ group }) => group))
   for (const { group, protocolType } of metadata.groups)
-    if (protocolType === SHARE_GROUP_PROTOCOL && !shareGroups.has(group)) lost.push(group)
+    if (protocolType === SHARE_GROUP_PROTOCOL && !shareGroups.has(group)) groupsWithoutOffsets.push(group)
+
   const { topics, partitions } = restore.plan.value()
-  const stored = await openStoredPartitions(restore, world, signal)
+  const backupPartitions = await openStoredPartitions(restore, world, signal)
   const plans = new PartitionMap(partitions.map((plan) => [plan, plan]))
   const expired = new Map<GroupOffset, bigint>()
 
   const translateOffsets = ({ offsets }: GroupBackup) => {
     const planned = offsets.flatMap((position) => compact([plans.get(position)]).map((plan) => ({ position, plan })))
     return mapConcurrently(planned, PARALLEL_TRANSLATIONS, async ({ position, plan }): Promise<GroupOffset> => {
-      const { offset, behind } = await translateGroupOffset(
+      const { offset, behind: firstExpired } = await translateGroupOffset(
         plan,
-        getStoredPartition(stored, position),
+        getStoredPartition(backupPartitions, position),
         newest,
         position,
         restore.options.toTime,
         signal,
       )
-      const committed = {
+      const toCommit = {
         topic: plan.target,
         partition: plan.partition,
         offset,
+        // -1 means no epoch. The leader epochs of the old cluster do not apply to the restored topic.
         leaderEpoch: -1,
         metadata: position.metadata,
       }
-      if (behind !== null) expired.set(committed, behind)
-      return committed
+      if (firstExpired !== null) expired.set(toCommit, firstExpired)
+      return toCommit
     })
   }
 
+  // In these topics, an offset that a group already has cannot refer to the restored records. `was` is `there` only for
+  // an existing topic in which the restore continues.
   const recreated = new Set([
     ...topics.filter(({ was }) => was !== 'there').map(({ target }) => target),
     ...clients.empty,
@@ -206,7 +220,8 @@ const resolveGroupPlan = async (
   const restored: GroupOffsetsToRestore[number][] = []
   const waiting: GroupOffsetsToRestore[number][] = []
   const loaded = new Set(clients.loaded)
-  for (const group of lost) {
+
+  for (const group of groupsWithoutOffsets) {
     notRestored.push({ what: `group ${group}`, why: 'the backup lists the group without an offset' })
     behind.push(group)
   }
@@ -215,6 +230,8 @@ const resolveGroupPlan = async (
     const what = `group ${group.group}`
     const offsets = await translateOffsets(group)
     if (offsets.length === 0) continue
+
+    // `watch` is set if clients may run during the restore. A running group then waits for a later step.
     if (
       restore.watch !== undefined &&
       isRunningIn(now, group.group) &&
@@ -236,12 +253,13 @@ const resolveGroupPlan = async (
   }
 
   const unset = listUncommittedGroups(now, { groups: restored }) ?? []
-  const misplaced = unique(behind).filter((name) => !waiting.some(({ group }) => group === name))
+  // A waiting group does not count as behind, because a later step still sets its offsets.
+  const stillBehind = unique(behind).filter((name) => !waiting.some(({ group }) => group === name))
   return {
     target: {
       groups: restored,
       notRestored,
-      behind: misplaced,
+      behind: stillBehind,
       unset,
       shareGroups: [...shareGroups],
       running: waiting,
@@ -303,6 +321,7 @@ export const translateGroupOffsets = (
     },
   })
 
+/** Returns the groups that do not have their planned offsets, or null if the groups could not be read. */
 const listUncommittedGroups = (now: Survey, { groups }: Pick<GroupRestorePlan, 'groups'>): readonly string[] | null => {
   const existing = getAccessPart(now, 'groups')
   if (!existing.known) return null
@@ -327,17 +346,17 @@ const listOvertakingGroups = (
   { unset }: GroupRestorePlan,
   missing: readonly string[],
 ): readonly string[] => {
-  const left = new Set(missing)
-  return unset.filter((group) => !left.has(group) && isRunningIn(now, group))
+  const uncommitted = new Set(missing)
+  return unset.filter((group) => !uncommitted.has(group) && isRunningIn(now, group))
 }
 
 /** Returns the share groups that lack their offsets, for the report. A group that has read further counts as set. */
 export const listUnrestoredShareGroups = (now: Survey, plan: GroupRestorePlan): readonly NotRestoredItem[] => {
   const existing = valueOr(getAccessPart(now, 'groups'), null)
   return selectPlannedGroups(plan, plan.shareGroups).flatMap(({ group, offsets }) => {
-    const lacking = offsets.filter((row) => (existing?.get(group)?.offsets.get(row)?.offset ?? -1n) < row.offset)
-    if (lacking.length === 0) return []
-    const starts = joinTruncatedBy(lacking, (row) => `${formatPartition(row)} at ${row.offset}`, 3)
+    const unsetOffsets = offsets.filter((row) => (existing?.get(group)?.offsets.get(row)?.offset ?? -1n) < row.offset)
+    if (unsetOffsets.length === 0) return []
+    const starts = joinTruncatedBy(unsetOffsets, (row) => `${formatPartition(row)} at ${row.offset}`, 3)
     const why = `this cluster did not take its offsets (${starts}): it needs Kafka 4.1 or later, with share groups on`
     return [{ what: `share group ${group}`, why }]
   })
@@ -365,14 +384,14 @@ interface CommitOptions extends Pick<RestoreContext, 'idPrefix'> {
 
 export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, options: CommitOptions = {}): Step => {
   const { startedGroups: receipt } = options
-  const onRefused =
+  const noteStartedGroup =
     receipt &&
     ((group: string) => {
       receipt.value = unique([...(receipt.value ?? []), group])
     })
 
   /** The groups that this process has committed. Their consumers may start at once and commit higher offsets. */
-  const committed = new Set<string>()
+  const committedGroups = new Set<string>()
   /** Kafka's error for each group that it refused. Such a group does not stop the others; the report names it. */
   const refused = new Map<string, string>()
 
@@ -396,8 +415,8 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
       if (missing === null) return { unknown: GROUPS_UNREADABLE }
 
       const overtaking = listOvertakingGroups(now, groupPlan.value(), missing)
-      for (const group of overtaking) onRefused?.(group)
-      if (overtaking.length > 0 && onRefused === undefined)
+      for (const group of overtaking) noteStartedGroup?.(group)
+      if (overtaking.length > 0 && noteStartedGroup === undefined)
         return {
           blocked:
             `${joinTruncated(overtaking)} started before kdr had set its offsets, ` +
@@ -422,12 +441,13 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
         const { group } = planned
         try {
           await writeGroupOffsets(world, planned, shareGroups, signal)
-          committed.add(group)
+          committedGroups.add(group)
         } catch (error) {
+          // A share group that is refused never ends the run, because this cluster may not support share groups.
           const isShareGroup = shareGroups.includes(group)
-          if (signal.aborted || (!isShareGroup && onRefused === undefined)) throw error
+          if (signal.aborted || (!isShareGroup && noteStartedGroup === undefined)) throw error
           refused.set(group, `${group}: ${errorMessage(error)}`)
-          if (!isShareGroup) onRefused?.(group)
+          if (!isShareGroup) noteStartedGroup?.(group)
         }
       })
     },
@@ -444,7 +464,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
         return { ...rights, groups: known(all, 'projected') }
       }),
     done: (now) => {
-      const hasMovedOn = (group: string) => committed.has(group) && isRunningIn(now, group)
+      const hasMovedOn = (group: string) => committedGroups.has(group) && isRunningIn(now, group)
       const missing = listUncommittedGroups(now, groupPlan.value())?.filter(
         (group) => !refused.has(group) && !hasMovedOn(group),
       )
@@ -452,8 +472,8 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
       if (missing.length > 0)
         return { state: 'not-started', detail: `${joinTruncated(missing, 3)} do not have their offsets yet` }
       const count = plural(groupPlan.value().groups.length - refused.size, 'group')
-      const text = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 3)}`
-      return { state: 'done', detail: `${count} at the next unread record${text}` }
+      const notSet = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 3)}`
+      return { state: 'done', detail: `${count} at the next unread record${notSet}` }
     },
   })
 }
@@ -462,18 +482,21 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
 // records up to that offset, without an error. Running groups are left alone: Kafka accepts no offsets for them, and
 // they have already moved to where they read.
 
+/** Returns the groups to repair, each with its corrected offsets. Returns null if the offsets could not be read. */
 const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
   const groups = getAccessPart(now, 'groups')
   if (!groups.known || !now.contents.known) return null
   const contents = now.contents.value
   return [...groups.value].flatMap(([group, { state, offsets, isShareGroup }]) => {
-    const wrong = [...offsets].flatMap(([at, { offset, metadata }]): readonly GroupOffset[] => {
+    const corrected = [...offsets].flatMap(([at, { offset, metadata }]): readonly GroupOffset[] => {
       const extent = contents.topics.get(at.topic)?.partitions[at.partition]
       return extent?.known !== true || offset <= extent.value.end
         ? []
         : [{ ...at, offset: extent.value.end, leaderEpoch: -1, metadata }]
     })
-    return wrong.length === 0 || isShareGroup === true || isGroupRunning({ state }) ? [] : [{ group, offsets: wrong }]
+    return corrected.length === 0 || isShareGroup === true || isGroupRunning({ state })
+      ? []
+      : [{ group, offsets: corrected }]
   })
 }
 

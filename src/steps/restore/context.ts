@@ -47,7 +47,9 @@ export interface ChosenBackup {
   /** The archives, full backup first, with the digest of each manifest. */
   readonly archives: readonly { readonly name: string; readonly sha256: string }[]
   readonly status: BackupStatus
+  /** The reasons why the backup is incomplete. */
   readonly incomplete: readonly string[]
+  /** What the backup lacks if it is a text archive from the backup script that kdr replaces. Otherwise null. */
   readonly lossy: string | null
   readonly date: string
 }
@@ -78,6 +80,7 @@ export interface ClientWriteWatch {
 /** Everything that a step of a restore needs to know. Each stage has its own context, with its part of the plan. */
 export interface RestoreContext {
   readonly options: RestoreOptions
+  /** Opens the backup's chain. `chosen` has the archives that this run has already chosen, if it has. */
   readonly open: (world: ProgressWorld, signal: AbortSignal, chosen?: ChosenBackup['archives']) => Promise<RestoreChain>
   readonly chosen: Decision<ChosenBackup>
   readonly plan: Decision<RestorePlan>
@@ -145,8 +148,8 @@ export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptio
 export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext['open']) => {
   let topicNames: readonly string[] | null = null
   return {
-    open: async (...given: Parameters<RestoreContext['open']>): Promise<RestoreChain> => {
-      const chain = await open(...given)
+    open: async (...args: Parameters<RestoreContext['open']>): Promise<RestoreChain> => {
+      const chain = await open(...args)
       const last = chain.archives.at(-1)
       // Include the internal topics of Strimzi's topic operator. They reveal an operator that would undo the restore.
       if (last !== undefined && chain.lossy === null)
@@ -172,14 +175,17 @@ export const hasSameArchives = (
 ): boolean => {
   const manifests = chain.archives.map(({ backupManifest }) => backupManifest)
   const [first, last] = [manifests[0], manifests.at(-1)]
-  const isEqual =
+  const isIdentical =
     manifests.length === archives.length && manifests.every((one, at) => one.manifest.sha256 === archives[at]?.sha256)
-  if (isEqual || first === undefined || last === undefined || (chain.rewound ?? chain.unrewound) !== undefined)
-    return isEqual
 
-  const ends = compact([last.manifest, last.merged?.stands_for, last.merged?.replaces.at(-1)])
+  // `rewound` and `unrewound` are set only in a restore to a point in time.
+  if (isIdentical || first === undefined || last === undefined || (chain.rewound ?? chain.unrewound) !== undefined)
+    return isIdentical
+
+  // A merged archive records the digests of the backups that it replaces. Any of these identifies the chain's end.
+  const endDigests = compact([last.manifest, last.merged?.stands_for, last.merged?.replaces.at(-1)])
   return (
-    ends.some(({ sha256 }) => sha256 === archives.at(-1)?.sha256) &&
+    endDigests.some(({ sha256 }) => sha256 === archives.at(-1)?.sha256) &&
     (first.manifest.sha256 === archives[0]?.sha256 || first.merged?.dropped_records === 0)
   )
 }
@@ -246,13 +252,13 @@ export const indexStoredPartitions = (
   { archives }: Pick<RestoreChain, 'archives'>,
   topics: readonly string[],
 ): StoredPartitions => {
-  const last = storedPartitionCache.get(archives)
+  const cached = storedPartitionCache.get(archives)
   if (
-    last !== undefined &&
-    last.topics.length === topics.length &&
-    topics.every((topic, at) => topic === last.topics[at])
+    cached !== undefined &&
+    cached.topics.length === topics.length &&
+    topics.every((topic, at) => topic === cached.topics[at])
   )
-    return last.stored
+    return cached.stored
   const stored = new PartitionMap(listStoredPartitions(archives, topics).map((partition) => [partition, partition]))
   storedPartitionCache.set(archives, { topics, stored })
   return stored
@@ -278,6 +284,7 @@ export const computeCompareConcurrency = (stored: Iterable<StoredPartition>): nu
   return Math.max(1, Math.floor(COMPARE_MEMORY_BYTES / largest))
 }
 
+/** The fields of a stored partition that has no records. */
 const NO_RECORDS = {
   segments: [],
   largestSegment: 0,
@@ -292,8 +299,8 @@ const NO_RECORDS = {
 }
 
 /** Returns a partition of the backup, or an empty one if the backup does not list it. */
-export const getStoredPartition = (stored: StoredPartitions, at: TopicPartition): StoredPartition =>
-  stored.get(at) ?? { topic: at.topic, partition: at.partition, topicId: null, ...NO_RECORDS }
+export const getStoredPartition = (stored: StoredPartitions, key: TopicPartition): StoredPartition =>
+  stored.get(key) ?? { topic: key.topic, partition: key.partition, topicId: null, ...NO_RECORDS }
 
 /** Returns the start and end offsets of a planned partition in the cluster, or null if they are not known. */
 export const findTargetExtent = (
@@ -325,8 +332,9 @@ export const omitManagedTopics = (now: Survey, plans: readonly TopicRestorePlan[
   plans.filter(({ target }) => findDeclaredTopic(now, target)?.isManaged !== true)
 
 /**
- * Whether an existing topic still has to be replaced by the one in the backup. Returns false once kdr has created the
- * new topic, which has another id.
+ * Whether an existing topic still has to be replaced by the one in the backup. `was` is the state in which the plan
+ * found the topic, and `replaces` is the id that it had then. Returns false once kdr has created the new topic, which
+ * has another id.
  */
 export const needsReplacement = ({ partitions }: Survey, { target, was, replaces }: TopicRestorePlan): boolean => {
   const id = partitions.known ? (partitions.value.topic(target)?.id ?? null) : null
@@ -375,6 +383,8 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
         !(extent.start === extent.end && extent.end <= plan.base)
       )
     })
+
+    // With a `watch`, the restore takes such a topic out of its plan instead of ending.
     if (foreign.length === 0 || restore.watch !== undefined) return null
 
     const instead = advise`stop the applications that write to it; then ${adviseOnForeignRecords()}`
@@ -403,6 +413,7 @@ export const startsBeforeBaseOffset = (now: Survey, plan: PartitionRestorePlan):
 export const listPartitionsBeforeBaseOffset = (restore: RestoreContext, now: Survey): readonly PartitionRestorePlan[] =>
   restore.plan.value().partitions.filter((plan) => startsBeforeBaseOffset(now, plan))
 
+/** Counts the planned records that the partition still lacks. Returns 0 if its offsets could not be read. */
 export const countUnloadedRecords = (now: Survey, plan: PartitionRestorePlan): bigint => {
   const extent = findTargetExtent(now, plan)
   const end = getPlannedEndOffset(plan)
@@ -416,7 +427,10 @@ export const isFullyLoaded = (now: Survey, plan: PartitionRestorePlan): boolean 
 export const sumUnloadedRecords = (now: Survey, plans: readonly PartitionRestorePlan[]): number =>
   sumBy(plans, (plan) => Number(countUnloadedRecords(now, plan)))
 
-/** Counts the planned records, except those that an earlier restore loaded and that have expired since. */
+/**
+ * Counts the planned records, except those that are `gone`: an earlier restore loaded them, and they have expired
+ * since.
+ */
 export const sumPlannedRecords = (plans: readonly PartitionRestorePlan[]): number =>
   sumBy(plans, ({ records, gone }) => records - gone)
 
@@ -461,7 +475,10 @@ export const toUnreadableProgress = ({ watch }: RestoreContext, detail: string):
   detail,
 })
 
-/** Returns the progress of the load, which is done when every partition ends at its planned offset. */
+/**
+ * Returns the progress of the load, which is done when every partition ends at its planned offset. With `mayHaveGrown`,
+ * a partition may also end after it, because clients may have written there.
+ */
 export const checkLoadProgress = (
   restore: RestoreContext,
   now: Survey,
@@ -481,10 +498,10 @@ export const checkLoadProgress = (
 
   const gone = countExpiredRecords(partitions)
   const total = sumPlannedRecords(partitions)
-  const left = sumUnloadedRecords(now, partitions)
-  const measure = { done: total - left, total, unit: 'records' }
-  if (left !== 0)
-    return { state: 'not-started', detail: `${total - left} of ${plural(total, 'record')} in place`, measure }
+  const unloaded = sumUnloadedRecords(now, partitions)
+  const measure = { done: total - unloaded, total, unit: 'records' }
+  if (unloaded !== 0)
+    return { state: 'not-started', detail: `${total - unloaded} of ${plural(total, 'record')} in place`, measure }
 
   const expired = gone === 0 ? '' : `, ${gone} loaded earlier have expired since`
   return { state: 'done', detail: `${plural(total, 'record')} in place${expired}`, measure }

@@ -59,7 +59,10 @@ const toTarget = (declared: DeclaredTopics, managed: boolean, topics: readonly s
   command: formatManageCommand(declared, managed ? 'manage' : 'unmanage', topics),
 })
 
-/** Wraps a step's `resolve`, so that it runs only if an operator manages topics, and retries while that is unknown. */
+/**
+ * Wraps a step's `resolve`, so that it runs only if an operator manages topics, and retries while that is unknown.
+ * `now` is a survey (one reading of the cluster's state).
+ */
 const resolveDeclared =
   <T>(resolve: (now: Survey, declared: DeclaredTopics, world: ReadWorld) => Promise<StepResolution<T>>) =>
   async (world: ReadWorld): Promise<StepResolution<T>> => {
@@ -96,20 +99,25 @@ const buildManageParts = (managed: boolean) =>
     },
   }) satisfies Partial<WriteStepSpec<ManageTarget>>
 
+/** Returns the progress of making the topics managed or, if `managed` is false, unmanaged. */
 const checkManaged = (now: Survey, { topics, operator }: ManageTarget, managed: boolean): StepProgress => {
   if (now.declarations?.known === false) return { state: 'unknown', detail: `${UNREADABLE}: ${now.declarations.why}` }
-  const left = topics.filter((topic) => findDeclaredTopic(now, topic)?.isManaged === !managed)
+  const unchanged = topics.filter((topic) => findDeclaredTopic(now, topic)?.isManaged === !managed)
   const state = managed ? 'managed' : 'unmanaged'
-  if (left.length > 0) return { state: 'not-started', detail: `not ${state} yet: ${joinTruncated(left, 3)}` }
+  if (unchanged.length > 0) return { state: 'not-started', detail: `not ${state} yet: ${joinTruncated(unchanged, 3)}` }
 
   // Wait for the operator to confirm the change, because a reconciliation that is already running may still reset a
   // topic. If the operator is not running, there is no need to wait: it will read the change when it starts.
-  const unseen = topics.filter((topic) => findDeclaredTopic(now, topic)?.isObserved === false)
-  if (managed || unseen.length === 0 || getDeclaredTopics(now)?.state !== 'running')
+  const unconfirmed = topics.filter((topic) => findDeclaredTopic(now, topic)?.isObserved === false)
+  if (managed || unconfirmed.length === 0 || getDeclaredTopics(now)?.state !== 'running')
     return { state: 'done', detail: `${plural(topics.length, 'topic is', 'topics are')} ${state}` }
 
-  const measure = { done: topics.length - unseen.length, total: topics.length, unit: 'topics' }
-  return { state: 'under-way', detail: `${operator} has not confirmed it for ${joinTruncated(unseen, 3)}`, measure }
+  const measure = { done: topics.length - unconfirmed.length, total: topics.length, unit: 'topics' }
+  return {
+    state: 'under-way',
+    detail: `${operator} has not confirmed it for ${joinTruncated(unconfirmed, 3)}`,
+    measure,
+  }
 }
 
 /** Whether the restore still has to delete, create or load a topic. */
@@ -155,6 +163,7 @@ interface DeclaredLoss {
   readonly partitions: readonly number[]
   /** The number of all restored records in these partitions. */
   readonly records: number
+  /** Which declared setting would delete the records. */
   readonly because: string
 }
 
@@ -176,11 +185,19 @@ const getBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(co
 const planLiveReturn = (now: Survey, declared: DeclaredTopics, topic: string) => {
   if (!now.contents.known) return null
   const live = now.contents.value.topics.get(topic)
+  // A topic that does not exist loses nothing. But kdr knows that it does not exist only if it can see all topics.
   if (live === undefined) return now.contents.value.complete.known ? { topic, loss: null } : null
   if (!live.overrides.known) return null
+
   const former = Object.fromEntries([...live.overrides.value].map(([key, value]) => [key, value ?? '']))
-  const partitions = live.partitions.map((at, partition) => {
-    return { partition, records: at.known ? Number(at.value.end - at.value.start) : 1, bytes: 0, segments: [] }
+  const partitions = live.partitions.map((extent, partition) => {
+    // A partition whose offsets cannot be read counts as one record, so that it does not pass as empty.
+    return {
+      partition,
+      records: extent.known ? Number(extent.value.end - extent.value.start) : 1,
+      bytes: 0,
+      segments: [],
+    }
   })
   const settings = { declared: declared.topics.get(topic)?.configs ?? {}, former, defaults: getBrokerDefaults(now) }
   return { topic, loss: findDeclaredLoss(settings, partitions, now.takenAt) }
@@ -193,18 +210,20 @@ const planLiveReturn = (now: Survey, declared: DeclaredTopics, topic: string) =>
 const planRestoredReturns =
   (restore: RestoreContext, isRebuilt: boolean): ReturnPlanner =>
   async (now, declared, world) => {
-    const stored = await openStoredPartitions(restore, world, world.clock.deadline(minutes(10)))
+    const backupPartitions = await openStoredPartitions(restore, world, world.clock.deadline(minutes(10)))
     return listUnmanagedTopics(declared).flatMap((target) => {
       const plan = indexTopicPlans(restore.plan.value()).get(target)
       if (plan === undefined) return compact([isRebuilt && planLiveReturn(now, declared, target)])
-      const filled = Array.from({ length: plan.partitions }, (_, partition) => partition).flatMap((partition) => {
-        const extent = findTargetExtent(now, { target, partition })
-        const isEmpty = extent !== null && extent.start === extent.end
-        return isEmpty ? [] : [getStoredPartition(stored, { topic: plan.topic, partition })]
-      })
+      const nonEmptyPartitions = Array.from({ length: plan.partitions }, (_, partition) => partition).flatMap(
+        (partition) => {
+          const extent = findTargetExtent(now, { target, partition })
+          const isEmpty = extent !== null && extent.start === extent.end
+          return isEmpty ? [] : [getStoredPartition(backupPartitions, { topic: plan.topic, partition })]
+        },
+      )
       const configs = declared.topics.get(target)?.configs ?? {}
       const settings = { declared: configs, former: plan.final, defaults: getBrokerDefaults(now) }
-      return [{ topic: target, loss: findDeclaredLoss(settings, filled, now.takenAt) }]
+      return [{ topic: target, loss: findDeclaredLoss(settings, nonEmptyPartitions, now.takenAt) }]
     })
   }
 
@@ -216,6 +235,7 @@ const planKeptReturns: ReturnPlanner = async (now, declared) =>
     return planned
   })
 
+/** Builds the step that returns the topics whose declared settings delete no record. */
 const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>
   act<ManageTarget>({
     ...buildManageParts(true),
@@ -316,8 +336,8 @@ const listDifferences = (now: Survey, { target, final, partitions }: TopicRestor
   return compact([
     count !== undefined && count !== partitions && `${plural(count, 'partition')} instead of ${partitions}`,
     ...[...new Set([...Object.keys(final), ...current.keys()])].map((key) => {
-      const [is, was] = [current.get(key) ?? 'default', final[key] ?? 'default']
-      return is !== was && `${key}=${is} instead of ${was}`
+      const [actual, backedUp] = [current.get(key) ?? 'default', final[key] ?? 'default']
+      return actual !== backedUp && `${key}=${actual} instead of ${backedUp}`
     }),
   ])
 }
@@ -335,6 +355,7 @@ export const listOperatorChanges = (
   if (declared === null) return { lost: [], changed: [] }
   const { operator, kind, state } = declared
   const unobserved = listUnobservedTopics(restore, now)
+
   const changed = restore.plan.value().topics.flatMap((plan) => {
     const topic = declared.topics.get(plan.target)
     if (topic === undefined || unobserved.includes(plan.target)) return []
@@ -349,6 +370,7 @@ export const listOperatorChanges = (
         `Change that, or accept the loss; then: ${formatManageCommand(declared, 'manage', [plan.target])}`
     return why === '' ? [] : [{ what: `topic ${plan.target}: settings`, why }]
   })
+
   const reason = state === 'running' ? 'has not reported' : 'does not run, and has had no turn'
   const why = `not checked: ${operator} ${reason} for ${joinTruncated(unobserved)}`
   return { lost: unobserved.length === 0 ? [] : [{ what, why }], changed }

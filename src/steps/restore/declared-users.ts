@@ -59,6 +59,10 @@ export const listRemovedAccess = async (
   }))
 }
 
+/**
+ * Predicts which of the restored ACLs, quotas and users the user operator will remove (`removed`), and which it will
+ * leave alone although nothing declares them (`tolerated`). Returns null if there is no such operator or access.
+ */
 const forecastRestoredAccess = async (restore: RestoreContext, world: ReadWorld): Promise<AccessForecast | null> => {
   if (!restoresMetadata(restore) || world.platform.declarations === undefined) return null
   const { acls, quotas, scramUsers } = await readChosenMetadata(restore, world)
@@ -99,6 +103,7 @@ export const listVanishedAccess = (forecast: AccessForecast, now: Survey): reado
 }
 
 interface OperatorTurns {
+  /** When the wait began. */
   readonly since: Instant
   /** How long kdr waits at most for the operator of the topics. */
   readonly topics: Millis
@@ -127,21 +132,28 @@ export const waitForOperators = (restore: RestoreContext): Step =>
       if (world.platform.declarations === undefined) return { nothing }
       const now = await world.survey(['declarations'])
       const forecast = await forecastRestoredAccess(restore, world)
-      const users = computeUserWait(forecast)
-      const hasTopics = restore.plan.value().topics.some(({ target }) => findDeclaredTopic(now, target)?.isManaged)
-      if (users === 0 && !hasTopics && now.declarations?.known !== false) return { nothing }
-      const topics = (getDeclaredTopics(now)?.interval ?? 0) + TOPIC_TURN_MARGIN_MS
-      return { target: { since: now.takenAt, topics, users } }
+      const userWait = computeUserWait(forecast)
+      const hasManagedTopics = restore.plan
+        .value()
+        .topics.some(({ target }) => findDeclaredTopic(now, target)?.isManaged)
+      if (userWait === 0 && !hasManagedTopics && now.declarations?.known !== false) return { nothing }
+      const topicWait = (getDeclaredTopics(now)?.interval ?? 0) + TOPIC_TURN_MARGIN_MS
+      return { target: { since: now.takenAt, topics: topicWait, users: userWait } }
     },
     preview: ({ users }) => `wait for the operators${users === 0 ? '' : `, at least ${formatDuration(users)}`}`,
-    done: (now, { since, topics, users }) => {
+    done: (now, { since, topics: topicWait, users: userWait }) => {
       const waited = now.takenAt - since
+      // A topic is "unobserved" until the topic operator has reconciled it.
       const unobserved = now.declarations?.known === false ? ['the topics'] : listUnobservedTopics(restore, now)
       const detail = `no turn was seen for ${joinTruncated(unobserved, 3)}`
-      if (unobserved.length > 0 && waited < topics && getDeclaredTopics(now)?.state !== 'stopped')
+      if (unobserved.length > 0 && waited < topicWait && getDeclaredTopics(now)?.state !== 'stopped')
         return { state: 'under-way', detail }
-      if (waited < users)
-        return { state: 'under-way', detail: 'users that nothing declares must outlast it', remaining: users - waited }
+      if (waited < userWait)
+        return {
+          state: 'under-way',
+          detail: 'users that nothing declares must outlast it',
+          remaining: userWait - waited,
+        }
       return { state: 'done', detail: unobserved.length > 0 ? detail : 'the operators have had their turn' }
     },
   })

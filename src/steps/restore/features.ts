@@ -24,11 +24,11 @@ const STREAMS_GROUP_PROTOCOL = 'streams'
 
 /** Returns advice for each feature that is lower than in the backup. `metadata.version` is first, as others need it. */
 const listLowerLevels = (
-  saved: ClusterFeatures['levels'],
+  backupLevels: ClusterFeatures['levels'],
   { levels, newestMetadataVersion }: ClusterFeatures,
   commands: PlatformCommands,
 ): readonly FeatureAdvice[] =>
-  Object.entries(saved)
+  Object.entries(backupLevels)
     .filter(([name, level]) => level > (levels[name] ?? 0))
     .sort(([a], [b]) => Number(b === METADATA_VERSION) - Number(a === METADATA_VERSION))
     .map(([name, level]) => {
@@ -75,11 +75,11 @@ export const compareFeatureLevels = (restore: RestoreContext): Step =>
     budget: { expected: seconds(1), deadline: minutes(15) },
     resolve: async (world) => {
       const metadata = await readChosenMetadata(restore, world)
-      const isWhole = restoresMetadata(restore) && restore.options.topics.length === 0
-      const saved = (isWhole && metadata.featureLevels) || {}
+      const isWholeRestore = restoresMetadata(restore) && restore.options.topics.length === 0
+      const backupLevels = (isWholeRestore && metadata.featureLevels) || {}
       const groups = listRestoredStreamsGroups(restore, metadata)
       // Skip the comparison if there is nothing to compare, or in a dry run whose cluster is not built yet.
-      if (Object.keys(saved).length + groups.length === 0 || isProjected(await world.survey([])))
+      if (Object.keys(backupLevels).length + groups.length === 0 || isProjected(await world.survey([])))
         return { target: { followUps: [] } }
 
       const { commands } = world.platform
@@ -87,12 +87,12 @@ export const compareFeatureLevels = (restore: RestoreContext): Step =>
         .features(world.clock.deadline(minutes(1)))
         .catch((error: unknown) => unknown(errorMessage(error), 'ApiVersions'))
       if (!features.known) {
-        const levels = Object.entries(saved).map(([name, level]) => `${name}=${level}`)
+        const levels = Object.entries(backupLevels).map(([name, level]) => `${name}=${level}`)
         const text = `compare the feature levels with ${levels.join(', ') || 'the old cluster'}; kdr could not read them: ${features.why}`
         return { target: { followUps: [{ text, command: commands.kafka('kafka-features', ['describe']) }] } }
       }
 
-      const lower = listLowerLevels(saved, features.value, commands)
+      const lower = listLowerLevels(backupLevels, features.value, commands)
       return { target: { followUps: [...lower, ...warnOfStreamsGroups(groups, features.value)] } }
     },
     isRoutine: ({ followUps }) => followUps.length === 0,

@@ -98,6 +98,10 @@ const findBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(c
 const projectAcls = (now: Survey, acls: readonly AclBinding[]): Survey =>
   projectAccessAndGroups(now, (all) => ({ ...all, acls: mapKnown(all.acls, () => new Set(acls.map(toAclKey))) }))
 
+/**
+ * Returns those of `names` that are fenced. Each DENY of the fence has a "marker" ACL beside it, by which kdr tells it
+ * from the user's own.
+ */
 const listFencedNames = (now: Survey, names: FenceNames): FenceNames => {
   const markers = listAclsToLift(listAcls(now), names).filter(isFenceMarker)
   const ofType = (type: string) => markers.flatMap((acl) => (acl.resourceType === type ? [acl.resourceName] : []))
@@ -112,6 +116,7 @@ const countNames = ({ topics, groups }: FenceNames): string =>
     groups.length > 0 && plural(groups.length, 'group'),
   ]).join(' and ')
 
+/** Returns the ACLs of the backup that this restore will create. */
 const readRestoredAcls = async (source: FenceSource, world: ReadWorld, topics: readonly string[]) => {
   if (!restoresMetadata(source)) return []
   const signal = world.clock.deadline(BUDGET.deadline)
@@ -119,6 +124,7 @@ const readRestoredAcls = async (source: FenceSource, world: ReadWorld, topics: r
   return selectAclsOfTopics(source.options, topics, (await newest?.metadata(signal))?.acls ?? [])
 }
 
+/** Whether kdr may create ACLs. If the brokers do not say, kdr assumes that it may. */
 const mayCreateAcls = async ({ backup, clock }: ReadWorld): Promise<boolean> => {
   const { cluster } = await backup.authorizedOperations([], [], clock.deadline(minutes(1)))
   return !cluster.known || cluster.value.has('ALTER')
@@ -134,6 +140,7 @@ const planNoFence = (obstacle: string, hasAuthorizer = true): FencePlan => ({
   doubt: null,
 })
 
+/** Plans the fence, or returns a plan with the first reason why there can be none. */
 const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<FencePlan> => {
   const now = await surveyUntil(world, ({ contents, rights }) => contents.known && rights.known, SURVEY_WAIT)
   const noAcls = explainNoAcls(now)
@@ -141,23 +148,28 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   if (!restoresData(source)) return planNoFence('no records are restored', false)
   if (source.options.fence === false) return planNoFence('--no-fence or restore.fence switches it off')
 
-  const live = getAccessPart(now, 'acls')
-  if (!live.known) return planNoFence(`ACLs could not be read: ${live.why}`)
+  const liveAcls = getAccessPart(now, 'acls')
+  if (!liveAcls.known) return planNoFence(`ACLs could not be read: ${liveAcls.why}`)
   const { topics, groups } = await source.names(world)
   const names = { topics, groups }
   if (!hasNames(names)) return planNoFence('no topic is loaded')
 
-  const restored = await readRestoredAcls(source, world, topics)
-  if (isProjected(now) && restored.length + live.value.size === 0)
+  const restoredAcls = await readRestoredAcls(source, world, topics)
+
+  // In a dry run the survey may be "projected", which means predicted. Its brokers cannot be asked then, and only ACLs
+  // show that the cluster has an authorizer.
+  if (isProjected(now) && restoredAcls.length + liveAcls.value.size === 0)
     return planNoFence('kdr sees whether there is an authorizer once the brokers answer', false)
   if (!isProjected(now) && !(await mayCreateAcls(world)))
     return planNoFence('kdr may not create ACLs: it lacks Alter on the cluster')
 
-  const all = listFenceCandidates(names, [...listAcls(now), ...restored])
-  const forecast = await forecastAccess(world, { acls: all.map(buildProbeDenial) }).catch(() => undefined)
+  // A Kubernetes user operator removes the ACLs that it does not know, and would do so with a DENY for one of its
+  // users. The forecast is null without such an operator, and undefined if it could not be made.
+  const principals = listFenceCandidates(names, [...listAcls(now), ...restoredAcls])
+  const forecast = await forecastAccess(world, { acls: principals.map(buildProbeDenial) }).catch(() => undefined)
   if (forecast === undefined) return planNoFence('kdr cannot see whether an operator would remove the fence')
 
-  const candidates = all.filter((each) => !forecast?.removed.some(({ principal }) => principal === each))
+  const candidates = principals.filter((each) => !forecast?.removed.some(({ principal }) => principal === each))
   if (candidates.length === 0) return planNoFence(`${forecast?.operator} would remove the fence`)
   const inherited = listFencedNames(now, names).topics
   const doubt = doubtAuthorizer(findBrokerDefaults(now)?.get('authorizer.class.name'))
@@ -167,7 +179,7 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
     obstacle: null,
     hasAuthorizer: true,
     candidates,
-    restored: restored.map(toAclKey),
+    restored: restoredAcls.map(toAclKey),
     inherited,
     doubt,
   }
@@ -228,7 +240,8 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
       obstacle === null ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ') : `NO FENCE: ${obstacle}`,
   })
 
-const readEnd = ({ contents }: Survey, topic: string): bigint | null =>
+/** Returns the sum of the topic's end offsets, which grows with every record. Returns null if it is not known. */
+const sumTopicEnds = ({ contents }: Survey, topic: string): bigint | null =>
   contents.known ? sumEndOffsets(contents.value.topics.get(topic)) : null
 
 const countPartitions = ({ contents }: Survey, topic: string): number =>
@@ -252,6 +265,7 @@ const findFenceTimes = (now: Survey, plan: FencePlan, raisedAt: string | null): 
   }
 }
 
+/** Returns the fenced topics that have records, or may have. `ownPrincipals` are those under which kdr itself works. */
 const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly string[]): RaisedFence['written'] => {
   const access = {
     live: indexAcls(omitFenceAcls(listAcls(now))),
@@ -265,8 +279,8 @@ const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly
   const isExplained = (topic: string) =>
     getAccessPart(now, 'acls').known && !inherited.has(topic) && couldDeniableClientWrite(access, topic)
   return plan.topics
-    .filter((topic) => readEnd(now, topic) !== 0n)
-    .map((topic) => ({ topic, end: readEnd(now, topic), isExplained: isExplained(topic) }))
+    .filter((topic) => sumTopicEnds(now, topic) !== 0n)
+    .map((topic) => ({ topic, end: sumTopicEnds(now, topic), isExplained: isExplained(topic) }))
 }
 
 const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Decision<RaisedFence> =>
@@ -285,7 +299,7 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
       }
 
       const isComplete = (now: Survey) =>
-        getAccessPart(now, 'acls').known && plan.value().topics.every((topic) => readEnd(now, topic) !== null)
+        getAccessPart(now, 'acls').known && plan.value().topics.every((topic) => sumTopicEnds(now, topic) !== null)
       const now = await surveyUntil(world, isComplete, SURVEY_WAIT)
       const existing = plan
         .value()
@@ -325,11 +339,13 @@ const prepareRepartitionedTopics = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const lifted = new Set(topics)
-  const early = existing.filter(({ topic }) => lifted.has(topic))
-  if (early.length === 0) return
+  const existedAtFence = existing.filter(({ topic }) => lifted.has(topic))
+  if (existedAtFence.length === 0) return
   const now = await world.survey(['contents'])
-  const changed = early.flatMap(({ topic, partitions }) => (countPartitions(now, topic) === partitions ? [] : [topic]))
-  if (changed.length > 0) await refuseQueuedRecords(world, changed, mayAllowEveryone(now), signal)
+  const repartitioned = existedAtFence.flatMap(({ topic, partitions }) =>
+    countPartitions(now, topic) === partitions ? [] : [topic],
+  )
+  if (repartitioned.length > 0) await refuseQueuedRecords(world, repartitioned, mayAllowEveryone(now), signal)
 }
 
 const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
@@ -384,6 +400,7 @@ export const liftLeftoverFence = (id: string, names: LiftSpec['names']): Step =>
 
 /** Builds the step that lets Kafka Connect read its restored offsets topics, while the fence still denies writes. */
 const allowReading = (listTopics: (world: ReadWorld) => readonly string[]): Step => {
+  /** Returns those of the topics for which the fence still denies reads. */
   const listClosed = (now: Survey, topics: readonly string[]) =>
     unique(planReadableFence(listAcls(now), topics).removed.map(({ resourceName }) => resourceName))
   return act<Pick<FenceNames, 'topics'>>({
@@ -418,13 +435,18 @@ const allowReading = (listTopics: (world: ReadWorld) => readonly string[]): Step
 /** Caches the ACL index of each survey, because steps ask about thousands of topics. */
 const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
 
+/**
+ * Judges whether the fence protects a topic, from its ACLs and from whether it has grown since the fence was raised.
+ */
 const describeFence = ({ obstacle, ownPrincipals, written }: RaisedFence, now: Survey, topic: string): FenceState => {
   const acls = getAccessPart(now, 'acls')
   if (!acls.known) return { isFenced: false, why: obstacle ?? `ACLs could not be read: ${acls.why}`, principals: [] }
   const lookUp = lookupCache.get(acls.value) ?? indexAcls(listAcls(now).filter((acl) => !isFenceMarker(acl)))
   lookupCache.set(acls.value, lookUp)
+
+  // A topic that is not in `written` was empty when the fence was raised.
   const { end, isExplained } = written.find((each) => each.topic === topic) ?? { end: 0n, isExplained: true }
-  const ends = { endAtFence: end, endNow: readEnd(now, topic), hasUnexplainedRecords: !isExplained }
+  const ends = { endAtFence: end, endNow: sumTopicEnds(now, topic), hasUnexplainedRecords: !isExplained }
   return judgeTopicFence({ acls: lookUp('TOPIC', topic), ownPrincipals, obstacle, ...ends })
 }
 

@@ -46,6 +46,7 @@ import { toTopicAlias } from './try-replacement.ts'
 
 interface FitRequest {
   readonly options: RestoreOptions
+  /** The survey, which is one reading of the cluster's state. */
   readonly now: Survey
   /** The plan for a cluster that accepts every setting. */
   readonly plan: RestorePlan
@@ -84,10 +85,10 @@ class CreationRules {
 
     // Kafka checks its creation policy only for a name that does not exist yet. Ask again under another name for the
     // topics that exist.
-    const taken = [...unasked.values()].filter(({ name }) => refusals.get(name)?.startsWith('TOPIC_ALREADY_EXISTS'))
-    const aliased = await validate(taken.map((topic) => ({ ...topic, name: toTopicAlias(topic.name) })))
+    const existing = [...unasked.values()].filter(({ name }) => refusals.get(name)?.startsWith('TOPIC_ALREADY_EXISTS'))
+    const aliasRefusals = await validate(existing.map((topic) => ({ ...topic, name: toTopicAlias(topic.name) })))
     for (const [key, { name }] of unasked) {
-      const why = [refusals.get(name), aliased.get(toTopicAlias(name))].find(
+      const why = [refusals.get(name), aliasRefusals.get(toTopicAlias(name))].find(
         (one) => one !== undefined && isRefusedByRule(one),
       )
       this.#refusals.set(key, why ?? null)
@@ -123,6 +124,10 @@ const findVerdict = (trial: TrialFindings | null, key: string, value: string | n
 interface TopicRules {
   /** The topic's current settings, or null if kdr will create the topic. */
   readonly current: ReadonlyMap<string, string | null> | null
+  /**
+   * Returns what the trial found for this value: it is `changeable`, it is the cluster's `default`, the cluster has
+   * `ignored` it, or it is `fixed` and cannot be changed. A `value` of null stands for removing the setting.
+   */
   verdict(key: string, value: string | null): SettingVerdict | undefined
   /** Returns why the cluster would not create the topic with this setting, or null if it would or does not say. */
   refusal(key: string, value: string): Promise<string | null>
@@ -142,13 +147,18 @@ const explainUnusable = async (rules: TopicRules, key: string, value: string): P
 /** Whether a topic without this setting would lose records that the backup has kept. */
 const isEssential = (key: string, value: string): boolean => key === RETENTION || (key === POLICY && value !== 'delete')
 
-/** Returns the final settings that the cluster accepts, and a report item for each of the others. */
+/**
+ * Returns the final settings that the cluster accepts, and a report item for each of the others. `isLoaded` says
+ * whether the restore loads records. Throws `UnfitTopicError` if an essential setting is not accepted.
+ */
 const fitFinalSettings = async ({ target, final }: TopicRestorePlan, rules: TopicRules, isLoaded: boolean) => {
   const configs: Record<string, string> = {}
   const notRestored: NotRestoredItem[] = []
   for (const [key, value] of Object.entries(final)) {
     const kind = rules.verdict(key, value)?.kind
+    // If the topic gets this value by default, there is nothing to set or to report.
     if (kind === 'default' && rules.current?.has(key) !== true) continue
+    // After a load, kdr sets the value by changing the topic, and the trial has shown that this works.
     const why = kind === 'changeable' && isLoaded ? null : await explainUnusable(rules, key, value)
     if (why === null) configs[key] = value
     else if (isEssential(key, value)) throw new UnfitTopicError(`it cannot have ${key}=${value}: ${why}`)
@@ -160,8 +170,8 @@ const fitFinalSettings = async ({ target, final }: TopicRestorePlan, rules: Topi
 /** Whether setting this value for the load would be irreversible, so that the topic could not get its final value. */
 const isOneWay = ({ verdict, current }: TopicRules, key: string, value: string, final: string | undefined): boolean => {
   const isFixed = (one: string | null | undefined) => one !== undefined && verdict(key, one)?.kind === 'fixed'
-  const own = current?.get(key) ?? undefined
-  if (own !== value && isFixed(own)) return true
+  const currentValue = current?.get(key) ?? undefined
+  if (currentValue !== value && isFixed(currentValue)) return true
   // If the trial could not even set the value, it has not tested removing it, so assume that this fails too.
   return final !== value && (isFixed(final ?? null) || (final === undefined && key !== RETENTION && isFixed(value)))
 }
@@ -184,16 +194,26 @@ const fitLoadSettings = async (usual: TopicSettings, final: TopicSettings, rules
     if (value !== undefined) load[key] = value
   }
 
+  // If the cluster refuses the usual size limit, try smaller ones that still let the largest batch through.
   const sizes = [largestBatch + BATCH_HEADROOM_BYTES, largestBatch].map((bytes) =>
     String(Math.max(bytes, DEFAULT_MAX_MESSAGE_BYTES)),
   )
+
   for (const [key, value] of Object.entries(usual)) await choose(key, key === MAX_BYTES ? [value, ...sizes] : [value])
+
+  // A setting that cannot be changed later must have its final value from the beginning.
   for (const [key, value] of Object.entries(final)) if (rules.verdict(key, value)?.kind === 'fixed') load[key] = value
   if (load[POLICY]?.includes('compact')) await choose(SUSPENDED_COMPACTION.key, [SUSPENDED_COMPACTION.value])
+
+  // kdr recognises a topic that is being loaded by a "marker" among its settings. If the cluster has not accepted the
+  // usual marker, the last digits of retention.ms serve as one (`markRetention`).
   if (!hasLoadMarker(new Map(Object.entries(load)))) {
-    const own = Number(final[RETENTION] ?? -1)
-    const steps = [...RETENTION_STEPS_MS, ...(own > days(1) && own < CENTURY_MS ? [own] : [])].sort((a, b) => b - a)
-    await choose(RETENTION, steps.map(markRetention))
+    const finalRetention = Number(final[RETENTION] ?? -1)
+    const retentions = [
+      ...RETENTION_STEPS_MS,
+      ...(finalRetention > days(1) && finalRetention < CENTURY_MS ? [finalRetention] : []),
+    ].sort((a, b) => b - a)
+    await choose(RETENTION, retentions.map(markRetention))
   }
   return load
 }
@@ -206,25 +226,27 @@ const assertLoadKeepsRecords = (
   rules: TopicRules,
   largestBatch: number,
 ): void => {
-  const during = { ...Object.fromEntries(rules.current ?? []), ...load } as TopicSettings
+  const duringLoad = { ...Object.fromEntries(rules.current ?? []), ...load } as TopicSettings
   const defaults = now.contents.known ? valueOr(now.contents.value.defaults, null) : null
   const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
   const countExpiring = (configs: TopicSettings) => findExpiringRecords(configs, defaults, stored, now.takenAt).records
-  const limit = Number(during[MAX_BYTES] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES)
-  const lost = countExpiring(during) - countExpiring(final)
+  const limit = Number(duringLoad[MAX_BYTES] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES)
+
+  // Records that the final settings would delete anyway do not count against the load settings.
+  const expiringEarly = countExpiring(duringLoad) - countExpiring(final)
   const [problem] = compact([
     !hasLoadModeConfigs(new Map(Object.entries(load))) && `kdr cannot suspend its ${RETENTION} for the load`,
-    during[POLICY]?.includes('compact') === true &&
-      final[POLICY] !== during[POLICY] &&
-      `its ${POLICY} is fixed at ${during[POLICY]}, which the topic in the backup does not have`,
-    during['message.timestamp.type'] === 'LogAppendTime' &&
+    duringLoad[POLICY]?.includes('compact') === true &&
+      final[POLICY] !== duringLoad[POLICY] &&
+      `its ${POLICY} is fixed at ${duringLoad[POLICY]}, which the topic in the backup does not have`,
+    duringLoad['message.timestamp.type'] === 'LogAppendTime' &&
       'its message.timestamp.type is fixed at LogAppendTime, so the brokers would replace every timestamp',
     largestBatch > limit &&
       rules.verdict(MAX_BYTES, String(limit))?.kind !== 'ignored' &&
       `it has a batch of ${formatBytes(largestBatch)}, and the cluster refuses such a ${MAX_BYTES}`,
-    lost > 0 &&
-      `${plural(lost, 'record')} would expire during the load: ` +
-        `the cluster limits ${getRetentionMs(during, defaults) === null ? 'retention.bytes' : 'its retention'}`,
+    expiringEarly > 0 &&
+      `${plural(expiringEarly, 'record')} would expire during the load: ` +
+        `the cluster limits ${getRetentionMs(duringLoad, defaults) === null ? 'retention.bytes' : 'its retention'}`,
   ])
   if (problem !== undefined) throw new UnfitTopicError(problem)
 }
@@ -236,14 +258,18 @@ const USUAL_REPLICATION_FACTOR = 3
 const fitReplication = async ({ options }: FitRequest, topic: TopicRestorePlan, creation: CreationRules) => {
   // A topic with fewer replicas than its min.insync.replicas would refuse every write.
   const staysWritable = Number(topic.final['min.insync.replicas'] ?? 1) <= USUAL_REPLICATION_FACTOR
-  const isFree = options.replicationFactor === null && topic.was !== 'there'
-  const others = isFree && staysWritable ? [USUAL_REPLICATION_FACTOR] : []
-  for (const replicationFactor of [topic.replicationFactor, ...others])
+  const mayChooseFactor = options.replicationFactor === null && topic.was !== 'there'
+  const fallbacks = mayChooseFactor && staysWritable ? [USUAL_REPLICATION_FACTOR] : []
+  for (const replicationFactor of [topic.replicationFactor, ...fallbacks])
     if ((await creation.refusal(toNewTopic({ ...topic, replicationFactor }, {}))) === null)
       return { ...topic, replicationFactor }
   return null
 }
 
+/**
+ * Chooses the replication factor, final settings and load settings of one topic (steps 2 and 3 of the header). Throws
+ * `UnfitTopicError` if no settings would keep its records.
+ */
 const fitTopic = async (
   request: FitRequest,
   planned: TopicRestorePlan,
@@ -251,13 +277,13 @@ const fitTopic = async (
   creation: CreationRules,
 ): Promise<FittedTopic> => {
   const isLoaded = restoresData(request)
-  const shapes = isLoaded ? [planned.load, planned.final] : [planned.final]
-  const refusals = await Promise.all(shapes.map((configs) => creation.refusal(toNewTopic(planned, configs))))
+  const plannedConfigs = isLoaded ? [planned.load, planned.final] : [planned.final]
+  const refusals = await Promise.all(plannedConfigs.map((configs) => creation.refusal(toNewTopic(planned, configs))))
   const isAccepted = refusals.every((why) => why === null)
 
   // If the cluster refuses the topic even without settings, the permission check reports that later.
-  const askable = isAccepted ? planned : await fitReplication(request, planned, creation)
-  const topic = askable ?? planned
+  const creatable = isAccepted ? planned : await fitReplication(request, planned, creation)
+  const topic = creatable ?? planned
   const current = topic.was === 'there' ? findTopicOverrides(request.now, topic.target) : null
 
   // The rules for new topics apply to an existing topic only if the trial showed that changes are limited too.
@@ -267,12 +293,14 @@ const fitTopic = async (
     current,
     verdict: (key, value) => findVerdict(trial, key, value),
     refusal: async (key, value) =>
-      askable === null ||
-      (isAccepted && shapes.some((configs) => configs[key] === value)) ||
+      // Do not ask if the cluster refuses the topic whatever its settings, or has already accepted this value.
+      creatable === null ||
+      (isAccepted && plannedConfigs.some((configs) => configs[key] === value)) ||
       (current !== null && !limitsChanges())
         ? null
         : creation.refusal(toNewTopic(topic, { [key]: value })),
   }
+
   const { configs: final, notRestored } = await fitFinalSettings(topic, rules, isLoaded)
   const { replicationFactor } = topic
   // If no records are loaded, `load` only lists the settings that kdr removes from an existing topic.
@@ -288,7 +316,7 @@ const fitTopic = async (
   const load = await fitLoadSettings(topic.load, final, rules, largestBatch)
   if (!isDeepStrictEqual(load, topic.load)) {
     assertLoadKeepsRecords(request, topic, { load, final }, rules, largestBatch)
-    const why = current === null && askable !== null ? await creation.refusal(toNewTopic(topic, load)) : null
+    const why = current === null && creatable !== null ? await creation.refusal(toNewTopic(topic, load)) : null
     if (why !== null) throw new UnfitTopicError(why)
   }
   return { replicationFactor, load, final, notRestored }
@@ -304,6 +332,7 @@ const refuseBeforeTopics = (
   trial: ReturnType<TargetTrial['result']>,
 ): StepResolution<never> | null => {
   const isLoaded = restoresData({ options })
+  // Only a restore of records needs to produce, and it needs to commit offsets only if it restores groups.
   const needed = RESTORE_CAPABILITIES.filter((one) =>
     one === 'produce' ? isLoaded : one !== 'commitOffsets' || (isLoaded && options.groups),
   )
@@ -313,6 +342,9 @@ const refuseBeforeTopics = (
       blocked: `a restore cannot finish on this cluster: ${lacks.join('; ')}`,
       hint: advise`${kdrNext('doctor')} lists what the cluster offers`,
     }
+
+  // `trial` is null if none was needed, and has `untried` if it could not be made. That is a reason to refuse only on a
+  // managed service.
   if (trial === null) return null
   if ('untried' in trial)
     return isManagedService(now)
@@ -321,6 +353,9 @@ const refuseBeforeTopics = (
           hint: `let kdr create, change, write and delete topics named ${CANARY_TOPIC_PREFIX}*, then run the same command again`,
         }
       : null
+
+  // kdr usually writes with a producer id of its own choice (`unassigned`), which several processes can share. Some
+  // services accept only an id that they have assigned (`plain`).
   if (!isLoaded || trial.producer === 'unassigned') return null
   if (trial.producer !== 'plain')
     return { blocked: `this cluster refuses the records of an idempotent producer: ${trial.producer.refused}` }
@@ -337,7 +372,7 @@ const refuseBeforeTopics = (
 export const fitToTarget = async (
   world: ReadWorld,
   request: FitRequest,
-  tried: ReturnType<TargetTrial['result']>,
+  trialResult: ReturnType<TargetTrial['result']>,
   signal: AbortSignal,
 ): Promise<StepResolution<TargetFit | null>> => {
   const { now, plan } = request
@@ -345,12 +380,15 @@ export const fitToTarget = async (
   if (!now.capabilities.known)
     return { unknown: `kdr could not ask what the cluster offers: ${now.capabilities.why}`, hint: kdr('diagnose') }
 
-  const refusal = refuseBeforeTopics(request, tried)
+  const refusal = refuseBeforeTopics(request, trialResult)
   if (refusal !== null) return refusal
-  const trial = tried === null || 'untried' in tried ? null : tried
+  const trial = trialResult === null || 'untried' in trialResult ? null : trialResult
   const creation = new CreationRules(world, signal)
+
+  // Ask about all topics at once, so that `fitTopic` finds most answers in the cache.
   if (restoresData(request)) await creation.askAll(plan.topics.map((topic) => toNewTopic(topic, topic.load)))
   await creation.askAll(plan.topics.map((topic) => toNewTopic(topic, topic.final)))
+
   const topics = new Map<string, FittedTopic>()
   const problems: string[] = []
   for (const topic of plan.topics) {
@@ -370,6 +408,7 @@ export const fitToTarget = async (
       hint: adviseOnUnfitTopic(request.options.name),
     }
 
+  // To preserve offsets, kdr fills a partition with empty records and deletes them. `unfillable` says why it cannot.
   const unfillable = findLack(now, 'deleteRecords') ?? trial?.unfillable ?? null
   const producer = trial?.producer === 'plain' ? 'plain' : 'unassigned'
   return {
@@ -385,11 +424,11 @@ export const describeTargetLimits = (
   fit: TargetFit | null,
 ): readonly string[] => {
   const settings = [...(fit?.topics.values() ?? [])].flatMap(({ notRestored }) => notRestored)
-  const parts = isManagedService(now)
+  const unsupported = isManagedService(now)
     ? describeLacks(now, compact([acls.length > 0 && 'acls', quotas.length > 0 && 'quotas']))
     : []
   return compact([
-    ...parts.map((part) => `not restored: ${part}`),
+    ...unsupported.map((part) => `not restored: ${part}`),
     settings.length > 0 && `this cluster does not take ${joinTruncatedBy(settings, ({ what }) => what, 3)}`,
   ])
 }

@@ -94,25 +94,29 @@ const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): Write
     : { ...world, change: { ...world.change, restore: { ...restore, producer } } }
 }
 
+/** Whether the partition keeps its old offsets, and its first record had an offset above 0. */
 const needsFiller = ({ how, base }: PartitionRestorePlan): boolean => how === 'preserved' && base > 0n
 
 /** Writes filler up to each partition's base offset, and deletes it again. */
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const plans = restore.plan.value().partitions.filter(needsFiller)
+
+  // `watch` is set if clients may run during the restore. It takes a topic that they write to out of the plan.
   const { watch } = restore
   const { now, leaders } = await waitForHighWatermarks(world, plans, startsBeforeBaseOffset, signal, watch)
   const pending = listPartitionsBeforeBaseOffset(restore, now)
   await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) =>
     assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal),
   )
+
   const fills = pending.flatMap((plan): PartitionToLoad[] => {
     const { end } = findTargetExtent(now, plan) ?? { end: plan.base }
     if (end >= plan.base) return []
-    const [at, count] = [toTargetPartition(plan), plan.base - end]
+    const [partition, count] = [toTargetPartition(plan), plan.base - end]
     return [
       {
-        ...at,
-        leader: leaders.get(at) ?? -1,
+        ...partition,
+        leader: leaders.get(partition) ?? -1,
         next: end,
         end: plan.base,
         memory: estimateFillerMemory(count),
@@ -124,6 +128,8 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   const ports = { clock: world.clock, restore: world.change.restore }
   const options = { ...buildLoadOptions(world, null, { total, unit: 'offsets' }), onForeignWrite: watch?.exclude }
   await loadPartitions(fills, ports, options, signal)
+
+  // List the partitions again, because `watch` may have taken topics out of the plan meanwhile.
   const deletions = listPartitionsBeforeBaseOffset(restore, now).map((plan) => ({
     ...toTargetPartition(plan),
     before: plan.base,
@@ -141,19 +147,20 @@ const resolveWithOffsets =
   async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
     if (!restoresData(restore)) return { nothing: 'no data is restored' }
     const signal = world.clock.deadline(LOAD_STEP_TIMEOUT_MS)
-    const listUnwritten = async (now: Survey) => {
+    const listRemainingPartitions = async (now: Survey) => {
       await restore.watch?.check(now, world, signal)
       return restore.plan.value().partitions
     }
     // Wait for all partitions, although this step needs only some. Each one that appears extends the wait, and the
     // safety check before the write reads them all.
-    const { now } = await waitForOffsets(world, listUnwritten, signal)
+    const { now } = await waitForOffsets(world, listRemainingPartitions, signal)
     const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions.filter(isNeeded))
     return unreadable === null ? resolve(now) : { unknown: unreadable }
   }
 
 type BaseOffsetSpec = Pick<WriteStep<unknown>, 'id' | 'title' | 'why' | 'recheckOnResume' | 'keepsTarget'>
 
+/** Builds a step that makes every partition begin at its base offset. */
 const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Step =>
   act<RestoreLoadScope>({
     ...spec,
@@ -216,6 +223,7 @@ export const deleteReturnedFiller = (restore: RestoreContext): Step =>
     recheckOnResume: 'even-if-closed',
   })
 
+/** Loads the records with Kubernetes pods, in this process alone, or together with the processes of other shards. */
 const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const { options, sharing } = restore
   const plan = restore.plan.value()

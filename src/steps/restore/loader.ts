@@ -65,7 +65,7 @@ export const buildLoadOptions = (
   let reportedAt = 0
   let done = 0
   let bytes = 0
-  const since = world.clock.monotonic()
+  const startedAt = world.clock.monotonic()
 
   return {
     bytesPerSecond,
@@ -73,19 +73,23 @@ export const buildLoadOptions = (
     progress: (records: number, sent: number) => {
       done += records
       bytes += sent
-      const took = Math.max(1, world.clock.monotonic() - since) / 1000
+      const elapsedSeconds = Math.max(1, world.clock.monotonic() - startedAt) / 1000
       const detail = joinAdvice(
-        compact([`${formatBytes(bytes / took)}/s`, waitingFor !== null && `waiting for ${waitingFor}`, others?.()]),
+        compact([
+          `${formatBytes(bytes / elapsedSeconds)}/s`,
+          waitingFor !== null && `waiting for ${waitingFor}`,
+          others?.(),
+        ]),
         ', ',
       )
       world.reportProgress({ detail, measure: { done, total, unit } })
     },
     waiting: (text: string | null) => {
-      const now = world.clock.monotonic()
-      const isDue = text !== null && (text !== waitingFor || now - reportedAt >= WAIT_REPORT_INTERVAL_MS)
+      const time = world.clock.monotonic()
+      const isDue = text !== null && (text !== waitingFor || time - reportedAt >= WAIT_REPORT_INTERVAL_MS)
       waitingFor = text
       if (!isDue) return
-      reportedAt = now
+      reportedAt = time
       world.reportProgress({ detail: `waiting for ${text}` })
     },
   }
@@ -138,7 +142,7 @@ const describeUnreplicated = (
  */
 export const waitForHighWatermarks = async (
   world: LoadWorld,
-  all: readonly PartitionRestorePlan[],
+  allPlans: readonly PartitionRestorePlan[],
   hasWork: (now: Survey, plan: PartitionRestorePlan) => boolean,
   signal: AbortSignal,
   watch?: ClientWriteWatch,
@@ -148,10 +152,12 @@ export const waitForHighWatermarks = async (
     const now = await world.survey(['contents'])
     await watch?.check(now, world, signal)
     // A partition that could not be read may have work left.
-    const plans = all.filter(
+    const plans = allPlans.filter(
       (plan) => !watch?.isExcluded(plan.target) && (findTargetExtent(now, plan) === null || hasWork(now, plan)),
     )
+
     const leaders = await readLeaders(world, plans, signal)
+    // Ask each leader for its own log end offset, which includes the records that its followers lack.
     const byLeader = [...groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(
       ([broker]) => broker >= 0,
     )
@@ -159,6 +165,7 @@ export const waitForHighWatermarks = async (
       byLeader.map(([broker, rows]) => world.kafka.offsets({ kind: 'local-end', broker }, rows, signal)),
     )
     const endsByPartition = new PartitionMap(ends.flat().map((answer) => [answer, answer]))
+
     const why = describeUnreplicated(plans, leaders, endsByPartition, now)
     if (why !== null && why !== reported) world.reportProgress({ detail: `waiting: ${why}` })
     reported = why
@@ -213,14 +220,16 @@ const verifyLoadedRecords = async (
   await mapConcurrently(plans, computeCompareConcurrency(stored.values()), async (plan) => {
     const extent = findTargetExtent(now, plan)
     if (extent === null || extent.end <= plan.base) return
-    const preserve = plan.how === 'preserved' ? plan.base : null
+    const preservedBase = plan.how === 'preserved' ? plan.base : null
     const expected = {
       stored: getStoredPartition(stored, plan),
       records: plan.records,
-      preserve,
+      preserve: preservedBase,
       toTime: options.toTime,
     }
     const loaded = { start: plan.base, end: extent.end }
+
+    // The argument `true` says that the topic still has the temporary settings of a load.
     const checkpoint = await readRestoreCheckpoint(
       world.backup,
       toTargetPartition(plan),
@@ -229,6 +238,7 @@ const verifyLoadedRecords = async (
       true,
       signal,
     )
+    // In these two states, the partition has the first records of the backup, or all of them.
     if (checkpoint.state === 'partial' || checkpoint.state === 'whole') return
     if (checkpoint.state === 'foreign') throw foreignWriteError(plan, checkpoint.because)
     throw foreignWriteError(plan, 'its records are not the ones that kdr loaded before')
@@ -260,35 +270,42 @@ export const loadPlannedPartitions = async (
 ): Promise<void> => {
   if (plans.length === 0) return
   const { toTime, bytesPerSecond } = source.options
+  // The first and last records of these partitions are kept while they are read, for the comparison after the load.
   const sampled = new Set(samplePartitionPlans(plans))
   const { watch } = source
   const { now, leaders } = await waitForHighWatermarks(world, plans, hasUnloadedRecords, signal, watch)
-  const left = plans.filter((plan) => !watch?.isExcluded(plan.target) && hasUnloadedRecords(now, plan))
-  if (watch === undefined) await verifyLoadedRecords(world, source, left, now, signal)
+  const unfinished = plans.filter((plan) => !watch?.isExcluded(plan.target) && hasUnloadedRecords(now, plan))
+
+  // `watch` is set if clients may run during the restore. It has just compared the records that are already there.
+  if (watch === undefined) await verifyLoadedRecords(world, source, unfinished, now, signal)
 
   const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {
-    const restored = plan.records - Number(countUnloadedRecords(now, plan))
+    const alreadyLoaded = plan.records - Number(countUnloadedRecords(now, plan))
     const partitionBackup = getStoredPartition(source.stored, plan)
-    const cut = toTime !== null && partitionBackup.maxTimestamp > toTime ? toTime : null
+    const timeLimit = toTime !== null && partitionBackup.maxTimestamp > toTime ? toTime : null
     return {
       ...toTargetPartition(plan),
       leader: leaders.get(toTargetPartition(plan)) ?? -1,
-      next: plan.base + BigInt(restored),
+      next: plan.base + BigInt(alreadyLoaded),
       end: getPlannedEndOffset(plan),
       memory: estimateFeedMemory(partitionBackup),
       feed: () =>
-        openPartitionFeed(sampled.has(plan) ? keepBoundaryRecords(partitionBackup) : partitionBackup, restored, cut),
+        openPartitionFeed(
+          sampled.has(plan) ? keepBoundaryRecords(partitionBackup) : partitionBackup,
+          alreadyLoaded,
+          timeLimit,
+        ),
     }
   }
 
   const ports = { clock: world.clock, restore: world.change.restore }
   const options = {
-    ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, left), unit: 'records', others }),
+    ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, unfinished), unit: 'records', others }),
     ...shared,
     onForeignWrite: watch?.exclude,
   }
-  await loadPartitions(left.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
-  const rest = left.filter((plan) => !isSchemasPartition(plan))
+  await loadPartitions(unfinished.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
+  const rest = unfinished.filter((plan) => !isSchemasPartition(plan))
   await loadPartitions(rest.map(toLoadPartition), ports, options, signal)
 }
 
@@ -301,8 +318,8 @@ export const assignPartitionsToShards = (
   plans: readonly PartitionRestorePlan[],
   stored: StoredPartitions,
   shardCount: number,
-  pods: boolean,
+  usesPods: boolean,
 ) => {
-  const shared = plans.filter((plan) => pods || !isSchemasPartition(plan))
-  return splitIntoShards(shared, (plan) => stored.get(plan)?.bytes ?? 0, shardCount)
+  const sharded = plans.filter((plan) => usesPods || !isSchemasPartition(plan))
+  return splitIntoShards(sharded, (plan) => stored.get(plan)?.bytes ?? 0, shardCount)
 }

@@ -1,6 +1,12 @@
 // The steps that open restored topics and groups to their clients, and the steps for those that must stay closed
 // because a client came too early. To "open" is to lift the restore's fence (its DENY ACLs) and announce that clients
 // may start. `findNextWork` in topic-states.ts decides what is ready.
+//
+// The steps read these lists from `next`:
+// - `usable` has the topics and groups that clients may use by now.
+// - `unrestored` has the topics that a client wrote to too early, and that kdr has not replaced yet.
+// - `unconfirmed` has Kafka Connect's offsets topics, until the operator confirms that the workers are stopped.
+// - `waitingGroups` has the groups that started before they had their offsets.
 
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { compact, groupBy, joinTruncated } from '../../collections.ts'
@@ -141,6 +147,7 @@ const stopUntilResumed = (
     }),
   })
 
+/** Returns a sentence that names the running consumers of these topics and groups, or none if kdr sees none. */
 const describeReaders = async (world: ReadWorld, now: Survey, scope: ClientScope): Promise<readonly string[]> => {
   const signal = world.clock.deadline(minutes(1))
   const running = await world.backup.runningGroups(signal).catch(onKdrError(signal, () => []))
@@ -169,12 +176,12 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
     },
     async (world) => {
       const { unrestored, unconfirmed, waitingGroups } = next(world)
-      const connect = unconfirmed.length === 0 ? null : describeClosedConnect(unconfirmed)
+      const closedConnect = unconfirmed.length === 0 ? null : describeClosedConnect(unconfirmed)
       const topics = [...unrestored.keys()].filter((topic) => !unconfirmed.includes(topic))
-      if (topics.length === 0) return connect
+      if (topics.length === 0) return closedConnect
 
       const now = await world.survey(['contents', 'rights'])
-      const describe = (topic: string): string => {
+      const explainUnrestored = (topic: string): string => {
         const { isFenced, why, principals } = fence.describe(now, topic)
         return compact([
           unrestored.get(topic),
@@ -184,7 +191,7 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
       }
 
       const reasons = Array.from(
-        groupBy(topics, describe),
+        groupBy(topics, explainUnrestored),
         ([why, same]) => `${joinTruncated(same, MAX_NAMED_TOPICS)} (${why})`,
       )
       const readers = await describeReaders(world, now, { topics, groups: waitingGroups })
@@ -193,12 +200,12 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
         reason: compact([
           `all topics are restored except ${joinTruncated(reasons, MAX_NAMED_TOPICS)}`,
           ...readers,
-          connect?.reason,
+          closedConnect?.reason,
         ]).join('; '),
         action: compact([
           `Stop the producers of ${topics.length === 1 ? 'this topic' : 'these topics'}${readers.length === 0 ? '' : ', and these consumers'}. ` +
             'By resuming, you confirm that they are stopped. kdr then puts the new records after the old ones',
-          connect?.action,
+          closedConnect?.action,
         ]).join('. '),
       }
     },

@@ -87,7 +87,10 @@ export const readTopicCopies = async (
   return findTopicCopies((await live.openStore()).store, chain, { clusterId, since }, signal)
 }
 
-/** Creates the fence for the topics that `coverage` lists as still to be restored, and for their groups. */
+/**
+ * Creates the fence (DENY ACLs that keep clients out) for the topics that `coverage` lists as still to be restored, and
+ * for their groups. `whole` is true if the cluster already has every record of the backup.
+ */
 export const fenceUnrestoredTopics = (
   restore: Pick<RestoreContext, 'options' | 'open' | 'chosen'>,
   coverage: Decision<{ readonly topics: readonly { readonly topic: string }[]; readonly whole: boolean }>,
@@ -106,6 +109,11 @@ export const fenceUnrestoredTopics = (
     },
   })
 
+/**
+ * Reads from the backup which topics come `first`, and which are `tied`: they must be opened to clients together, as
+ * when one transaction writes to them. Finding those ties reads records, so it is done only if some topics come first,
+ * or with `needsTies`. `closed` has the topics that must stay closed to clients for now.
+ */
 const readTopicOrder = async (
   restore: RestoreContext,
   world: ReadWorld,
@@ -115,19 +123,19 @@ const readTopicOrder = async (
   const { options } = restore
   const { first: globs = [] } = options
   const { topics, partitions } = restore.plan.value()
-  const targets = new Map(topics.map(({ topic, target }) => [topic, target]))
+  const targetNames = new Map(topics.map(({ topic, target }) => [topic, target]))
   const loaded = new Set(partitions.map(({ topic }) => topic))
   const metadata = await readChosenMetadata(restore, world, signal)
   const { archives } = await openChosenChain(restore, world, signal)
 
   // A topic that must stay closed to clients is not put into an early stage, where it would delay the other topics.
-  const isFree = (topic: string) => !closed.includes(topic)
+  const mayOpen = (topic: string) => !closed.includes(topic)
   const important =
     globs.length === 0 || !restoresData(restore)
       ? []
-      : [...targets.keys()].filter(createTopicMatcher({ topics: globs })).filter(isFree)
+      : [...targetNames.keys()].filter(createTopicMatcher({ topics: globs })).filter(mayOpen)
   const { first, tied, groups } = orderTopics({
-    topics: [...targets.keys()],
+    topics: [...targetNames.keys()],
     important,
     schemasTopic: getBackupSchemasTopic(metadata),
     groups: listGroupsWithOffsets(metadata)
@@ -138,13 +146,13 @@ const readTopicOrder = async (
       .filter((group) => group.topics.length > 0),
     producers:
       important.length > 0 || needsTies
-        ? await findTransactionalTopics(archives, new Set([...loaded].filter(isFree)), signal)
+        ? await findTransactionalTopics(archives, new Set([...loaded].filter(mayOpen)), signal)
         : new Map(),
   })
-  const rename = (names: readonly string[]) => names.map((name) => targets.get(name) ?? name)
+  const rename = (names: readonly string[]) => names.map((name) => targetNames.get(name) ?? name)
 
   return {
-    first: first.map((stage) => rename(stage.filter(isFree))),
+    first: first.map((stage) => rename(stage.filter(mayOpen))),
     streamsGroups: listStreamsGroups(metadata),
     decidedAt: formatInstant(world.clock.now()),
     tied: tied.map(rename),
@@ -152,6 +160,7 @@ const readTopicOrder = async (
   }
 }
 
+/** Returns the topics of which an earlier run has saved records that clients wrote too early. */
 const findSavedTopics = async (
   restore: RestoreContext,
   live: LiveClients,
@@ -159,6 +168,7 @@ const findSavedTopics = async (
   now: Survey,
   signal: AbortSignal,
 ) => {
+  // No earlier run can have saved any if this run found the cluster lost. A dry run may have no cluster to ask yet.
   if (live.lostAt() !== null || isProjected(now)) return []
   const copies = await readTopicCopies(restore, live, world, signal)
   return [...copies].flatMap(([topic, all]) => (all.some(({ ends }) => ends.some((end) => end > 0n)) ? [topic] : []))
@@ -201,6 +211,7 @@ const describeOrder = (order: RestoreOrder): string => {
   ]).join('; ')
 }
 
+/** Builds the step that decides the order. `live` is null for a restore during which no client may run. */
 export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | null): Decision<RestoreOrder> =>
   decide<RestoreOrder>({
     id: 'order-topics',
@@ -231,6 +242,7 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
         { needsTies: fenced.length > 0, closed: connect.closed },
         signal,
       )
+
       const metadata = await readChosenMetadata(restore, world, signal)
       const all = {
         topics: metadata.topics.map(({ name }) => name),

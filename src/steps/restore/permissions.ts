@@ -99,12 +99,12 @@ export const buildCreateMissingStep = <T extends MissingNamesTarget>(
 export const selectAclsOfTopics = (
   options: RestoreContext['options'],
   topics: readonly string[],
-  saved: readonly AclBinding[],
+  backupAcls: readonly AclBinding[],
 ): readonly AclBinding[] => {
   if (options.topicPrefix !== null) return []
   // Remove the DENY ACLs that kdr creates during a restore. An older release may have backed them up while one was
   // running.
-  const acls = omitFenceAcls(saved)
+  const acls = omitFenceAcls(backupAcls)
   if (options.topics.length === 0) return acls
   const chosen = new Set(topics)
   return acls.filter(
@@ -136,7 +136,8 @@ const compareDenyFirst = (a: AclBinding, b: AclBinding): number =>
 /** Reads the items that the cluster should have, or returns a sentence that says why there is nothing to create. */
 export type DesiredStateReader<T> = (world: ReadWorld, signal?: AbortSignal) => Promise<readonly T[] | string>
 
-const listDesired = <T>(read: readonly T[] | string): readonly T[] => (typeof read === 'string' ? [] : read)
+const listDesired = <T>(itemsOrReason: readonly T[] | string): readonly T[] =>
+  typeof itemsOrReason === 'string' ? [] : itemsOrReason
 
 export const restoreAcls = (restore: RestoreContext): Step =>
   createMissingAcls(async (world, signal) => {
@@ -164,7 +165,7 @@ const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAccess>):
 }
 
 export const createMissingAcls = (read: DesiredStateReader<AclBinding>, protection?: WriteProtection): Step => {
-  let removed = new Set<string>()
+  let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
     protection,
@@ -194,12 +195,13 @@ export const createMissingAcls = (read: DesiredStateReader<AclBinding>, protecti
         acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst),
         signal,
       )
-      removed = forecast
+      removedByOperator = forecast
     },
-    done: (existing, { names }) => checkAllExist(existing, names, 'ACL', removed),
+    done: (existing, { names }) => checkAllExist(existing, names, 'ACL', removedByOperator),
   })
 }
 
+/** Returns the progress of a creation, which is done when all `names` exist, except those that an operator removes. */
 const checkAllExist = (
   existing: Known<ReadonlySet<string>>,
   names: readonly string[],
@@ -222,7 +224,7 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
   }, restore.protection)
 
 export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>, protection?: WriteProtection): Step => {
-  let removed = new Set<string>()
+  let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('quotas', {
     id: 'restore-quotas',
     protection,
@@ -251,9 +253,9 @@ export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>, prote
       const missing = quotas.filter((quota) => toQuotaKeys(quota).some((name) => selected.has(name)))
       const forecast = await listRemovedKeys(world, { quotas: missing })
       await world.change.restore.alterQuotas(missing, signal)
-      removed = forecast
+      removedByOperator = forecast
     },
-    done: (existing, { names }) => checkAllExist(existing, names, 'quota', removed),
+    done: (existing, { names }) => checkAllExist(existing, names, 'quota', removedByOperator),
   })
 }
 
@@ -261,6 +263,7 @@ export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>, prote
 // half-way leaves the cluster half restored. A permission that the brokers do not report is no reason to refuse.
 
 interface PermissionCheckResult {
+  /** The number of topics and groups whose permissions were checked. */
   readonly needs: number
   /** Permissions that could not be checked. */
   readonly unknown: readonly string[]
@@ -282,33 +285,36 @@ const listTopicNeeds = (
   topic: TopicRestorePlan,
   partitions: readonly PartitionRestorePlan[],
 ) => {
-  const existing = topicExists(now, topic)
-  const replaced = needsReplacement(now, topic)
-  const isUnwritten = (plan: PartitionRestorePlan) => replaced || findTargetExtent(now, plan) === null
-  const loading = partitions.some(
-    (plan) => plan.records > 0 && (isUnwritten(plan) || countUnloadedRecords(now, plan) > 0n),
+  const exists = topicExists(now, topic)
+  const isReplaced = needsReplacement(now, topic)
+  const startsEmpty = (plan: PartitionRestorePlan) => isReplaced || findTargetExtent(now, plan) === null
+  const loadsRecords = partitions.some(
+    (plan) => plan.records > 0 && (startsEmpty(plan) || countUnloadedRecords(now, plan) > 0n),
   )
-  const filling = partitions.some(
-    (plan) => plan.how === 'preserved' && plan.base > 0n && (isUnwritten(plan) || startsBeforeBaseOffset(now, plan)),
+
+  // To preserve offsets, kdr writes empty records ("filler") up to the first offset, `base`, and deletes them again.
+  const writesFiller = partitions.some(
+    (plan) => plan.how === 'preserved' && plan.base > 0n && (startsEmpty(plan) || startsBeforeBaseOffset(now, plan)),
   )
-  const current =
-    existing && !replaced
+
+  const settings =
+    exists && !isReplaced
       ? findTopicOverrides(now, topic.target)
       : new Map(Object.entries(getInitialTopicConfigs(restore, topic)))
-  const setting =
-    current === null ||
-    needsConfigChange(current, topic.final, listLoadOnlyConfigs(topic)) ||
-    (loading && needsConfigChange(current, topic.load, []))
+  const changesSettings =
+    settings === null ||
+    needsConfigChange(settings, topic.final, listLoadOnlyConfigs(topic)) ||
+    (loadsRecords && needsConfigChange(settings, topic.load, []))
   const need = (operation: string): RequiredPermission => ({ resource: 'TOPIC', name: topic.target, operation })
 
   return compact([
     need('DESCRIBE'),
     need('DESCRIBE_CONFIGS'),
-    (!existing || replaced) && { ...need('CREATE'), orOnCluster: true as const },
-    ((existing && replaced) || filling) && need('DELETE'),
-    (loading || filling) && need('WRITE'),
+    (!exists || isReplaced) && { ...need('CREATE'), orOnCluster: true as const },
+    ((exists && isReplaced) || writesFiller) && need('DELETE'),
+    (loadsRecords || writesFiller) && need('WRITE'),
     partitions.some(({ records }) => records > 0) && need('READ'),
-    setting && need('ALTER_CONFIGS'),
+    changesSettings && need('ALTER_CONFIGS'),
   ])
 }
 
@@ -324,6 +330,7 @@ const listGroupsToRestore = (restore: RestoreContext, { groups }: BackupMetadata
   return groups.filter(({ offsets }) => offsets.some(({ topic }) => topics.has(topic))).map(({ group }) => group)
 }
 
+/** The things that kdr must be able to read if it restores any of them, each with advice for when it cannot. */
 const UNREADABLE_PARTS = [
   {
     part: 'groups',
@@ -397,6 +404,10 @@ const explainIrreplaceableTopic = (topic: string, why: string): StepResolution<n
   hint: `let an administrator allow it. If the rule does not apply once ${topic} is gone, back it up and delete it yourself`,
 })
 
+/**
+ * Compares the permissions that the restore needs with those that kdr has, and checks that the cluster would create
+ * every topic.
+ */
 const resolvePermissions = async (
   restore: RestoreContext,
   world: ReadWorld,
@@ -420,6 +431,7 @@ const resolvePermissions = async (
   const authorized = await world.backup.authorizedOperations(topics, groups, signal)
   const refused = await validateTopicCreation(restore, world, now, signal)
   const onCluster = (operation: string): RequiredPermission => ({ resource: 'CLUSTER', name: '', operation })
+
   const needs = compact([
     ...listAllTopicNeeds(restore, now),
     // kdr needs this permission to see every group; a group that it may not see would count as missing.
@@ -428,24 +440,30 @@ const resolvePermissions = async (
     isAnyMissing(getAccessPart(now, 'acls'), acls) && onCluster('ALTER'),
     isAnyMissing(getAccessPart(now, 'quotas'), quotas) && onCluster('ALTER_CONFIGS'),
   ])
+
   const gaps = findPermissionGaps(authorized, needs)
-  const reported = new Set(gaps.missing.map(({ name, operation }) => `${operation} ${name}`))
-  const uncreated = [...refused].filter(
-    ([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reported.has(`CREATE ${name}`),
+  // A refused creation also shows a missing permission, even if the brokers have not reported it.
+  const reportedMissing = new Set(gaps.missing.map(({ name, operation }) => `${operation} ${name}`))
+  const unauthorizedCreations = [...refused].filter(
+    ([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reportedMissing.has(`CREATE ${name}`),
   )
   const missing = [
     ...gaps.missing,
-    ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' })),
+    ...unauthorizedCreations.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' })),
   ]
   if (missing.length > 0) return explainMissingPermissions(missing, authorized.principal, world.platform.commands, now)
 
+  // A topic is hidden from kdr if Kafka says that it exists, although the survey does not have it.
   const hidden = [...refused].find(([, text]) => TOPIC_EXISTS_PATTERN.test(text))
   if (hidden !== undefined) return explainHiddenTopic(hidden[0])
-  const other = [...refused].find(([, text]) => !AUTHORIZATION_FAILED_PATTERN.test(text))
-  if (other !== undefined) return { blocked: `the cluster refuses to create topic ${other[0]}: ${other[1]}` }
+  const otherRefusal = [...refused].find(([, text]) => !AUTHORIZATION_FAILED_PATTERN.test(text))
+  if (otherRefusal !== undefined)
+    return { blocked: `the cluster refuses to create topic ${otherRefusal[0]}: ${otherRefusal[1]}` }
 
+  // `unproven` has the topics that the cluster may refuse to create again once kdr has deleted them.
   const unproven = await validateReplacements(world, toNewTopics(restore, listReplacedTopics(restore, now)), signal)
   for (const [topic, why] of unproven) if (why !== null) return explainIrreplaceableTopic(topic, why)
+
   for (const { part, name, hint } of UNREADABLE_PARTS) {
     const existing = getAccessPart(now, part)
     if ({ groups, acls, quotas }[part].length > 0 && !existing.known)

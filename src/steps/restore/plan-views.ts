@@ -18,12 +18,12 @@ export const deriveDecision = <const Sources extends readonly unknown[], T>(
   readSources: () => Sources,
   derive: (...sources: Sources) => T,
 ): Decision<T> => {
-  let last: { readonly sources: Sources; readonly value: T } | null = null
+  let cached: { readonly sources: Sources; readonly value: T } | null = null
   const value = (): T => {
     const sources = readSources()
-    if (last?.sources.length !== sources.length || last.sources.some((source, at) => source !== sources[at]))
-      last = { sources, value: derive(...sources) }
-    return last.value
+    if (cached?.sources.length !== sources.length || cached.sources.some((source, at) => source !== sources[at]))
+      cached = { sources, value: derive(...sources) }
+    return cached.value
   }
 
   const valueOrNull = (): T | null => {
@@ -38,7 +38,10 @@ export const deriveDecision = <const Sources extends readonly unknown[], T>(
   return { step, value, valueOrNull }
 }
 
-/** Returns the plan for some of its topics. `bytes` is estimated from their share of the records. */
+/**
+ * Returns the plan for some of its topics. `bytes` is estimated from their share of the records. `beyond` lists the
+ * topics whose restored records are beyond their retention.
+ */
 const filterPlan = (plan: RestorePlan, includes: (topic: string) => boolean): RestorePlan => {
   const topics = plan.topics.filter(({ target }) => includes(target))
   if (topics.length === plan.topics.length) return plan
@@ -73,17 +76,20 @@ export const listPlannedTopics = ({ plan }: Pick<RestoreContext, 'plan'>): reado
 /** Returns the whole plan, with the entries of the `later` plans in place of its own for the same topics. */
 export const overridePlan = (whole: RestorePlan, ...later: readonly RestorePlan[]): RestorePlan => {
   if (later.length === 0) return whole
-  const all = [filterPlan(whole, (topic) => !later.some((plan) => indexTopicPlans(plan).has(topic))), ...later]
+  const parts = [filterPlan(whole, (topic) => !later.some((plan) => indexTopicPlans(plan).has(topic))), ...later]
   return {
     ...whole,
-    topics: all.flatMap(({ topics }) => topics),
-    partitions: all.flatMap(({ partitions }) => partitions),
-    beyond: all.flatMap(({ beyond }) => beyond),
-    records: sumBy(all, ({ records }) => records),
+    topics: parts.flatMap(({ topics }) => topics),
+    partitions: parts.flatMap(({ partitions }) => partitions),
+    beyond: parts.flatMap(({ beyond }) => beyond),
+    records: sumBy(parts, ({ records }) => records),
   }
 }
 
-/** Joins the planned consumer group offsets of several stages into one plan. */
+/**
+ * Joins the planned consumer group offsets of several stages into one plan. The groups that were `running` in their
+ * stage count like the others, and a report item that several stages have appears once.
+ */
 export const joinGroupPlans = (plans: readonly GroupRestorePlan[]): GroupRestorePlan => ({
   groups: joinGroupOffsets(plans.flatMap(({ groups, running }) => [...groups, ...running])),
   notRestored: [

@@ -86,6 +86,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
       const { archives, lossy } = chain
       const newest = archives.at(-1)
       if (newest === undefined) return { blocked: `${options.name} is empty` }
+      // `lossy` says what a text archive from the backup script that kdr replaces lacks. It is null for kdr's backups.
       if (lossy !== null && !options.acceptLossy)
         return {
           blocked: `${options.name} is not a complete copy: ${lossy}`,
@@ -100,7 +101,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
         selectTopicsToRestore((await newest.metadata(signal)).topics, options).unmatchedGlobs.length === 0
       )
         await precheckChosenTopics(world, chain, options)
-      const broken = archives.flatMap(({ manifest }) =>
+      const incompleteReasons = archives.flatMap(({ manifest }) =>
         manifest.status === 'complete' ? [] : manifest.incomplete.map((why) => `${manifest.name}: ${why}`),
       )
 
@@ -114,7 +115,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
           status: archives.every(({ manifest }) => manifest.status === 'complete')
             ? getBackupStatus(newest.backupManifest)
             : 'incomplete',
-          incomplete: broken,
+          incomplete: incompleteReasons,
           lossy,
           date: newest.manifest.backup_date,
         },
@@ -151,12 +152,12 @@ const computeTimeCut = async (
   signal: AbortSignal,
 ): Promise<{ readonly records: number; readonly tail: boolean }> => {
   let records = 0
-  let cut = false
+  let hasLeftOut = false
   let tail = true
   for (const { archive, partition, segment } of stored.segments) {
-    const whole = segment.maxTimestamp <= toTime
+    const isAllKept = segment.maxTimestamp <= toTime
     let kept = segment.records
-    if (!whole) {
+    if (!isAllKept) {
       const { bytes, release } = await archive.segment(partition, segment, signal)
       try {
         kept = countRecordsUpTo(bytes, toTime)
@@ -166,8 +167,8 @@ const computeTimeCut = async (
         release()
       }
     }
-    if (cut && kept > 0) tail = false
-    if (kept < segment.records) cut = true
+    if (hasLeftOut && kept > 0) tail = false
+    if (kept < segment.records) hasLeftOut = true
     records += kept
   }
   return { records, tail }
@@ -182,8 +183,8 @@ const isKeptPrefix = (bytes: Buffer, toTime: number, kept: number): boolean => {
       continue
     }
     const records = decodeRecords(batch)
-    const younger = records.findIndex(({ timestamp }) => timestamp > toTime)
-    return count + (younger < 0 ? records.length : younger) === kept
+    const firstYounger = records.findIndex(({ timestamp }) => timestamp > toTime)
+    return count + (firstYounger < 0 ? records.length : firstYounger) === kept
   }
   return count === kept
 }
@@ -196,28 +197,38 @@ interface TargetInspection {
   readonly signal: AbortSignal
 }
 
-/** Returns how many records a partition gets, whether they can keep their offsets, and how far it is loaded. */
+/**
+ * Returns how many `records` a partition gets, the offset of its first one if they can keep their offsets (`preserve`),
+ * and how far an earlier restore has loaded it (`checkpoint`). `stored` is the partition in the backup.
+ */
 const inspectTargetPartition = async (
   { world, options, contents, signal }: TargetInspection,
   { name, source }: TopicToRestore,
   stored: StoredPartition,
 ) => {
   const { toTime } = options
-  const cut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
-  const records = cut?.records ?? stored.records
+  const timeCut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
+  const records = timeCut?.records ?? stored.records
   const preserve =
-    options.offsets === 'auto' && cut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
+    options.offsets === 'auto' && timeCut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
   const existing = contents.topics.get(name)
   const extent = existing?.partitions[stored.partition]
   const expected = { stored, records, preserve }
   if (existing?.partitions.length !== source.partitions || extent?.known !== true)
     return { ...expected, checkpoint: null }
 
-  const loading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
-  const at = { topic: name, partition: stored.partition }
+  const isLoading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
+  const targetPartition = { topic: name, partition: stored.partition }
   return {
     ...expected,
-    checkpoint: await readRestoreCheckpoint(world.backup, at, extent.value, { ...expected, toTime }, loading, signal),
+    checkpoint: await readRestoreCheckpoint(
+      world.backup,
+      targetPartition,
+      extent.value,
+      { ...expected, toTime },
+      isLoading,
+      signal,
+    ),
   }
 }
 
@@ -236,10 +247,12 @@ const classifyPartition = async (
   { stored, records, preserve, checkpoint }: PartitionRestoreFacts,
 ) => {
   if (checkpoint?.state === 'whole') return 'whole'
+  // `purged` means that the partition ends at the planned offset, and that Kafka has deleted all its records.
   if (checkpoint?.state === 'purged') return 'past'
   if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
 
   const expected = await readBackupRecord(stored, records - 1, options.toTime, signal)
+  // The earlier restore may have kept the old offsets, or have begun at offset 0.
   for (const base of new Set([preserve ?? 0n, 0n])) {
     const last = base + BigInt(records) - 1n
     if (end <= last) continue
@@ -272,13 +285,13 @@ const findTopicsWrittenSince = async (
     const lacksSettings = existing.overrides.value.size === 0 && Object.keys(source.configs ?? {}).length > 0
     if (lacksSettings && facts.every(({ records }) => records === 0)) continue
 
-    const all = await Promise.all(
+    const classes = await Promise.all(
       facts.map((one) => {
         const extent = existing.partitions[one.stored.partition]
         return extent?.known === true ? classifyPartition(inspection, name, extent.value, one) : 'other'
       }),
     )
-    if (all.includes('past') && !all.includes('other')) writtenSince.add(name)
+    if (classes.includes('past') && !classes.includes('other')) writtenSince.add(name)
   }
   return writtenSince
 }
@@ -291,6 +304,7 @@ const listBrokerDisks = ({ brokers }: Survey): readonly BrokerFreeSpace[] | null
   }))
 }
 
+/** Whether some broker has reported its log directories. */
 const hasAnsweringDisks = ({ brokers }: Survey): boolean =>
   brokers.known && brokers.value.some(({ reachable, logDirs }) => !isKnownAs(reachable, false) && logDirs.known)
 
@@ -340,6 +354,7 @@ const predictBrokerDefaults = ({ defaults }: ClusterContents, restored: BackupMe
   return defaults.known ? new Map([...defaults.value, ...Object.entries(forAll)]) : null
 }
 
+/** Whether the backup has records, and --to-time leaves none of them. */
 const isCutToNothing = (partitions: readonly PartitionRestoreFacts[]): boolean =>
   partitions.every(({ records }) => records === 0) && partitions.some(({ stored }) => stored.records > 0)
 
@@ -357,23 +372,26 @@ export const resolveRestorePlan = async (
   open: RestoreContext['open'],
   target: RestoreTarget,
 ): Promise<StepResolution<RestorePlan>> => {
-  const rebuilt = typeof target === 'function' ? target : null
+  // `getRebuiltContents` is null for a restore into an existing cluster.
+  const getRebuiltContents = typeof target === 'function' ? target : null
   const signal = world.clock.deadline(hours(12))
   // Open the backup first, because its archives determine which topics the survey reads.
   const chain = await open(world, signal)
   const now = await world.survey()
-  const surveyed = rebuilt?.(now) ?? now.contents
+  const surveyed = getRebuiltContents?.(now) ?? now.contents
   if (!surveyed.known) return { unknown: `${TOPICS_UNREADABLE}: ${surveyed.why}`, hint: kdr('diagnose') }
 
   const contents = surveyed.value
-  const last = chain.archives.at(-1)
-  if (last === undefined) return { blocked: `${options.name} is empty` }
+  const newest = chain.archives.at(-1)
+  if (newest === undefined) return { blocked: `${options.name} is empty` }
 
-  const metadata = await last.metadata(signal)
+  const metadata = await newest.metadata(signal)
   // Skip this check for a text archive from the backup script that kdr replaces. Such an archive also lists consumer
   // offsets of topics that it does not contain.
   if (chain.lossy === null)
-    for (const problem of findMetadataProblems(last.manifest, metadata)) throw corruptArchiveError(problem)
+    for (const problem of findMetadataProblems(newest.manifest, metadata)) throw corruptArchiveError(problem)
+
+  // `deferred` has the topics that --exclude-topic leaves for a later restore.
   const { topics: chosen, deferred, notRestored, unmatchedGlobs } = selectTopicsToRestore(metadata.topics, options)
   const excluded = listExcludedRecords(metadata, options, contents)
   if (unmatchedGlobs.length > 0)
@@ -391,14 +409,22 @@ export const resolveRestorePlan = async (
 
   const unreadable = describeUnreadableTopic(contents, chosen)
   if (unreadable !== null) return { unknown: unreadable, hint: kdr('diagnose') }
+
   const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
-  const stored = indexStoredPartitions(chain, listSources(chosen))
+  const backupPartitions = indexStoredPartitions(chain, listSources(chosen))
   const inspection = { world, options, contents, signal }
-  const all = chosen.flatMap((topic) =>
+  const chosenPartitions = chosen.flatMap((topic) =>
     Array.from({ length: topic.source.partitions }, (_, partition) => ({ topic, partition })),
   )
-  const inspected = await mapConcurrently(all, computeCompareConcurrency(stored.values()), ({ topic, partition }) =>
-    inspectTargetPartition(inspection, topic, getStoredPartition(stored, { topic: topic.source.name, partition })),
+  const inspected = await mapConcurrently(
+    chosenPartitions,
+    computeCompareConcurrency(backupPartitions.values()),
+    ({ topic, partition }) =>
+      inspectTargetPartition(
+        inspection,
+        topic,
+        getStoredPartition(backupPartitions, { topic: topic.source.name, partition }),
+      ),
   )
   if (restoresData({ options }) && isCutToNothing(inspected))
     return {
@@ -409,22 +435,27 @@ export const resolveRestorePlan = async (
   const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
   const writtenSince =
-    rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
-  const emptyTopics = rebuilt === null ? new Set<string>() : findEmptySchemaTopics(now)
+    getRebuiltContents === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
+  const emptySchemaTopics = getRebuiltContents === null ? new Set<string>() : findEmptySchemaTopics(now)
+
   const schemasTopic = getBackupSchemasTopic(metadata)
   const overrides = contents.topics.get(schemasTopic)?.overrides
   const hasSchemasTopic =
     restoresSchemas({ options }, metadata) && overrides?.known && !hasLoadModeConfigs(overrides.value)
-  const running = hasSchemasTopic && rebuilt === null ? refuseRegistryTopic(now, schemasTopic, options.name) : null
-  if (running !== null && chosen.length === 1) return running
+  const registryRefusal =
+    hasSchemasTopic && getRebuiltContents === null ? refuseRegistryTopic(now, schemasTopic, options.name) : null
+  if (registryRefusal !== null && chosen.length === 1) return registryRefusal
 
-  const isForeign = partitions.get(schemasTopic)?.[0]?.checkpoint?.state === 'foreign' && !emptyTopics.has(schemasTopic)
+  const hasOtherSchemas =
+    partitions.get(schemasTopic)?.[0]?.checkpoint?.state === 'foreign' && !emptySchemaTopics.has(schemasTopic)
   // If a registry has used its topic, do not load it: `restoreSchemas` adds the missing schemas instead.
-  const isMerged = running !== null || (hasSchemasTopic && isForeign && chosen.length > 1)
+  const isMerged = registryRefusal !== null || (hasSchemasTopic && hasOtherSchemas && chosen.length > 1)
   const selected = chosen.filter(({ name }) => !writtenSince.has(name) && !(isMerged && name === schemasTopic))
+
+  // A topic has "inherited" the old brokers' defaults. Where the new brokers differ, it gets those values as its own.
   const inherited = applyInheritedConfigs(selected, {
     inherited: metadata.inheritedSettings ?? {},
-    defaults: predictBrokerDefaults(contents, rebuilt === null ? null : metadata.brokerSettings),
+    defaults: predictBrokerDefaults(contents, getRebuiltContents === null ? null : metadata.brokerSettings),
     countReplicas: ({ source }) => Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers),
   })
   const input = {
@@ -438,17 +469,20 @@ export const resolveRestorePlan = async (
         ? now.partitions.value.topics.flatMap(({ name, id }) => (id === null ? [] : [[name, id]]))
         : [],
     ),
-    ...(rebuilt === null || hasAnsweringDisks(now)
+    ...(getRebuiltContents === null || hasAnsweringDisks(now)
       ? { disks: listBrokerDisks(now) }
       : { disks: predictEmptyDisks(now), areDisksPredicted: true }),
+    // `chain.deleted` has the records of the backup that Kafka had already deleted, as by retention.
     expiredBytes: options.retainedOnly ? 0 : (chain.deleted?.bytes ?? 0),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
-    emptyTopics,
-    keepsClientWrites: rebuilt !== null,
-    keepOld: rebuilt !== null && !options.restoreRetention,
+    emptyTopics: emptySchemaTopics,
+    keepsClientWrites: getRebuiltContents !== null,
+    // After a rebuild, retention stays suspended where restored records would otherwise expire at once.
+    keepOld: getRebuiltContents !== null && !options.restoreRetention,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }
+
   const usual = planRestore(input)
   if ('refused' in usual) return { blocked: usual.refused, hint: usual.hint }
 
@@ -459,6 +493,7 @@ export const resolveRestorePlan = async (
 
   const planned = fit.target === null ? usual : planRestore({ ...input, fit: fit.target })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
+
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
   const { earlierTopics = [], otherBackups = [] } = options
@@ -482,7 +517,7 @@ export const resolveRestorePlan = async (
     earlierTopics.length > 3 && `also not restored: ${joinTruncated(earlierTopics.slice(3).map(({ what }) => what))}`,
     ...otherBackups.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
     chain.deleted && describeDeletedRecords(chain.deleted, options),
-    restoresData({ options }) && describeZstdFallback([...stored.values()]),
+    restoresData({ options }) && describeZstdFallback([...backupPartitions.values()]),
   ])
   return { target: { ...planned.plan, notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored], notes } }
 }

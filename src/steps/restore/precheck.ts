@@ -13,9 +13,9 @@ type PrecheckWorld = Pick<ReadWorld, 'clock' | 'reportProgress'>
 const PRECHECK_TIMEOUT_MS = days(7)
 
 export const createReadReporter = (world: PrecheckWorld): VerifyProgressListener => {
-  const since = world.clock.monotonic()
+  const startedAt = world.clock.monotonic()
   return (done, total) => {
-    const rate = (done * 1000) / Math.max(1, world.clock.monotonic() - since)
+    const rate = (done * 1000) / Math.max(1, world.clock.monotonic() - startedAt)
     world.reportProgress({
       detail: `reading the backup, ${formatBytes(rate)}/s`,
       measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
@@ -55,6 +55,8 @@ export const precheckReplacedTopics = async (
 ): Promise<void> => {
   const replaced = plan.topics.filter(({ was }) => was === 'replace')
   if (replaced.length === 0 || chain.precheck === undefined || (pods !== undefined && what !== 'metadata')) return
+
+  // An empty topic has nothing that its deletion could destroy.
   const { contents } = await world.survey(['contents'])
   const mayHaveRecords = (topic: string) =>
     !contents.known ||

@@ -28,6 +28,7 @@ const COMPARISONS_PER_REQUEST = 400_000
 
 export const NO_NAMES: FenceNames = { topics: [], groups: [] }
 
+/** Builds the test DENY of step 1, the "probe". `index` gives each principal a topic name of its own. */
 export const buildProbeDenial = (principal: string, index: number): AclBinding => ({
   resourceType: 'TOPIC',
   resourceName: `${FENCE_PROBE_PREFIX}_${index}`,
@@ -40,6 +41,7 @@ export const buildProbeDenial = (principal: string, index: number): AclBinding =
   permission: 'DENY',
 })
 
+/** Allows everyone to read the probe topics, so that only a probe's DENY can stop kdr there. */
 const PROBE_GRANT: AclBinding = {
   ...buildProbeDenial(ANY_USER, 0),
   resourceName: FENCE_PROBE_PREFIX,
@@ -136,13 +138,16 @@ const listReadableTopics = async (world: WriteWorld, topics: readonly string[], 
 
 /** Finds out which principals can be denied without stopping kdr, and which are kdr's own. */
 const probePrincipals = async (world: WriteWorld, candidates: readonly string[], signal: AbortSignal) => {
+  // With no names, this deletes only probe ACLs, which a killed run may have left.
   await deleteFenceAcls(world, NO_NAMES, signal)
+
   const denials = candidates.map(buildProbeDenial)
   await world.change.restore.createAcls([PROBE_GRANT], signal)
   // Include a marker, to learn early whether the cluster accepts the marker's type of principal.
   await createFenceAcls(world, [toFenceMarker(buildProbeDenial(ANY_USER, 0)), ...denials], signal)
-  const names = denials.map(({ resourceName }) => resourceName)
-  const { readable, principal } = await listReadableTopics(world, [FENCE_PROBE_PREFIX, ...names], signal)
+
+  const probeTopics = denials.map(({ resourceName }) => resourceName)
+  const { readable, principal } = await listReadableTopics(world, [FENCE_PROBE_PREFIX, ...probeTopics], signal)
   if (!readable.has(FENCE_PROBE_PREFIX)) throw new Error('the authorizer does not follow the ACLs of a test')
 
   await deleteFenceAcls(world, NO_NAMES, signal)
@@ -152,13 +157,16 @@ const probePrincipals = async (world: WriteWorld, candidates: readonly string[],
 }
 
 interface FenceRequest extends FenceNames {
+  /** The principals that the fence may deny. */
   readonly candidates: readonly string[]
+  /** The ACLs that the restore will create. */
   readonly restored: readonly AclBinding[]
 }
 
 export interface FenceReceipt {
   /** Why there is no fence, or null if there is one. */
   readonly obstacle: string | null
+  /** The principals that the fence does not deny, because that would stop kdr too. */
   readonly ownPrincipals: readonly string[]
   /** When kdr began to create the DENYs, in RFC 3339. It is omitted without a fence, and in journals of kdr 0.4.0. */
   readonly raisedAt?: string
@@ -194,6 +202,7 @@ export const raiseClientFence = async (
   try {
     return await probeAndDeny(world, request, signal)
   } catch (error) {
+    // Wait until the brokers list the ACLs that were just created, because kdr deletes only those that it can list.
     await world.clock.sleep(ACL_PROPAGATION_MS, signal)
     await deleteFenceAcls(world, request, signal)
     return { obstacle: `the fence has failed: ${errorMessage(error)}`, ownPrincipals: [] }

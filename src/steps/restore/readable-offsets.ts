@@ -26,12 +26,12 @@ export const waitForOffsets = async (
 ): Promise<{ readonly now: Survey; readonly unreadable: string | null }> => {
   const { clock } = world
   let missing: Plans = []
-  let best = { count: Number.POSITIVE_INFINITY, at: clock.monotonic() }
+  let fewestMissing = { count: Number.POSITIVE_INFINITY, at: clock.monotonic() }
 
   const isOver = async (now: Survey): Promise<boolean> => {
     missing = (await listPlans(now)).filter((plan) => findTargetExtent(now, plan) === null)
-    if (missing.length < best.count) best = { count: missing.length, at: clock.monotonic() }
-    return missing.length === 0 || clock.monotonic() - best.at >= STALL_TIMEOUT_MS
+    if (missing.length < fewestMissing.count) fewestMissing = { count: missing.length, at: clock.monotonic() }
+    return missing.length === 0 || clock.monotonic() - fewestMissing.at >= STALL_TIMEOUT_MS
   }
 
   const onWait = (now: Survey) =>

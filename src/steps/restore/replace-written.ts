@@ -80,12 +80,13 @@ const addObstacles = (journalled: Readonly<Record<string, unknown>>) => ({ obsta
 
 /** Explains why a topic cannot be replaced now, judging by two surveys. Returns null if it can. */
 const findObstacle = (before: Survey, now: Survey, topic: string, backup: string): Message | null => {
-  const [first, second] = [findLiveTopic(before, topic), findLiveTopic(now, topic)]
-  if (!('target' in first && 'target' in second)) return 'its offsets could not be read'
-  if (second.target === null) return null
-  if (second.target.shape.id === null)
+  const [earlier, later] = [findLiveTopic(before, topic), findLiveTopic(now, topic)]
+  if (!('target' in earlier && 'target' in later)) return 'its offsets could not be read'
+  // A `target` of null means that the topic does not exist.
+  if (later.target === null) return null
+  if (later.target.shape.id === null)
     return advise`this Kafka has no topic ids: run ${kdr('recover', 'topic', topic, '--backup', backup)} for it, then a new run`
-  return countOffsets(second.target.extents) === countOffsets(first.target?.extents ?? [])
+  return countOffsets(later.target.extents) === countOffsets(earlier.target?.extents ?? [])
     ? null
     : 'a producer still writes to it'
 }
@@ -127,9 +128,11 @@ const chooseSilentTopics = (isKeptOut: ProducerCheck, topics: readonly string[],
 
 interface SaveResult {
   readonly detail: string
+  /** The topics that could not be saved. */
   readonly obstacles: readonly Obstacle[]
 }
 
+/** Builds the step that backs up the topics which are `silent`, meaning that they get no new records. */
 export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt): Step =>
   perform<TopicList, SaveResult>({
     id: 'written-save-topics',
@@ -146,7 +149,9 @@ export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt)
       const topics = silent
         .value()
         .topics.filter((topic) =>
-          contents.value.topics.get(topic)?.partitions.some((at) => !at.known || at.value.end > at.value.start),
+          contents.value.topics
+            .get(topic)
+            ?.partitions.some((extent) => !extent.known || extent.value.end > extent.value.start),
         )
       return topics.length === 0 ? { nothing: 'these topics have no records' } : { target: { topics } }
     },
@@ -168,6 +173,7 @@ export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt)
   })
 
 interface CopiedTopic extends ReplacedTopic {
+  /** The saved copies whose records kdr appends to those of the backup. */
   readonly copies: readonly TopicCopy[]
 }
 
@@ -180,6 +186,10 @@ interface Replacement {
   readonly warnings: readonly string[]
 }
 
+/**
+ * Returns the options for restoring the combined backup. That backup is already narrowed to its topics and to
+ * --to-time, so nothing is filtered again.
+ */
 const toReplacementOptions = ({ options }: RestoreContext): RestoreOptions => ({
   ...DEFAULT_RESTORE_OPTIONS,
   ...omitWorkers(options),
@@ -192,14 +202,15 @@ const toReplacementOptions = ({ options }: RestoreContext): RestoreOptions => ({
 /** Removes the options for shards and pods, because other processes help to load only the main part of a restore. */
 export const omitWorkers = ({ pods: _pods, shards: _shards, ...options }: RestoreOptions): RestoreOptions => options
 
+/** Returns a function that combines the backup with the saved copies of some topics, and caches its last result. */
 const cacheCombiner = (restore: RestoreContext, live: LiveClients) => {
-  let last: { readonly key: string; readonly result: Awaited<ReturnType<typeof appendClientWrites>> } | null = null
+  let cached: { readonly key: string; readonly result: Awaited<ReturnType<typeof appendClientWrites>> } | null = null
   return async (world: Parameters<RestoreContext['open']>[0], topics: readonly CopiedTopic[], signal: AbortSignal) => {
     const key = JSON.stringify(encodeJournalValue(topics))
-    if (last?.key === key) return last.result
+    if (cached?.key === key) return cached.result
     const request = { chain: await openChosenChain(restore, world, signal), toTime: restore.options.toTime, topics }
-    last = { key, result: await appendClientWrites(await live.openStore(), request, signal) }
-    return last.result
+    cached = { key, result: await appendClientWrites(await live.openStore(), request, signal) }
+    return cached.result
   }
 }
 
@@ -219,9 +230,10 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
       const signal = world.clock.deadline(BUDGET.deadline)
       const names = silent.value().topics
       const ids = new Map((await world.backup.topics(names, signal)).topics.map(({ name, id }) => [name, id]))
-      const stored = await readTopicCopies(restore, live, world, signal)
+      const copiesByTopic = await readTopicCopies(restore, live, world, signal)
       const topics = names.map((topic): CopiedTopic => {
-        const [id, copies] = [ids.get(topic) ?? null, stored.get(topic) ?? []]
+        const [id, copies] = [ids.get(topic) ?? null, copiesByTopic.get(topic) ?? []]
+        // `ends` says up to which offsets the topic with the present id is saved.
         const ends = copies.find((copy) => copy.id === id)?.ends ?? []
         // For Kafka Connect's offsets topic, append none of the saved records: its sources must continue from the
         // positions in the backup. The saved records stay in the store.
@@ -230,6 +242,8 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
 
       const { archive, segments, appended, warnings } = await combine(world, topics, signal)
       await readAllSegments(segments, createReadReporter(world), signal)
+
+      // Plan the restore of the combined backup as if these topics were already deleted.
       const open = async () => ({ archives: [archive], lossy: null })
       const getContents = (now: Survey) => withoutTopics(now, names).contents
       const planned = await resolveRestorePlan(
@@ -240,13 +254,13 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
       )
       if (!('target' in planned)) return planned
 
-      const replaced = planned.target.topics.map((each) => ({
+      const topicPlans = planned.target.topics.map((each) => ({
         ...each,
         was: 'written' as const,
         replaces: ids.get(each.target) ?? null,
       }))
       const { sha256 } = archive.backupManifest.manifest
-      return { target: { topics, plan: { ...planned.target, topics: replaced }, sha256, appended, warnings } }
+      return { target: { topics, plan: { ...planned.target, topics: topicPlans }, sha256, appended, warnings } }
     },
     shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
     summary: ({ plan, appended, warnings }) =>
@@ -347,6 +361,7 @@ const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles:
         (now) => {
           const states = replacement.value().topics.map(({ topic, id }) => ({
             topic,
+            // A dry run has replaced nothing, and only predicts the survey.
             isReady: now.contents.by === PROJECTED_SOURCE || isReplaced(now, topic, id),
           }))
           const unread = states.find(({ isReady }) => isReady === null)
@@ -409,9 +424,12 @@ export const createAttempt = (
       ({ plan }) => plan,
     ),
   }
+
+  // Load only the topics that were recreated, and keep watching them for writes of clients.
   const planned = { ...combined, plan: narrowPlan(combined.plan, () => recreated.value().topics) }
   const { restore, written } = watchClientWrites(planned)
 
+  // A stage needs the state of its topics before the load. These topics are new, so no group has offsets in them.
   const baseline = () => ({
     loaded: recreated.value().topics,
     empty: [],
@@ -440,6 +458,7 @@ export const createAttempt = (
     stage,
     hasChosen: () => hasTopics(silent),
     hasRecreated: () => hasTopics(recreated),
+    /** Whether the attempt has nothing left to do: it chose no topic, recreated none, or has verified them. */
     isOver: (): boolean => {
       if (!hasTopics(silent)) return silent.valueOrNull() !== null
       return (hasTopics(recreated) ? stage.verified : recreated).valueOrNull() !== null
@@ -451,6 +470,10 @@ export const createAttempt = (
       { to: 'recreated', topics: recreated.valueOrNull()?.topics ?? [] },
       ...listStageTransitions(stage, 'a client wrote to it again during the load'),
     ],
+    /**
+     * Returns the topics that this process has tried. An attempt that was read from the journal does not count, so that
+     * a resumed run tries its topics again.
+     */
     listTried: (): readonly string[] =>
       silent.isRestored()
         ? []

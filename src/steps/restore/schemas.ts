@@ -45,10 +45,12 @@ export const restoreSchemas = (restore: RestoreContext): readonly Step[] => {
     if (!restoresData(restore) || !restoresSchemas(restore, metadata)) return null
     const topic = getBackupSchemasTopic(metadata)
     const isLoaded = restore.plan.value().topics.some(({ target }) => target === topic)
+
+    // A dry run has not really loaded the registry's topic, so there is nothing to compare the schemas with.
     if (isLoaded && (await world.survey([])).contents.by === PROJECTED_SOURCE) return null
     const { archives } = await openChosenChain(restore, world, signal)
-    const stored = await readStoredRecords(listStoredPartitions(archives, [topic]), signal)
-    return { topic, records: joinSchemaRecords(stored, listExportedRecords(metadata)) }
+    const backupRecords = await readStoredRecords(listStoredPartitions(archives, [topic]), signal)
+    return { topic, records: joinSchemaRecords(backupRecords, listExportedRecords(metadata)) }
   }
   return replaySchemas({
     id: 'restore-schemas',
@@ -69,13 +71,14 @@ export const checkSchemasOfRestore = (restore: RestoreContext, isProbed = () => 
   checkRestoredSchemas(
     async (world, signal) => {
       const metadata = await readChosenMetadata(restore, world, signal)
-      const [records, view] = [listExportedRecords(metadata), getRegistryView(await world.survey([]))]
-      const hasSchemas = records.length > 0 || view !== null || restoresSchemas(restore, metadata)
+      const [records, registry] = [listExportedRecords(metadata), getRegistryView(await world.survey([]))]
+      const hasSchemas = records.length > 0 || registry !== null || restoresSchemas(restore, metadata)
       return hasSchemas && restoresData(restore) && !isProbed()
-        ? { topic: view?.topic ?? getBackupSchemasTopic(metadata), records }
+        ? { topic: registry?.topic ?? getBackupSchemasTopic(metadata), records }
         : null
     },
     (topic) => {
+      // If the registry's own topic was restored, that affects the records of every topic, and null checks them all.
       const restored = restore.plan.value().topics.map(({ target }) => target)
       return restored.includes(topic) ? null : restored
     },

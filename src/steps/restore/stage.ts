@@ -46,12 +46,16 @@ export interface StageSources {
   readonly clients: Pick<Decision<ClientBaseline>, 'value'>
 }
 
+/** Builds the step that plans the groups' offsets in the topics of this stage. */
 const planGroups = (restore: RestoreContext, { order, clients }: StageSources): Decision<GroupRestorePlan> => {
   const isInStage = (topic: string) => indexTopicPlans(restore.plan.value()).has(topic)
   const narrowBaseline = (): ClientBaseline => {
     const loaded = clients.value().loaded.filter(isInStage)
+    // If clients may run (`watch`), a group may have committed offsets before the load. Marking the loaded topics as
+    // `empty` lets kdr overwrite those offsets.
     return { ...clients.value(), loaded, ...(restore.watch && { empty: loaded }) }
   }
+  /** Returns the groups that read a topic of this stage which the restore's fence (its DENY ACLs) protects. */
   const listFencedGroups = () => {
     const fenced = new Set(order.value().fenced.filter(isInStage))
     return order.value().groups.flatMap(({ group, topics }) => (topics.some((each) => fenced.has(each)) ? [group] : []))
@@ -59,6 +63,7 @@ const planGroups = (restore: RestoreContext, { order, clients }: StageSources): 
   return translateGroupOffsets(restore, { value: narrowBaseline }, listFencedGroups)
 }
 
+/** Builds the step that verifies the stage's topics, and journals the groups that still wait for their offsets. */
 const verifyTopics = (stage: Omit<Stage, 'verified'>): Decision<VerifiedTopics> =>
   decide<VerifiedTopics>({
     id: toStepId(stage, 'verify-topics'),

@@ -38,12 +38,12 @@ const splitRestore = (restore: RestoreContext, { order }: StageSources) => {
     ({ first }) => first.flat(),
   )
   const first = [0, 1].map(
-    (at): RestoreContext => ({
+    (index): RestoreContext => ({
       ...restore,
       idPrefix: 'first-',
       options: omitWorkers(restore.options),
       sharing: undefined,
-      plan: narrowPlan(restore.plan, () => order.value().first[at] ?? NO_TOPICS),
+      plan: narrowPlan(restore.plan, () => order.value().first[index] ?? NO_TOPICS),
     }),
   )
   return { first, main: { ...restore, plan: narrowPlan(restore.plan, firstTopics.value, 'except') } }
@@ -59,15 +59,21 @@ const trackProgress = (
   stages: readonly (Stage & Partial<WatchedStage>)[],
   attempts: readonly Attempt[] = [],
 ) => {
-  const listReplaced = () => attempts.flatMap(({ stage }) => (stage.verified.valueOrNull() ? [stage] : []))
-  const listStages = () => [...stages, ...listReplaced()]
-  const readPlans = () => [restore.plan.value(), ...listReplaced().map(({ plan }) => plan.value())] as const
+  const listVerifiedAttempts = () => attempts.flatMap(({ stage }) => (stage.verified.valueOrNull() ? [stage] : []))
+  const listStages = () => [...stages, ...listVerifiedAttempts()]
+  const readPlans = () => [restore.plan.value(), ...listVerifiedAttempts().map(({ plan }) => plan.value())] as const
   const groups: Pick<Decision<GroupRestorePlan>, 'value'> = {
     value: () => joinGroupPlans(compact(listStages().map((stage) => stage.groups.valueOrNull()))),
   }
+  /** Returns the groups whose consumers started before kdr had set their offsets. */
   const listEarlyGroups = (): GroupOffsetsToRestore =>
     joinGroupOffsets(listStages().flatMap(({ verified }) => verified.valueOrNull()?.waiting ?? []))
+  /** The result of the step that sets the offsets of those groups later. */
   const resetGroups = createReceipt<{ readonly groups: readonly string[]; readonly refusals: readonly string[] }>()
+  /**
+   * The result of the step in which the operator confirms that the Kafka Connect workers are stopped. It lists the
+   * offsets topics that a worker has written to, and is undefined until that confirmation.
+   */
   const connectStopped = createReceipt<readonly string[]>()
   const listWritten = () => stages.flatMap(({ written }) => written?.valueOrNull()?.topics ?? [])
 
@@ -76,7 +82,7 @@ const trackProgress = (
    * journalled.
    */
   const next = (world: Pick<ReadWorld, 'listOpened'>, ...assumed: readonly TopicTransition[]) => {
-    const { behind, groups: planned } = groups.value()
+    const { behind, groups: groupsWithOffsets } = groups.value()
     return findNextWork({
       order: order.value(),
       transitions: [
@@ -91,7 +97,8 @@ const trackProgress = (
       unconfirmed: connectStopped.value === undefined ? order.value().connect.closed : [],
       earlyGroups: listEarlyGroups().map(({ group }) => group),
       resetGroups: resetGroups.value?.groups ?? [],
-      misplacedGroups: behind.filter((name) => !planned.some(({ group }) => group === name)),
+      // A group that is `behind` the backup's offsets stays closed if no stage has planned offsets for it.
+      misplacedGroups: behind.filter((name) => !groupsWithOffsets.some(({ group }) => group === name)),
     })
   }
 
@@ -107,7 +114,11 @@ export const forEachFirstStage = <S extends Stage>(
   { first, order }: Pick<StageSources, 'order'> & { readonly first: readonly S[] },
   listSteps: (stage: S) => readonly RunbookPart[],
 ): RunbookPart => {
-  const items = first.map((stage, at) => ({ key: `${at + 1}`, title: `stage ${at + 1}`, parts: listSteps(stage) }))
+  const items = first.map((stage, index) => ({
+    key: `${index + 1}`,
+    title: `stage ${index + 1}`,
+    parts: listSteps(stage),
+  }))
   return forEach({
     id: 'first-topics',
     title: 'for the topics that come first',
@@ -132,6 +143,7 @@ export const planWatchedStages = (restore: RestoreContext, sources: StageSources
   const watch = (planned: RestoreContext): WatchedStage => {
     const watched = watchClientWrites(
       planned,
+      // Clients had already used these topics when the restore was planned, or before an earlier run saved them.
       ({ was, target }) => was === 'written' || sources.order.value().saved.includes(target),
     )
     return { ...createStage(watched.restore, sources), planned, written: watched.written }
@@ -145,22 +157,24 @@ export const planWatchedStages = (restore: RestoreContext, sources: StageSources
   /** Repeats attempts while the stage has client-written topics that this process has not tried to replace. */
   const forEachAttempt = (stage: WatchedStage, listSteps: (attempt: Attempt) => AttemptSteps): RunbookPart => {
     const create = (topics: readonly string[]) => createAttempt(restore, sources.order, live, topics)
-    const own: { readonly attempt: Attempt; readonly steps: AttemptSteps }[] = []
+    const stageAttempts: { readonly attempt: Attempt; readonly steps: AttemptSteps }[] = []
+    // The engine calls this again and again. Once all attempts are over, it begins a new one if topics are left.
     const listItems = () => {
       const planned = stage.planned.plan.valueOrNull()
-      if (planned !== null && own.every(({ attempt }) => attempt.isOver())) {
+      if (planned !== null && stageAttempts.every(({ attempt }) => attempt.isOver())) {
+        // Which topics are open has no effect on `toReplace`, so an empty list will do.
         const topics = tracker
           .next({ listOpened: () => [] })
           .toReplace.filter((topic) => indexTopicPlans(planned).has(topic))
         if (topics.length > 0) {
           const attempt = create(topics)
           attempts.push(attempt)
-          own.push({ attempt, steps: listSteps(attempt) })
+          stageAttempts.push({ attempt, steps: listSteps(attempt) })
         }
       }
-      return own.flatMap(({ attempt, steps }, at) =>
+      return stageAttempts.flatMap(({ attempt, steps }, index) =>
         compact([steps.choose, attempt.hasChosen() && steps.recreate, attempt.hasRecreated() && steps.load]).map(
-          (parts, part) => ({ key: `${at + 1}.${part + 1}`, title: `attempt ${at + 1}`, parts }),
+          (parts, part) => ({ key: `${index + 1}.${part + 1}`, title: `attempt ${index + 1}`, parts }),
         ),
       )
     }
@@ -170,6 +184,7 @@ export const planWatchedStages = (restore: RestoreContext, sources: StageSources
       title: 'for the topics that clients have used too early',
       isRare: true,
       items: listItems,
+      // The sample is for printing the steps without a run. It shows an attempt only once, after the main stage.
       sample: () => (stage === main ? Object.values(listSteps(create([SAMPLE_NAME]))).flat() : []),
     })
   }

@@ -54,7 +54,7 @@ const resolveSuspendedTopics = async (
 ): Promise<StepResolution<SuspendedTopics>> => {
   const signal = world.clock.deadline(hours(1))
   const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
-  const { topics: saved, unmatchedGlobs } = selectTopicsToRestore(metadata?.topics ?? [], options)
+  const { topics: backupTopics, unmatchedGlobs } = selectTopicsToRestore(metadata?.topics ?? [], options)
   if (unmatchedGlobs.length > 0)
     return {
       blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
@@ -65,18 +65,26 @@ const resolveSuspendedTopics = async (
   if (!now.contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.contents.why}`, hint: kdr('diagnose') }
   if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
 
-  const live = now.contents.value.topics
-  const unreadable = saved.find(({ name }) => live.get(name)?.overrides.known === false)
+  const liveTopics = now.contents.value.topics
+  const unreadable = backupTopics.find(({ name }) => liveTopics.get(name)?.overrides.known === false)
   if (unreadable !== undefined) return { unknown: `the settings of ${unreadable.name} could not be read` }
 
   const defaults = valueOr(now.contents.value.defaults, null)
-  const suspended = saved.filter(({ name, source }) => source.configs !== null && isRetentionSuspended(now, name))
+  const suspended = backupTopics.filter(
+    ({ name, source }) => source.configs !== null && isRetentionSuspended(now, name),
+  )
+
+  // A topic may have inherited its retention from the old brokers. The number of replicas matters only for
+  // min.insync.replicas, which is not restored here.
   const facts = { inherited: metadata?.inheritedSettings ?? {}, defaults, countReplicas: () => 1 }
   const topics = applyInheritedConfigs(suspended, facts).topics.flatMap(({ name, source }) => {
     const retention = pickRetention(source.configs ?? {})
     const policy = findTopicOverrides(now, name)?.get('cleanup.policy')
     const limits = describeRetention({ ...retention, ...(policy && { 'cleanup.policy': policy }) }, defaults)
-    return limits === '' ? [] : [{ topic: name, partitions: live.get(name)?.partitions.length ?? 0, retention, limits }]
+    // A topic without limits had no retention in the backup either.
+    return limits === ''
+      ? []
+      : [{ topic: name, partitions: liveTopics.get(name)?.partitions.length ?? 0, retention, limits }]
   })
   if (topics.length > 0) return { target: { topics } }
 
@@ -99,6 +107,7 @@ export const findSuspendedRetention = (source: RetentionSource): Decision<Suspen
     summary: (suspended) => `${plural(suspended.topics.length, 'topic')}: ${formatNames(suspended)}`,
   })
 
+/** Returns the changes that restore a topic's retention. A null removes the unlimited value that kdr has set. */
 const toChanges = ({ retention }: SuspendedTopic) => ({ 'retention.ms': null, 'retention.bytes': null, ...retention })
 
 const checkRetention = (now: Survey, { topics }: SuspendedTopics) =>

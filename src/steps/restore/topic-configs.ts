@@ -105,14 +105,17 @@ export const checkConfigsChanged = (
 
 interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'>, Pick<RestoreContext, 'protection'> {
   readonly nothingToDo: string
+  /** The beginning of the question's sentence. `change` is the outcome that the question promises. */
   readonly sentence: string
   readonly change: string
+  /** Returns the settings that the topic should have. `now` is a survey (one reading of the cluster's state). */
   readonly desired: (plan: TopicRestorePlan, now: Survey) => Readonly<Record<string, string>>
   /**
    * Returns the settings that the printed command removes. They are listed separately, because the preview cannot know
    * which settings the topic will have when the step runs.
    */
   readonly removedInPreview: (plan: TopicRestorePlan) => readonly string[]
+  /** Returns the settings to remove from the topic, unless they are among the desired ones. */
   readonly removable: (plan: TopicRestorePlan) => readonly string[]
   /** Returns why this step is not needed regardless of the topics' settings, or null. */
   readonly skip: (now: Survey) => string | null
@@ -141,11 +144,13 @@ const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, re
 
 const CONFIG_ASPECTS = ['contents', 'declarations'] as const
 
+/** Builds a step that gives every planned topic the desired settings, except those that a topic operator manages. */
 const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec): Step => {
-  let resolvedOn: Survey | null = null
+  /** The survey in which the step found its work. The preview needs it, and gets none of its own. */
+  let lastSurvey: Survey | null = null
   const previewChanges = (plan: TopicRestorePlan): TopicConfigChanges => ({
     ...Object.fromEntries(spec.removedInPreview(plan).map((key) => [key, null])),
-    ...(resolvedOn === null ? plan.load : spec.desired(plan, resolvedOn)),
+    ...(lastSurvey === null ? plan.load : spec.desired(plan, lastSurvey)),
   })
   return act<RestoreTopicsTarget>({
     id: toStepId(restore, spec.id),
@@ -158,7 +163,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const now = await world.survey(CONFIG_ASPECTS)
-      resolvedOn = now
+      lastSurvey = now
       const skip = spec.skip(now)
       if (skip !== null) return { nothing: skip }
       const changes = collectConfigChanges(now, restore.plan.value().topics, spec)
@@ -189,11 +194,11 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
       if (skip !== null) return { state: 'done', detail: skip }
       const plans = omitManagedTopics(now, getTopicPlans(restore, target))
       const changes = plans.map((plan) => computeConfigChanges(now, plan, spec))
-      const all = plural(target.topics.length, 'topic')
+      const topicCount = plural(target.topics.length, 'topic')
       return checkConfigsChanged(
         changes,
-        `the settings of ${all} are as planned`,
-        (left) => `${left} of ${all} do not have their settings yet`,
+        `the settings of ${topicCount} are as planned`,
+        (left) => `${left} of ${topicCount} do not have their settings yet`,
       )
     },
   })

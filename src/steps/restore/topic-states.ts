@@ -17,7 +17,7 @@
 // | saved     | written-combine-records   | deletes and creates the topic if the copy still has all its records       |
 // | recreated | written-check-replaced    | loads the missing records of the backup, then the saved ones              |
 // | loaded    | find-written-topics       | compares records, restores the settings and commits the groups' offsets   |
-// | verified  | verify-topics             | lifts the fence; it never loads or deletes the topic again                |
+// | verified  | verify-topics             | lifts the fence (DENY ACLs); it never loads or deletes the topic again    |
 // | open      | open-topics               | nothing                                                                   |
 //
 // The offsets topic of Kafka Connect stays in its state until the operator confirms that the workers are stopped. If a
@@ -42,6 +42,7 @@ export interface TopicTransition {
 
 /** What the journal of a restore says so far. */
 export interface RestoreProgress {
+  /** `groups` has the topics that each group reads, and `tied` the sets of topics that must open together. */
   readonly order: TopicOrder & { readonly streamsGroups: readonly string[] }
   /** The changes of state, in the order of the steps that made them. The changes to `open` are in `opened` instead. */
   readonly transitions: readonly TopicTransition[]
@@ -75,6 +76,7 @@ export interface NextWork extends Pick<RestoreProgress, 'unconfirmed'> {
   readonly toOpen: OpenedNames
 }
 
+/** The default reason why a topic is still on the side path. A topic is "silent" while it gets no new records. */
 const NOT_CONFIRMED = 'it is silent, but its producers may still be running'
 
 /** Replays the transitions, and returns which topics to replace, which groups to reset, and what may open. */
@@ -94,32 +96,44 @@ export const findNextWork = (progress: RestoreProgress): NextWork => {
   const unrestored = new Map(
     listIn('written', 'saved', 'recreated').map((topic) => [topic, states.get(topic)?.why ?? NOT_CONFIRMED]),
   )
-  const notNow = new Set([...progress.tried, ...unconfirmed])
+  const postponed = new Set([...progress.tried, ...unconfirmed])
 
   // Topics that belong together, such as those that one transaction writes, are opened only when all of them are ready.
-  const topics = new Set(listIn('verified', 'open').filter((topic) => !unconfirmed.includes(topic)))
-  for (const topic of order.tied.filter((tie) => !tie.every((each) => topics.has(each))).flat()) topics.delete(topic)
+  const usableTopics = new Set(listIn('verified', 'open').filter((topic) => !unconfirmed.includes(topic)))
+  for (const topic of order.tied.filter((tie) => !tie.every((each) => usableTopics.has(each))).flat())
+    usableTopics.delete(topic)
 
   // Kafka Streams groups open last, because they may write to any topic except Connect's.
-  const isComplete = [...states.keys()].every((topic) => topics.has(topic) || unconfirmed.includes(topic))
+  const isComplete = [...states.keys()].every((topic) => usableTopics.has(topic) || unconfirmed.includes(topic))
   const closedStreams = isComplete ? [] : order.streamsGroups
 
   // A group is opened when all its topics are open and it has its offsets. It then stays open.
   const openGroups = new Set(opened.flatMap(({ groups }) => groups))
-  const reset = progress.earlyGroups.filter((group) => openGroups.has(group) || progress.resetGroups.includes(group))
-  const waitingGroups = progress.earlyGroups.filter((group) => !reset.includes(group))
-  const closed = new Set([...waitingGroups, ...progress.misplacedGroups, ...closedStreams])
-  const ready = order.groups.filter((each) => !closed.has(each.group) && each.topics.every((at) => topics.has(at)))
-  const delayed = order.groups.flatMap((each) => (each.topics.some((at) => unrestored.has(at)) ? [each.group] : []))
-  const usable = { topics: [...topics], groups: unique([...ready.map(({ group }) => group), ...reset]) }
+  const alreadyReset = progress.earlyGroups.filter(
+    (group) => openGroups.has(group) || progress.resetGroups.includes(group),
+  )
+  const waitingGroups = progress.earlyGroups.filter((group) => !alreadyReset.includes(group))
+  const closedGroups = new Set([...waitingGroups, ...progress.misplacedGroups, ...closedStreams])
+  const readyGroups = order.groups.filter(
+    (each) => !closedGroups.has(each.group) && each.topics.every((topic) => usableTopics.has(topic)),
+  )
+  const groupsOfUnrestoredTopics = order.groups.flatMap((each) =>
+    each.topics.some((topic) => unrestored.has(topic)) ? [each.group] : [],
+  )
+  const usable = {
+    topics: [...usableTopics],
+    groups: unique([...readyGroups.map(({ group }) => group), ...alreadyReset]),
+  }
 
   return {
     planned: listIn('planned'),
     unconfirmed,
     unrestored,
-    toReplace: [...unrestored.keys()].filter((topic) => !notNow.has(topic)),
+    toReplace: [...unrestored.keys()].filter((topic) => !postponed.has(topic)),
     waitingGroups,
-    toReset: waitingGroups.filter((group) => !delayed.includes(group) && !closedStreams.includes(group)),
+    toReset: waitingGroups.filter(
+      (group) => !groupsOfUnrestoredTopics.includes(group) && !closedStreams.includes(group),
+    ),
     usable,
     toOpen: {
       topics: usable.topics.filter((topic) => states.get(topic)?.to !== 'open'),

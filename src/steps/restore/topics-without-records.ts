@@ -42,6 +42,7 @@ export const listExcludedRecords = (
   contents: ClusterContents,
 ): readonly NotRestoredItem[] =>
   selectTopicsWithoutRecords(metadata, options).flatMap(({ name, source }) => {
+    // kdr creates a missing topic with all its partitions, so only an existing one can have too few.
     const partitions = contents.topics.get(name)?.partitions.length ?? source.partitions
     return compact([
       {
@@ -57,6 +58,7 @@ export const listExcludedRecords = (
     ])
   })
 
+/** Returns the topics to create, with their old settings and those that they inherited from the old brokers. */
 const planMissingTopics = (metadata: BackupMetadata, options: RestoreOptions, contents: ClusterContents) => {
   const defaults = valueOr(contents.defaults, null)
   const countReplicas = ({ source }: TopicToRestore): number =>
@@ -100,6 +102,7 @@ export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<Restore
     act: async (world, { topics }, signal) =>
       Array.from(await world.change.restore.createTopics(topics, signal), ([topic, why]) => `topic ${topic}: ${why}`),
     summary: (receipt, { topics }) => {
+      // Keep Kafka's refusals for `shortfalls`, which does not get the result of `act`.
       refusals = receipt
       return [`${plural(topics.length - receipt.length, 'topic')} created`, ...receipt].join('; ')
     },
@@ -129,6 +132,7 @@ const formatLaterRestore = (options: RestoreOptions, topics: readonly string[]):
   return kdr('backup', 'restore', name, scope, ...flags.flat(), '--store', store)
 }
 
+/** Builds the step that reports the topics which --exclude-topic leaves for later, with the command to restore them. */
 export const noteDeferredTopics = (restore: ChosenRestore): Step => {
   const { options } = restore
   const describe = (topics: readonly string[]) => `the records of ${joinTruncated(topics)}`

@@ -108,12 +108,12 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
       const now = await world.survey(['partitions', 'contents'])
 
       // After a resume, the name may already belong to the restored topic, which must not be deleted.
-      const old = getTopicPlans(restore, { topics: replaced }).filter(
+      const toDelete = getTopicPlans(restore, { topics: replaced }).filter(
         (plan) => !world.hasSettled('create-topics') || needsReplacement(now, plan),
       )
       const left = filterExistingTopics(
         now,
-        old.map(({ target }) => target),
+        toDelete.map(({ target }) => target),
       )
       if (left === null) return { unknown: TOPICS_UNREADABLE }
       return left.length === 0 ? { nothing: 'they are already deleted' } : { target: { topics: left } }
@@ -209,9 +209,10 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
       const chunks = inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_REQUEST, TOPICS_PER_REQUEST)
       for (const chunk of chunks) {
         const refused = await world.change.restore.createTopics(chunk, signal)
-        const first = [...refused].find(([, text]) => !text.includes('TOPIC_ALREADY_EXISTS'))
-        if (first !== undefined)
-          throw new KdrError(`topic ${first[0]} was not created: ${first[1]}`, { code: 'topic-not-created' })
+        // A topic that a client has just created is no error here. `done` compares its partitions with the plan.
+        const refusal = [...refused].find(([, text]) => !text.includes('TOPIC_ALREADY_EXISTS'))
+        if (refusal !== undefined)
+          throw new KdrError(`topic ${refusal[0]} was not created: ${refusal[1]}`, { code: 'topic-not-created' })
         done += chunk.length
         world.reportProgress({ detail: 'creating', measure: { done, total: planned.length, unit: 'topics' } })
       }

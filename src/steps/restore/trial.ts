@@ -72,6 +72,7 @@ type SettingValues = Readonly<Record<string, string>>
 type SettingChanges = Readonly<Record<string, string | null>>
 
 interface TrialTarget extends CanaryTarget {
+  /** The settings that a topic has while kdr loads its records. */
   readonly load: SettingValues
   /** The sets of settings to try. Each is that of one topic in the backup. */
   readonly rounds: readonly SettingValues[]
@@ -81,8 +82,12 @@ interface TrialTarget extends CanaryTarget {
 export const SUSPENDED_COMPACTION = { key: 'min.compaction.lag.ms', value: String(CENTURY_MS) } as const
 
 const RETENTION = 'retention.ms'
-/** The retention that the trial topic has between two changes. */
+/**
+ * The retention that the trial topic has between two changes. `markRetention` gives a retention the last digits by
+ * which kdr recognises a topic that is being loaded.
+ */
 const RESTING_RETENTION = markRetention(days(1))
+/** Each new retention is one step shorter than the last, and they repeat after `RETENTION_STEPS` changes. */
 const RETENTION_STEP_MS = minutes(2)
 const RETENTION_STEPS = 600
 
@@ -94,6 +99,7 @@ export const isRefusedByRule = (error: string): boolean =>
 const RECORD_REFUSAL_PATTERN =
   /PRODUCER|SEQUENCE|^(INVALID_RE(CORD|QUEST)|CORRUPT_MESSAGE|POLICY_VIOLATION|UNSUPPORTED)/
 
+/** How to poll until the brokers show a change. */
 const READ_BACK = { every: (attempt: number) => Math.min(500, 10 * 2 ** attempt), timeout: seconds(20) }
 
 /**
@@ -105,8 +111,10 @@ class TrialTopic {
   readonly #world: WriteWorld
   readonly #name: string
   readonly #signal: AbortSignal
+  /** The retention that the brokers showed last, or null if the topic had none of its own. */
   #retention: string | null = null
   readonly #earlierRetentions = new Set<string | null>([null])
+  /** How often `moveRetention` has been called. */
   #moves = 0
 
   constructor(world: WriteWorld, name: string, signal: AbortSignal) {
@@ -144,6 +152,7 @@ class TrialTopic {
     const hasChanged = (last: Awaited<ReturnType<typeof read>>) =>
       last?.known === true && (last.value.get(RETENTION) ?? null) !== this.#retention
 
+    // A retention that the topic has never had also counts, because a cluster may store another value than it was sent.
     const hasArrived = (last: Awaited<ReturnType<typeof read>>) => {
       const shown = last?.known === true ? (last.value.get(RETENTION) ?? null) : undefined
       return shown !== undefined && (shown === wanted || !this.#earlierRetentions.has(shown))
@@ -163,7 +172,7 @@ class TrialTopic {
    * retention.ms, by which kdr sees that they have arrived.
    */
   async change(changes: SettingChanges): Promise<ReadonlyMap<string, SettingVerdict>> {
-    const found = new Map<string, SettingVerdict>()
+    const verdicts = new Map<string, SettingVerdict>()
     const { [RETENTION]: retention = null, ...others } = changes
     if ((await this.alter(changes)) === null) {
       const own = await this.#readChanged(retention)
@@ -173,28 +182,32 @@ class TrialTopic {
     // One bad setting fails the whole request, so try each one alone. Wait until each is visible: where kdr must use
     // AlterConfigs, which replaces all settings, the next request could otherwise undo it.
     for (const [key, value] of Object.entries(others)) {
-      const moved = this.moveRetention()
-      const why = await this.alter({ [key]: value, [RETENTION]: moved })
-      if (why !== null) found.set(key, { kind: 'fixed', why })
-      else for (const entry of await this.#judge({ [key]: value }, await this.#readChanged(moved))) found.set(...entry)
+      const newRetention = this.moveRetention()
+      const why = await this.alter({ [key]: value, [RETENTION]: newRetention })
+      if (why !== null) verdicts.set(key, { kind: 'fixed', why })
+      else
+        for (const entry of await this.#judge({ [key]: value }, await this.#readChanged(newRetention)))
+          verdicts.set(...entry)
     }
 
+    // Last, try the requested retention by itself, unless the topic already has it.
     const why = retention === this.#retention ? null : await this.alter({ [RETENTION]: retention })
-    if (why !== null) return found.set(RETENTION, { kind: 'fixed', why })
+    if (why !== null) return verdicts.set(RETENTION, { kind: 'fixed', why })
     const own = retention === this.#retention ? new Map([[RETENTION, retention]]) : await this.#readChanged(retention)
-    return new Map([...found, ...(await this.#judge({ [RETENTION]: retention }, own))])
+    return new Map([...verdicts, ...(await this.#judge({ [RETENTION]: retention }, own))])
   }
 
+  /** Returns the verdict on each change, given the settings that the topic has of its `own` afterwards. */
   async #judge(changes: SettingChanges, own: ReadonlyMap<string, string | null>) {
-    const unseen = Object.keys(changes).filter((key) => (own.get(key) ?? null) !== changes[key])
+    const unappliedKeys = Object.keys(changes).filter((key) => (own.get(key) ?? null) !== changes[key])
     const effective =
-      unseen.length === 0
+      unappliedKeys.length === 0
         ? undefined
-        : (await this.#world.kafka.configs('topic', [this.#name], unseen, this.#signal)).get(this.#name)
+        : (await this.#world.kafka.configs('topic', [this.#name], unappliedKeys, this.#signal)).get(this.#name)
     if (effective?.known === false) throw new Error(`its settings could not be read: ${effective.why}`)
 
     const judge = (key: string, value: string | null): SettingVerdict => {
-      if (!unseen.includes(key)) return { kind: 'changeable' }
+      if (!unappliedKeys.includes(key)) return { kind: 'changeable' }
       if (value === null) return { kind: 'fixed', why: 'this cluster does not remove it' }
       return { kind: effective?.value.get(key) === value ? 'default' : 'ignored' }
     }
@@ -241,6 +254,7 @@ class TrialTopic {
 
   /** Deletes the topic's records. Returns why the cluster refuses, or null if it worked. */
   deleteRecords(): Promise<string | null> {
+    // -1 stands for the end of the log.
     const rows = [{ topic: this.#name, partition: 0, before: -1n }]
     return this.#world.change.restore.deleteRecords(rows, this.#signal).then(
       () => null,
@@ -268,22 +282,26 @@ const tryRecords = async (world: WriteWorld, topic: TrialTopic, signal: AbortSig
     value: Buffer.from('trial'),
     headers: [],
   }
-  let refused = ''
+  let refusal = ''
+
+  // kdr prefers a producer id of its own choice (`unassigned`). Some services accept only one that they have assigned
+  // (`plain`).
   for (const producer of ['unassigned', 'plain'] as const) {
     const identity = await world.change.restore.producer(signal, producer)
     const sequence = identity.countsFromZero ? 0 : FIRST_SEQUENCE
     const [encoded] = encodeBatches([record], { codec: 0, maxBytes: MIB })
-    refused = (await topic.write(encoded?.batch ?? Buffer.alloc(0), identity, sequence)) ?? ''
-    if (refused !== '') continue
+    refusal = (await topic.write(encoded?.batch ?? Buffer.alloc(0), identity, sequence)) ?? ''
+    if (refusal !== '') continue
     if (lacksDeletion !== undefined) return { producer, unfillable: lacksDeletion }
 
-    const empty = await topic.write(buildFillerBatch(1), identity, sequence + 1)
+    const fillerRefusal = await topic.write(buildFillerBatch(1), identity, sequence + 1)
     return {
       producer,
-      unfillable: empty === null ? await topic.deleteRecords() : `this cluster refuses empty records (${empty})`,
+      unfillable:
+        fillerRefusal === null ? await topic.deleteRecords() : `this cluster refuses empty records (${fillerRefusal})`,
     }
   }
-  return { producer: { refused }, unfillable: null }
+  return { producer: { refused: refusal }, unfillable: null }
 }
 
 const runTrial = async (
@@ -294,9 +312,13 @@ const runTrial = async (
   const topic = new TrialTopic(world, name, signal)
   const suspension = { [SUSPENDED_COMPACTION.key]: SUSPENDED_COMPACTION.value }
   await topic.tryChanges({ ...load, ...suspension })
-  const records = await tryRecords(world, topic, signal)
+  const recordFindings = await tryRecords(world, topic, signal)
   await topic.tryChanges({ [SUSPENDED_COMPACTION.key]: null })
-  const getResting = (key: string) => (load[key] === undefined || topic.hasFailed(key, load[key]) ? null : load[key])
+
+  // Between rounds, a setting has its value for the load. It is removed (null) if there is none, or the cluster has not
+  // taken it.
+  const getLoadValue = (key: string) => (load[key] === undefined || topic.hasFailed(key, load[key]) ? null : load[key])
+
   for (const round of rounds) {
     const changes = Object.entries(round).filter(([key, value]) => !topic.hasFailed(key, value))
     await topic.tryChanges(Object.fromEntries(changes))
@@ -304,17 +326,17 @@ const runTrial = async (
     const changed = changes.filter(([key, value]) => key !== RETENTION && !topic.hasFailed(key, value))
     await topic.rest()
     const undone = await topic.change({
-      ...Object.fromEntries(changed.map(([key]) => [key, getResting(key)])),
+      ...Object.fromEntries(changed.map(([key]) => [key, getLoadValue(key)])),
       [RETENTION]: topic.moveRetention(),
     })
     for (const [key, value] of changed) {
       const verdict = undone.get(key)
-      if (verdict?.kind === 'fixed' && getResting(key) !== null) topic.note(key, value, verdict)
+      if (verdict?.kind === 'fixed' && getLoadValue(key) !== null) topic.note(key, value, verdict)
     }
   }
 
   await topic.tryChanges(Object.fromEntries(Object.keys(load).map((key) => [key, null])))
-  return { settings: topic.verdicts, ...records }
+  return { settings: topic.verdicts, ...recordFindings }
 }
 
 /**
@@ -330,17 +352,18 @@ const chooseRounds = (
   brokers: number,
   defaults: BrokerConfigDefaults,
 ): readonly SettingValues[] => {
-  const all = selectTopicsToRestore(topics, options).topics.map(({ name, source }) => {
+  const settingsOfTopics = selectTopicsToRestore(topics, options).topics.map(({ name, source }) => {
     const replicas = Math.min(options.replicationFactor ?? source.replicationFactor, brokers)
     const { configs } = buildFinalTopicConfigs(name, { ...inheritedSettings, ...source.configs }, replicas, defaults)
     return Object.entries(configs).filter(([key]) => !TIERING_KEYS.includes(key))
   })
-  const rounds = new Set<(typeof all)[number]>()
+  const rounds = new Set<(typeof settingsOfTopics)[number]>()
 
+  /** Adds topics to `rounds` until these have every setting. Two settings count as the same if `describe` says so. */
   const coverEach = (describe: (key: string, value: string) => string): void => {
-    const list = (entries: (typeof all)[number]) => entries.map(([key, value]) => describe(key, value))
+    const list = (entries: (typeof settingsOfTopics)[number]) => entries.map(([key, value]) => describe(key, value))
     const covered = new Set([...rounds].flatMap(list))
-    for (const entries of all) {
+    for (const entries of settingsOfTopics) {
       if (list(entries).every((each) => covered.has(each))) continue
       rounds.add(entries)
       for (const each of list(entries)) covered.add(each)
@@ -348,6 +371,8 @@ const chooseRounds = (
   }
 
   coverEach((key, value) => (Number.isNaN(Number(value)) ? `${key}=${value}` : key))
+
+  // Those rounds are required. Further ones, up to the limit, try the other numeric values too.
   const needed = rounds.size
   coverEach((key, value) => `${key}=${value}`)
   return [...rounds].slice(0, Math.max(needed, MAX_ROUNDS)).map((entries) => Object.fromEntries(entries))
@@ -355,6 +380,7 @@ const chooseRounds = (
 
 const TRIAL_OPERATIONS = ['CREATE', 'DELETE', 'WRITE', 'ALTER_CONFIGS']
 
+/** Returns the operations of the trial that kdr may not do on the topic. Returns none if the brokers do not say. */
 const listMissingOperations = async ({ backup }: ReadWorld, topic: string, signal: AbortSignal) => {
   const { topics, cluster } = await backup.authorizedOperations([topic], [], signal)
   const granted = topics.get(topic)
@@ -379,6 +405,7 @@ const TRIAL_SUFFIX = '_trial'
 export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'chosen'>): TargetTrial => {
   let result: ReturnType<TargetTrial['result']> = null
   let isNeeded = false
+  /** A note for the result if the trial topic could not be deleted. */
   let leftover = ''
 
   const skip = (untried: string) => {
@@ -394,13 +421,13 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
 
     const metadata = await readChosenMetadata(restore, world, world.clock.deadline(READ_BACKUP_TIMEOUT_MS))
     const signal = world.clock.deadline(TRIAL_TIMEOUT_MS)
-    const ids = (await world.kafka.partialMetadata([], signal)).brokers.map(({ id }) => id).sort((a, b) => a - b)
+    const brokerIds = (await world.kafka.partialMetadata([], signal)).brokers.map(({ id }) => id).sort((a, b) => a - b)
     const keys = [...BROKER_DEFAULT_KEYS, DELETION_KEY]
-    const answers = await world.kafka.configs('broker', ids.slice(0, 1).map(String), keys, signal)
+    const answers = await world.kafka.configs('broker', brokerIds.slice(0, 1).map(String), keys, signal)
     const [defaults = null] = listKnownValues([...answers.values()])
-    const rounds = chooseRounds(metadata, restore.options, ids.length, defaults)
-    const isUsual = capabilities.selfRun && !capabilities.isService
-    if (isUsual && !rounds.some((round) => round['cleanup.policy']?.includes('compact')))
+    const rounds = chooseRounds(metadata, restore.options, brokerIds.length, defaults)
+    const isApacheKafka = capabilities.selfRun && !capabilities.isService
+    if (isApacheKafka && !rounds.some((round) => round['cleanup.policy']?.includes('compact')))
       return { nothing: 'not needed: Apache Kafka, and no topic is compacted' }
     if (!capabilities.isService && defaults?.get(DELETION_KEY) === 'false')
       return skip(`its topic would stay, because of ${DELETION_KEY}=false`)
@@ -412,7 +439,7 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
 
     const load = buildLoadModeConfigs({}, 0, defaults)
     isNeeded = true
-    return { target: { topic, assignments: assignCanaryReplicas(ids).slice(0, 1), load, rounds } }
+    return { target: { topic, assignments: assignCanaryReplicas(brokerIds).slice(0, 1), load, rounds } }
   }
 
   let topic: string | undefined
@@ -433,10 +460,11 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
       changes: ['kdr changes only its own topic; what the cluster refuses there may change the plan'],
     }),
     act: async (world, target, signal) => {
-      const limit = world.clock.deadline(TRIAL_TIMEOUT_MS, signal)
-      await deleteAbandonedCanaries(world, true, limit, TRIAL_SUFFIX).catch(() => undefined)
-      result = await createProbeTopic(world, target, limit)
-        .then(() => runTrial(world, target, limit))
+      const trialSignal = world.clock.deadline(TRIAL_TIMEOUT_MS, signal)
+      // Delete the temporary topics ("canaries") that killed runs have left. The trial works even if that fails.
+      await deleteAbandonedCanaries(world, true, trialSignal, TRIAL_SUFFIX).catch(() => undefined)
+      result = await createProbeTopic(world, target, trialSignal)
+        .then(() => runTrial(world, target, trialSignal))
         .catch(unlessAborted(signal, (error) => ({ untried: errorMessage(error) })))
       // If the deletion fails, a later trial or `kdr verify` deletes the topic.
       leftover = await world.change.probe.deleteTopic(target.topic, world.clock.deadline(minutes(2), signal)).then(

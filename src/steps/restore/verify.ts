@@ -145,10 +145,12 @@ export const compareBoundaryRecords = async (
     const overrides = findTopicOverrides(now, plan.target)
     if (partitionBackup === undefined || extent === null || overrides === null)
       throw new Error(`${formatTargetPartition(plan)} has disappeared from the plan or the survey`)
+    // `base` is the offset of the first restored record. `gone` counts the records of an earlier restore that had
+    // already expired when this one was planned.
     if (keepsLoadedRecords(overrides) && extent.start > plan.base + BigInt(plan.gone))
       throw recordsDeletedError(plan, extent)
 
-    let same = false
+    let hasMatch = false
     for (const index of new Set([0, plan.records - 1])) {
       const offset = plan.base + BigInt(index)
       // Records that expired after their retention was restored cannot be compared.
@@ -164,7 +166,7 @@ export const compareBoundaryRecords = async (
           exit: 'corrupt',
         })
       if (found !== null && isSameRecordContent(expected, found)) {
-        same = true
+        hasMatch = true
         continue
       }
       // Compaction may have removed the record, if the topic already has its own settings back, as in a resumed run.
@@ -175,7 +177,7 @@ export const compareBoundaryRecords = async (
         exit: 'corrupt',
       })
     }
-    return same
+    return hasMatch
   })
   return compared.filter((same) => same).length
 }
@@ -227,7 +229,10 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
 // which offset of the original log they were restored. `kdr assess` needs both to count losses, because offsets of two
 // different logs cannot be subtracted.
 
-/** The number of records that the source had and the target does not have. */
+/**
+ * Counts the records that the source had and the target does not have: those that --to-time left out, and those in gaps
+ * of the backup. Gaps whose records the source itself had deleted do not count. `kept` records were restored.
+ */
 const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): number =>
   gaps
     .filter((gap) => !isExpiredGap(gap) && decodeGap(withoutArchiveName(gap)) !== 'deleted')
@@ -247,6 +252,7 @@ const listRestoredPartitions = async (
   const stored = await openStoredPartitions(restore, world, signal)
 
   const toRow = (plan: PartitionRestorePlan): RestoredPartition => {
+    // The first `gone` records were loaded by an earlier restore and have expired since, so the row leaves them out.
     const { target, partition, how, base, records, gone } = plan
     const partitionBackup = getStoredPartition(stored, plan)
     return {
@@ -294,13 +300,15 @@ export const checkRestoredTopics = (
   { topics, wasLoaded, wasVerified }: RestoreCheck,
 ): StepProgress => {
   if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
-  const loaded = checkLoadProgress(restore, now, wasLoaded)
-  if (loaded.state !== 'done') return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
+  const loadProgress = checkLoadProgress(restore, now, wasLoaded)
+  if (loadProgress.state !== 'done')
+    return { ...loadProgress, state: loadProgress.state === 'not-started' ? 'under-way' : loadProgress.state }
 
-  const [returned] = listPartitionsBeforeBaseOffset(restore, now)
-  if (returned !== undefined) {
+  // kdr preserves offsets with empty records ("filler") that it deletes again. A broker crash can bring them back.
+  const [withFiller] = listPartitionsBeforeBaseOffset(restore, now)
+  if (withFiller !== undefined) {
     const detail =
-      `${formatTargetPartition(returned)} begins with empty records again: ` +
+      `${formatTargetPartition(withFiller)} begins with empty records again: ` +
       'its broker died before it saved their deletion. Run the same command again to delete them'
     return { state: 'not-started', detail, fatalReason: detail }
   }
@@ -320,7 +328,7 @@ export const checkRestoredTopics = (
   )
   if (mismatched.length > 0)
     return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
-  return { state: 'done', detail: advise`the backup matches ${plural(topics, 'topic')}; ${loaded.detail}` }
+  return { state: 'done', detail: advise`the backup matches ${plural(topics, 'topic')}; ${loadProgress.detail}` }
 }
 
 /** Builds the step that verifies the restore. `skipReason` can say why that is no longer possible. */
@@ -378,17 +386,17 @@ const listUnrestoredMetadata = (
   listUnrestored: UnrestoredLister,
 ): readonly NotRestoredItem[] => {
   const [noAcls, noQuotas] = [explainNoAcls(now), findLack(now, 'quotas')]
-  const acls = metadata.acls.length - (noAcls === null ? selectAclsToRestore(restore, metadata.acls).length : 0)
-  const quotas =
+  const skippedAcls = metadata.acls.length - (noAcls === null ? selectAclsToRestore(restore, metadata.acls).length : 0)
+  const skippedQuotas =
     metadata.quotas.length - (noQuotas === null ? selectQuotasToRestore(restore, metadata.quotas).length : 0)
-  const partly = 'only part of the backup was restored, or the topics have new names'
-  const schemas = metadata.schemas != null && !restoresSchemas(restore, metadata)
+  const partialReason = 'only part of the backup was restored, or the topics have new names'
+  const skipsSchemas = metadata.schemas != null && !restoresSchemas(restore, metadata)
 
   return compact([
-    acls > 0 && { what: plural(acls, 'ACL'), why: noAcls ?? partly },
-    quotas > 0 && { what: plural(quotas, 'quota'), why: noQuotas ?? partly },
+    skippedAcls > 0 && { what: plural(skippedAcls, 'ACL'), why: noAcls ?? partialReason },
+    skippedQuotas > 0 && { what: plural(skippedQuotas, 'quota'), why: noQuotas ?? partialReason },
     ...listUnrestored(metadata, now),
-    schemas && {
+    skipsSchemas && {
       what: 'schemas',
       why: advise`restore them with ${kdr('recover', 'schema-registry', '--backup', restore.options.name)}`,
     },
@@ -431,11 +439,13 @@ export const reportRestore = (
       const consistency = await judgeRestoreConsistency(await openChosenChain(restore, world, signal), plan, signal)
       const shareGroups = listUnrestoredShareGroups(now, groupPlan.value())
       const settings = await listUnrestoredClientSettings(restore, world)
-      const declared = listOperatorChanges(restore, now)
-      const undone = [...declared.lost, ...(await listUnkeptAccess(restore, world, now))]
+      const operatorChanges = listOperatorChanges(restore, now)
+      // A Kubernetes topic or user operator may undo parts of the restore.
+      const undone = [...operatorChanges.lost, ...(await listUnkeptAccess(restore, world, now))]
       const { name, status } = restore.chosen.value()
-      const { behind } = groupPlan.value()
+      const { behind: groupsBehind } = groupPlan.value()
       const expired = countExpiredRecords(plan.partitions)
+
       const shortfalls = compact([
         // In a complete loss, the operator has already accepted the loss of all records that the backup lacks.
         status === 'incomplete' &&
@@ -450,11 +460,13 @@ export const reportRestore = (
           shortfall('not-restored', `not restored: ${plural(consistency.mergedAway, 'record')} before --to-time`, {
             records: consistency.mergedAway,
           }),
-        behind.length > 0 && shortfall('not-restored', `not restored: the offsets of ${joinTruncated(behind)}`),
+        groupsBehind.length > 0 &&
+          shortfall('not-restored', `not restored: the offsets of ${joinTruncated(groupsBehind)}`),
         ...[...undone, ...shareGroups, ...settings.lost, ...(restore.options.earlierTopics ?? [])].map(({ what }) =>
           shortfall('not-restored', `not restored: ${what}`),
         ),
       ])
+
       const report: RestoreReport = {
         schema: 'kdr/restore/1',
         name,
@@ -473,7 +485,7 @@ export const reportRestore = (
         undone: undone.length,
         notRestored: [
           ...undone,
-          ...declared.changed,
+          ...operatorChanges.changed,
           ...consistency.notRestored,
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
@@ -487,6 +499,7 @@ export const reportRestore = (
           ...listOmittedRecords(restore),
         ],
       }
+
       world.saveEvidence(
         'restore-report.json',
         () => `${JSON.stringify(spellCommands(report, world.selection), null, 2)}\n`,

@@ -67,10 +67,10 @@ const getOriginalReplicas = ({ savedReplicas, replicas }: KafkaApplication): num
 const formatInstances = (name: string, count: number): string => (count === 1 ? name : `${name} (${count} instances)`)
 
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
-  const text = applications.map(({ name, count }) =>
+  const descriptions = applications.map(({ name, count }) =>
     count === null ? `${name} (already scaled to 0, not by kdr)` : formatInstances(name, count),
   )
-  const found = text.length === 0 ? 'no application was found' : joinTruncated(text, 10)
+  const found = descriptions.length === 0 ? 'no application was found' : joinTruncated(descriptions, 10)
   return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
 }
 
@@ -95,10 +95,12 @@ export const discoverApplications = (order: readonly string[]): ApplicationsDeci
         }
 
       const rank = (application: KafkaApplication) => {
-        const at = order.findIndex((entry) => isNamedBy(entry, application))
-        return at < 0 ? order.length : at
+        const position = order.findIndex((entry) => isNamedBy(entry, application))
+        return position < 0 ? order.length : position
       }
 
+      // Leave out an application that has finished its work, unless the configuration names it. Also leave out one that
+      // a pattern selects, but that a person has scaled to 0.
       const found = applications.value
         .filter((each) => (!each.finished || order.includes(each.name)) && !isSwitchedOffInPattern(each))
         .sort((a, b) => rank(a) - rank(b))
@@ -140,14 +142,14 @@ export const hasApplicationRole = (found: Decision<FoundApplications>, role: App
  * written new ones. Returns null if none has started.
  */
 export const findApplicationSkipReason = (now: Survey, found: Decision<FoundApplications>): string | null => {
-  const started = found
+  const startedApplication = found
     .value()
     .applications.find(
       ({ name, count }) => isScaledUp(now, name) || (count !== null && findSurveyedApplication(now, name)?.finished),
     )
-  return started === undefined
+  return startedApplication === undefined
     ? null
-    : `${started.name} runs again and may have written new records; an earlier step has verified the restore`
+    : `${startedApplication.name} runs again and may have written new records; an earlier step has verified the restore`
 }
 
 interface StopApplicationsTarget {
@@ -198,6 +200,7 @@ const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
   },
 }
 
+/** Refuses if scaling an application to 0 would delete its volume claims. */
 const applicationClaimsGuard: Guard<StopApplicationsTarget> = {
   name: 'CLAIMS',
   check: (now, { applications }) =>
@@ -369,24 +372,25 @@ export const findApplicationProblem = async (
   signal: AbortSignal,
 ): Promise<Message | null> => {
   const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects])
-  const found = findSurveyedApplication(now, name)
-  const urls = healthUrls.get(name) ?? healthUrls.get(found?.selectedBy?.pattern ?? name) ?? []
-  if (found === undefined) {
+  const application = findSurveyedApplication(now, name)
+  const urls = healthUrls.get(name) ?? healthUrls.get(application?.selectedBy?.pattern ?? name) ?? []
+  if (application === undefined) {
     if (now.applications.known) return 'the platform does not have it'
     // The applications could not be read, as on platforms that do not list them. Go by the health URLs, if there are
     // any.
     return urls.length === 0 ? `it could not be read: ${now.applications.why}` : checkHealthUrls(world, urls, signal)
   }
-  if (found.finished) return count ? checkHealthUrls(world, urls, signal) : 'it has ended'
-  if (found.replicas === 0)
-    return found.savedReplicas === null ? 'the number of instances it had is not known' : 'it is still stopped'
-  if (!isApplicationReady(found)) return `${valueOr(found.ready, 'an unknown number')} of ${found.replicas} ready`
+  if (application.finished) return count ? checkHealthUrls(world, urls, signal) : 'it has ended'
+  if (application.replicas === 0)
+    return application.savedReplicas === null ? 'the number of instances it had is not known' : 'it is still stopped'
+  if (!isApplicationReady(application))
+    return `${valueOr(application.ready, 'an unknown number')} of ${application.replicas} ready`
 
   // If each instance is listed separately (as processes are), check the service only after the last one has started.
-  const waits = valueOr(now.applications, []).some(
+  const hasStoppedPeers = valueOr(now.applications, []).some(
     (each) => each.role === role && each.replicas === 0 && each.savedReplicas !== null,
   )
-  return (waits ? null : ROLE_SPECS[role].findProblem?.(now)) ?? (await checkHealthUrls(world, urls, signal))
+  return (hasStoppedPeers ? null : ROLE_SPECS[role].findProblem?.(now)) ?? (await checkHealthUrls(world, urls, signal))
 }
 
 const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplications[number]): Survey =>
@@ -417,6 +421,7 @@ interface StartApplicationsTarget {
   readonly groups: readonly (readonly string[])[]
 }
 
+/** Returns the names of the applications that each pattern selects. Those of one pattern start together. */
 const groupByPattern = (applications: ScaledApplications, now: Survey): StartApplicationsTarget['groups'] => {
   const getPattern = (name: string) => findSurveyedApplication(now, name)?.selectedBy?.pattern
   return [...groupBy(applications.map(({ name }) => name).filter(getPattern), getPattern).values()]
@@ -461,7 +466,8 @@ export const startApplications = (
       return ownRole === role && isStopped(now, name) && replicas !== null && replicas > 0 ? [{ name, replicas }] : []
     })
 
-  const release = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
+  /** Scales the application up, without waiting until it is ready. */
+  const scaleUp = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
     const { builder } = world.change.platform
     const now = await surveyUntil(world, ({ applications }) => applications.known, {
       aspects: ['applications'],
@@ -485,8 +491,9 @@ export const startApplications = (
   const isUnordered = ({ name }: ScaledApplications[number]): boolean =>
     !mustRun && !found.value().missing.includes(name) && found.value().applications.every((each) => each.name !== name)
 
+  /** Scales the application up and waits until it is back. Throws if it is not back in time. */
   const startOne = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
-    await release(world, { name, replicas }, signal)
+    await scaleUp(world, { name, replicas }, signal)
     const problem = await poll(
       world.clock,
       () =>
@@ -524,11 +531,12 @@ export const startApplications = (
 
       const applications = listStopped(now)
       if (applications.length === 0) return { nothing: 'no such application is stopped' }
-      const clients = applications
+      // These are the other Kafka clients that the platform would start first, as dependencies.
+      const dependencies = applications
         .flatMap(({ name }) => findSurveyedApplication(now, name)?.startsClients ?? [])
         .filter((client) => applications.every(({ name }) => name !== client))
-      if (early !== undefined && clients.length > 0)
-        return { nothing: `it depends on ${joinTruncated(unique(clients))}, which must wait for all records` }
+      if (early !== undefined && dependencies.length > 0)
+        return { nothing: `it depends on ${joinTruncated(unique(dependencies))}, which must wait for all records` }
 
       const prerequisites = applications.flatMap(({ name }) => findSurveyedApplication(now, name)?.prerequisites ?? [])
       const groups = groupByPattern(applications, now)
@@ -550,14 +558,15 @@ export const startApplications = (
 
       // Applications that have no place in the configured order start together. One of them may be a database without
       // which another never becomes ready.
-      const releaseTogether = async (group: ScaledApplications) => {
-        for (const each of group) await release(world, each, signal).catch(giveUp(each.name))
+      const scaleUpTogether = async (group: ScaledApplications) => {
+        for (const each of group) await scaleUp(world, each, signal).catch(giveUp(each.name))
       }
-      await releaseTogether(applications.filter(isUnordered))
+      await scaleUpTogether(applications.filter(isUnordered))
 
       for (const [done, each] of applications.entries()) {
+        // The first application of a pattern starts all the others of that pattern with it.
         const group = groups.find(([first]) => first === each.name) ?? []
-        await releaseTogether(applications.filter(({ name }) => group.includes(name)))
+        await scaleUpTogether(applications.filter(({ name }) => group.includes(name)))
         world.reportProgress({ detail: each.name, measure: { done, total: applications.length, unit: 'applications' } })
         if (!givenUp.has(each.name)) await startOne(world, each, signal).catch(giveUp(each.name))
       }
@@ -571,8 +580,8 @@ export const startApplications = (
         return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
       const left = applications.filter(({ name }) => !givenUp.has(name) && isStopped(now, name)).map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
-      const text = Array.from(givenUp, ([name, why]) => `; NOT BACK: ${name}: ${why}`).join('')
-      return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${text}` }
+      const notBack = Array.from(givenUp, ([name, why]) => `; NOT BACK: ${name}: ${why}`).join('')
+      return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${notBack}` }
     },
   })
 }

@@ -65,11 +65,11 @@ const STARTUP_GRACE_MS = minutes(1)
  * the loss.
  */
 const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
-  const built =
+  const rebuiltNodes =
     how !== 'built'
       ? []
       : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
-  return built.reduce(
+  return rebuiltNodes.reduce(
     (first, { startedAt }) => (startedAt.known && startedAt.value !== null ? Math.min(first, startedAt.value) : first),
     now.takenAt,
   )
@@ -84,6 +84,13 @@ const hasStartingNodes = (now: Survey): boolean =>
 /** Whether an earlier run has restored the topics of this cluster. This may read a whole backup. */
 type PriorRestoreCheck = (world: ReadWorld) => Promise<boolean>
 
+/**
+ * Decides in which of the three states of `CompleteLoss` the cluster is, or refuses because data is left.
+ *
+ * In the result of `classifyCompleteLoss`, `instead` is null if the cluster may be rebuilt, and otherwise advises what
+ * to do instead. `full` marks a running cluster with topics, which an earlier run may have restored. `declared` has the
+ * nodes that the operator has declared gone for good.
+ */
 const resolveCompleteLoss = async (
   world: ReadWorld,
   declared: DeclaredLosses,
@@ -95,17 +102,18 @@ const resolveCompleteLoss = async (
   const lacksFiles = (now: Survey) =>
     classify(now).state === 'lost' && world.platform.rebuild !== null && !now.deployment.known
   const isDecided = (now: Survey) => classify(now).instead === null || ('full' in classify(now) && now.contents.known)
-  let previous: Survey | null = null
+  let previousSurvey: Survey | null = null
 
   // Read all aspects. If the new cluster already exists, a dry run plans the restore from this same survey.
   const now = await surveyUntil(world, (each) => lacksFiles(each) || isDecided(each) || !hasStartingNodes(each), {
     every: seconds(2),
     timeout: STARTUP_GRACE_MS,
     onWait: (each) => {
-      previous = each
+      previousSurvey = each
     },
   })
-  const judged = classify(now)
+  const verdict = classify(now)
+
   const toTarget = (how: CompleteLoss['how'], because: string) => ({
     target: { how, because, before: formatInstant(estimateLossTime(now, how)) },
   })
@@ -115,24 +123,31 @@ const resolveCompleteLoss = async (
     const { why, hint = 'name the files of its deployment: --deployment PATH' } = now.deployment
     return { unknown: `${because}, and the deployment files of the cluster could not be read: ${why}`, hint }
   }
-  if (lacksFiles(now)) return requireFiles('lost', judged.because)
+  if (lacksFiles(now)) return requireFiles('lost', verdict.because)
 
-  const found = toLossResolution(judged)
-  if ('target' in found) return toTarget(found.target, judged.because)
-  if ('full' in judged && (await isRestored(world)))
+  const resolution = toLossResolution(verdict)
+  if ('target' in resolution) return toTarget(resolution.target, verdict.because)
+  if ('full' in verdict && (await isRestored(world)))
     return toTarget('built', 'there is already a cluster with the records of the backup')
   // Some nodes are still starting, and a later survey would show which cluster they belong to. A dry run gets the same
   // survey each time, so it cannot tell.
-  if (now === previous && judged.instead !== null)
-    return { unknown: `${judged.because}, and some nodes have only just started`, hint: judged.instead }
-  if (oldDisks === null || !('blocked' in found)) return found
+  if (now === previousSurvey && verdict.instead !== null)
+    return { unknown: `${verdict.because}, and some nodes have only just started`, hint: verdict.instead }
 
-  const old = await ('full' in judged ? resolveServingCluster : resolveOldDisks)(world, now, oldDisks, found)
-  if (!('target' in old)) return old
-  if (valueOr(now.deployment, null)?.changes.length !== 0) return requireFiles('old', old.target)
+  if (oldDisks === null || !('blocked' in resolution)) return resolution
+
+  // Some data is left, but it may be only an old copy of what the backup has.
+  const oldDisksResult = await ('full' in verdict ? resolveServingCluster : resolveOldDisks)(
+    world,
+    now,
+    oldDisks,
+    resolution,
+  )
+  if (!('target' in oldDisksResult)) return oldDisksResult
+  if (valueOr(now.deployment, null)?.changes.length !== 0) return requireFiles('old', oldDisksResult.target)
 
   const hint = 'set replicas in the manifests of the StatefulSets, then run the same command again'
-  return { blocked: `${old.target}, but the deployment would start no node`, hint }
+  return { blocked: `${oldDisksResult.target}, but the deployment would start no node`, hint }
 }
 
 /** Returns the refusal and the manual steps for a platform on which kdr cannot build clusters. */
@@ -226,15 +241,17 @@ export const createPriorRestoreCheck =
 
     const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents)
     if (!('target' in planned)) return false
+
+    // `was` is `there` for a topic that already exists, and has no other records than those of the backup.
     const { topics, partitions, records } = planned.target
     const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
     const signal = world.clock.deadline(hours(12))
     const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
     for (const { name } of metadata ? selectTopicsWithoutRecords(metadata, options) : []) restored.add(name)
-    const others = [...now.contents.value.topics.keys()].filter(
+    const otherTopics = [...now.contents.value.topics.keys()].filter(
       (name) => !isInfrastructureTopic(name) && !restored.has(name),
     )
-    return records > 0 && others.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
+    return records > 0 && otherTopics.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
   }
 
 interface TopicPartitionCount {
@@ -282,6 +299,7 @@ const describeOutlook = (coverage: RebuildCoverage | null): readonly Message[] =
         ...(isForecastNotable(coverage.forecast) ? describeForecast(coverage.forecast) : []),
       ])
 
+/** Builds the step that plans the restore before the cluster exists, and journals what the backup covers. */
 export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContext['open']): Decision<RebuildCoverage> =>
   decide<RebuildCoverage>({
     id: 'check-coverage',
@@ -297,7 +315,7 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
       const { archives } = await open(world, world.clock.deadline(hours(12)))
       const backup = archives.at(-1)?.manifest
       const now = await world.survey()
-      const whole =
+      const isFullyRestored =
         now.contents.known &&
         topics.every(({ was }) => was === 'there') &&
         plans.every((plan) => isFullyLoaded(now, plan))
@@ -307,7 +325,7 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
         target: {
           topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })),
           records,
-          whole,
+          whole: isFullyRestored,
           forecast,
           diskWarning,
           leftOut,
@@ -354,8 +372,8 @@ const summarizeWindowLoss = (window: AcceptedLossWindow, emptied: readonly strin
   const period = isDatedAhead(window)
     ? 'the backup'
     : `${window.from.slice(0, 19).replace('T', ' ')} UTC (up to ${formatWindowLength(window)})`
-  const whole = new Set([...emptied, ...window.leftOut]).size
-  const topics = whole === 0 ? '' : `, and so will all records of ${plural(whole, 'topic')}`
+  const fullyLostTopics = new Set([...emptied, ...window.leftOut]).size
+  const topics = fullyLostTopics === 0 ? '' : `, and so will all records of ${plural(fullyLostTopics, 'topic')}`
   return `Everything written since ${period} will be lost${topics}.`
 }
 
@@ -412,8 +430,8 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime, checkSti
       const refusal = await checkStillLost(world, ACCEPT_LOSS_ID)
       if (refusal !== null) return refusal
 
-      const saved = parseInstant(chosen.value().date)
-      const from = formatInstant(toTime === null ? saved : Math.min(saved, toTime))
+      const backedUpAt = parseInstant(chosen.value().date)
+      const from = formatInstant(toTime === null ? backedUpAt : Math.min(backedUpAt, toTime))
       const { topics, leftOut } = coverage.value()
       return {
         target: {

@@ -1,5 +1,8 @@
 // Rebuilds a lost cluster from its deployment files, and waits until the new quorum has a leader and every broker is
 // registered.
+//
+// A survey is one reading of the cluster's state. Its part `refusal` says whether the brokers reject kdr's login (see
+// refused-login.ts). That has nothing to do with the refusal of a guard, which is a safety check before a change.
 
 import { compact, omitUndefined } from '../../collections.ts'
 import {
@@ -44,10 +47,11 @@ interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'
 const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> => ({
   name: 'OLD-DATA',
   check: (now) => {
-    const judged = classifyCompleteLoss(now, declared)
-    if (judged.instead === null) return null
-    const refuse = judged.state === 'unseen' ? buildUnknownRefusal : buildRefusal
-    return refuse('OLD-DATA', judged.because, [], judged.instead)
+    const verdict = classifyCompleteLoss(now, declared)
+    // `instead` advises what to do in place of a rebuild. It is null if no data is left.
+    if (verdict.instead === null) return null
+    const refuse = verdict.state === 'unseen' ? buildUnknownRefusal : buildRefusal
+    return refuse('OLD-DATA', verdict.because, [], verdict.instead)
   },
 })
 
@@ -62,16 +66,17 @@ const checkClusterBuilt = (now: Survey): StepProgress => {
     return { state: 'unknown', detail: `${detail}; the remaining changes could not be read: ${now.deployment.why}` }
 
   // Even if all nodes run, the deployment may be unfinished. It is done only when the platform lists no more changes.
-  const [left] = now.deployment.value.changes
-  return left === undefined
+  const [pendingChange] = now.deployment.value.changes
+  return pendingChange === undefined
     ? { state: 'done', detail, measure }
-    : { state: 'not-started', detail: `${detail}; still missing: ${left.what}`, measure }
+    : { state: 'not-started', detail: `${detail}; still missing: ${pendingChange.what}`, measure }
 }
 
 const checkBrokersRegistered = (now: Survey): StepProgress => {
   if (!now.brokers.known) return { state: 'unknown', detail: `the brokers could not be read: ${now.brokers.why}` }
   const ids = now.brokers.value.map(({ id }) => id)
   const notUp = ids.filter((id) => !isBrokerUp(now, id))
+  // These broker nodes are on the platform, but kdr cannot match them to a broker id yet.
   const unmatched = listUnmatchedBrokerNodes(now)
   const total = ids.length + unmatched.length
   const measure = { done: ids.length - notUp.length, total, unit: 'brokers' }
@@ -141,9 +146,11 @@ export const buildDeployStep = (
       }
 
       const diff = [...changes.flatMap((change) => change.diff), ...(skipped ?? []).map((each) => `skip ${each}`)]
-      const list = (kind: 'create' | 'change') =>
+      const listChanges = (kind: 'create' | 'change') =>
         changes.flatMap(({ what, change }) => (change === kind ? [`${change} ${what}`] : []))
-      return { target: { source, digest, creations: list('create'), changes: list('change'), diff, followUps } }
+      return {
+        target: { source, digest, creations: listChanges('create'), changes: listChanges('change'), diff, followUps },
+      }
     },
     preview: ({ source, creations, changes, diff }) => ({
       sentence: `apply ${source}: ${compact([creations.length > 0 && `${creations.length} to create`, changes.length > 0 && `${changes.length} to change`]).join(', ')}`,
@@ -195,10 +202,11 @@ const checkQuorumElected = (now: Survey): StepProgress => {
 
 interface NewNodes {
   readonly nodes: number
+  /** Since when the brokers have rejected kdr's login, if they do. */
   readonly refusedSince?: Instant | null
 }
 
-const trackNewNodes = (now: Survey, target: NewNodes): NewNodes => ({
+const trackRejectedLogin = (now: Survey, target: NewNodes): NewNodes => ({
   ...target,
   refusedSince: trackRefusal(now, target.refusedSince ?? null),
 })
@@ -213,7 +221,7 @@ export const waitForNewQuorum = (): Step =>
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
     preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', commands: [commands.list()] }),
-    track: trackNewNodes,
+    track: trackRejectedLogin,
     done: (now, { refusedSince = null }) => applyRefusal(checkQuorumElected(now), now, refusedSince),
   })
 
@@ -229,7 +237,7 @@ export const waitForNewBrokers = (): Step =>
       sentence: 'wait until every broker is registered and answers',
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
-    track: trackNewNodes,
+    track: trackRejectedLogin,
     done: (now, { refusedSince = null }) => applyRefusal(checkBrokersRegistered(now), now, refusedSince),
   })
 

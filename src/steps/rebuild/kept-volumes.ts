@@ -37,6 +37,10 @@ export const checkKeptVolumes = (): Step =>
       `${plural(volumes.length, 'volume')} kept, so kdr restores nothing: ${volumes.join(', ')}`,
   })
 
+/**
+ * Refuses the start unless the cluster can still start on its kept volumes. `problem` is null if it can, and undefined
+ * if no volume is kept any more.
+ */
 const allVolumesKeptGuard: Guard<unknown> = {
   name: 'OLD-DATA',
   check: ({ deployment }) => {
@@ -68,25 +72,25 @@ export const startOnKeptVolumes = (): Step =>
  */
 export const createKeptVolumesLossMeter = (openStore: RecoveryStoreOpener, backup: string): LossMeter => {
   const doubt = (why: string) => buildLossFinding('backup', backup, { doubts: [why] })
-  let saved: ArchiveManifest['partitions'] | null = null
+  let backupPartitions: ArchiveManifest['partitions'] | null = null
   let selection: CommandSelection | undefined
   return {
     read: async (world) => {
       selection = world.selection
       const { store } = await openStore()
-      saved = (await loadManifestPair(store, backup, world.clock.deadline(minutes(10)))).manifest.partitions
+      backupPartitions = (await loadManifestPair(store, backup, world.clock.deadline(minutes(10)))).manifest.partitions
     },
     judge: (now) => {
-      if (saved === null || !now.contents.known) return doubt('the log end offsets could not be read')
-      const short = saved.filter(
+      if (backupPartitions === null || !now.contents.known) return doubt('the log end offsets could not be read')
+      const shortened = backupPartitions.filter(
         ({ topic, partition, end }) =>
           !topic.startsWith('__') && (findTargetExtent(now, { target: topic, partition })?.end ?? 0n) < BigInt(end),
       )
-      if (short.length === 0)
+      if (shortened.length === 0)
         return buildLossFinding('backup', `every volume is kept, and no partition ends before it did in ${backup}`)
-      const topics = joinTruncated(unique(short.map(({ topic }) => topic)))
-      const restore = spellCommands(kdr('recover', 'topic', short[0]?.topic ?? 'NAME'), selection)
-      return doubt(`${backup} has more records of ${topics}; ${restore} restores a topic`)
+      const topics = joinTruncated(unique(shortened.map(({ topic }) => topic)))
+      const restoreCommand = spellCommands(kdr('recover', 'topic', shortened[0]?.topic ?? 'NAME'), selection)
+      return doubt(`${backup} has more records of ${topics}; ${restoreCommand} restores a topic`)
     },
   }
 }

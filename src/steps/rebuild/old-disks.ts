@@ -1,6 +1,8 @@
 // Deals with broker disks that are left after a complete loss. They may be only an old copy, such as a restored
 // snapshot. If the backup has all their records and more, kdr moves their data aside and restores the backup. Otherwise
 // the cluster must be recovered from these disks.
+//
+// A survey is one reading of the cluster's state. In a dry run, parts of it are "projected": predicted instead of read.
 import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { joinTruncated } from '../../collections.ts'
@@ -65,6 +67,7 @@ const listDiskClusterIds = (now: Survey): readonly string[] =>
     .flatMap(({ volumes }) => volumes.filter(hasData))
     .flatMap(({ clusterId }) => valueOr(clusterId, null) ?? [])
 
+/** Returns the survey as it would be once the data of every disk is moved aside. */
 const projectDataSetAside = (now: Survey): Survey =>
   listNodesWithData(now).reduce(
     (after, { name }) =>
@@ -74,13 +77,18 @@ const projectDataSetAside = (now: Survey): Survey =>
     now,
   )
 
+/**
+ * Compares the logs on the brokers' disks with the backup. The result's `lacking` has the records that only the backup
+ * has, and `unsaved` has the topics with records that only the disks have.
+ */
 const compareDisks = async (
   { platform, clock }: ReadWorld,
   now: Survey,
   backup: BackedUpLogs,
 ): Promise<Known<BackupComparison>> => {
-  const other = listDiskClusterIds(now).find((id) => id !== backup.clusterId)
-  if (other !== undefined) return unknown(`they are of cluster ${other}, and the backup is not`, 'disks')
+  const foreignClusterId = listDiskClusterIds(now).find((id) => id !== backup.clusterId)
+  if (foreignClusterId !== undefined)
+    return unknown(`they are of cluster ${foreignClusterId}, and the backup is not`, 'disks')
   try {
     const replicas = await mapConcurrently(listNodesWithData(now).filter(isBroker), PARALLEL_LISTINGS, ({ name }) =>
       callWithin(clock, LISTING_TIMEOUT_MS, (signal) => platform.replicas(name, signal)),
@@ -91,6 +99,7 @@ const compareDisks = async (
   }
 }
 
+/** Whether one of the node's volumes is mounted inside another. */
 const hasNestedVolumes = ({ volumes }: ClusterNode): boolean =>
   volumes.some((outer) => volumes.some(({ path }) => path.startsWith(`${outer.path}/`)))
 
@@ -102,10 +111,10 @@ const findManualWork = ({ platform }: ReadWorld, now: Survey, backup: string): M
         its topics: ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
   const running = listUnstoppedNodes(now)
   if (running.length === 0) return null
-  const how = nodes.some(({ restartPolicy }) => restartPolicy === 'always')
+  const howToStop = nodes.some(({ restartPolicy }) => restartPolicy === 'always')
     ? 'scale their StatefulSets to 0, and keep the volume claims'
     : running.map((name) => platform.commands.stop(name, GRACEFUL_STOP_MS)).join('; ')
-  return advise`stop ${joinTruncated(running)} (${how}), then run ${kdr('recover', 'complete-loss')}`
+  return advise`stop ${joinTruncated(running)} (${howToStop}), then run ${kdr('recover', 'complete-loss')}`
 }
 
 /**
@@ -121,12 +130,15 @@ export const resolveOldDisks = async (
 ): Promise<StepResolution<string>> => {
   const brokers = listNodesWithData(now).filter(isBroker)
   const isStopped = listUnstoppedNodes(now).length === 0
-  const isAllSeen = isStopped
+
+  // kdr may call the disks old only if it sees all the data that is left. For a stopped cluster, that holds if the
+  // cluster would count as lost without these disks. For a running one, every broker must have a disk with data.
+  const seesAllData = isStopped
     ? classifyCompleteLoss(projectDataSetAside(now), inputs.declared, world.platform.rebuild !== null).state === 'lost'
     : listDataNodes(now)
         .filter(isBroker)
         .every((node) => brokers.includes(node))
-  if (brokers.length === 0 || !isAllSeen) return refusal
+  if (brokers.length === 0 || !seesAllData) return refusal
 
   const backup = await readBackup(world, inputs)
   if (isStopped && brokers.some(({ volumes }) => volumes.some(({ state }) => state.by === PROJECTED_SOURCE)))
@@ -144,10 +156,10 @@ export const resolveOldDisks = async (
   const lack = describeLackingRecords(backup.name, lacking)
   if (unsaved.length > 0) {
     const blocked = `not everything is lost: only the disks have some records of ${joinTruncated(unsaved)}. But ${lack}`
-    const rest = adviseRestoringRest(backup.name, lacking)
+    const restoreAdvice = adviseRestoringRest(backup.name, lacking)
     return isStopped
-      ? { blocked: advise`${blocked}. Recover from the disks first; then, ${rest}`, hint: adviseRecovery(now) }
-      : { blocked, hint: rest }
+      ? { blocked: advise`${blocked}. Recover from the disks first; then, ${restoreAdvice}`, hint: adviseRecovery(now) }
+      : { blocked, hint: restoreAdvice }
   }
 
   const because = `${lack}, and have no other records`
@@ -193,13 +205,13 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
     resolve: async (world) => {
       const now = await world.survey(['members'])
       const [clusterId] = listDiskClusterIds(now)
-      const isAllSeen = listDataNodes(now).every(({ volumes }) => volumes.every(({ state }) => state.known))
-      const later = { nothing: 'the verification compares them' }
-      if (clusterId === undefined || !isAllSeen || listUnstoppedNodes(now).length > 0) return later
+      const seesAllDisks = listDataNodes(now).every(({ volumes }) => volumes.every(({ state }) => state.known))
+      const leaveToVerification = { nothing: 'the verification compares them' }
+      if (clusterId === undefined || !seesAllDisks || listUnstoppedNodes(now).length > 0) return leaveToVerification
 
       const backup = valueOr(await readNewestBackup(world, find, clusterId, WARNING_TIMEOUT_MS), null)
       const compared = backup && valueOr(await compareDisks(world, now, backup), null)
-      if (backup === null || compared === null) return later
+      if (backup === null || compared === null) return leaveToVerification
 
       const lacking = listLackingRecords(compared)
       if (lacking.length === 0) return { nothing: `the disks are not older than ${backup.name}` }
@@ -210,6 +222,7 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
     summary: ({ warning }) => warning,
   })
 
+/** Builds the step that mounts the volume claims of stopped nodes read-only, so that kdr can see what is on them. */
 export const inspectLeftClaims = (): Step =>
   perform<{ readonly members: readonly string[] }>({
     id: 'look-at-left-claims',
@@ -248,6 +261,7 @@ interface SetAsideTarget {
   readonly nodes: readonly { readonly name: string; readonly paths: readonly string[] }[]
 }
 
+/** Refuses to move data aside while any node of the cluster may be running. */
 const allStoppedGuard: Guard<SetAsideTarget> = {
   name: 'OLD-DATA',
   check: (now, { nodes }) => {
@@ -261,6 +275,7 @@ const allStoppedGuard: Guard<SetAsideTarget> = {
 const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise<StepResolution<SetAsideTarget>> => {
   const now = await world.survey()
   const { state, because, instead: hint } = classifyCompleteLoss(now, inputs.declared)
+  // `hint` advises what to do in place of a rebuild. It is null if no old data is left.
   if (hint === null) return { nothing: because }
   if (state === 'unseen') return { unknown: because, hint }
 

@@ -28,6 +28,7 @@ interface RestoreUsersTarget extends MissingNamesTarget {
   readonly without: readonly string[]
 }
 
+/** A "login" is the credential of one user for one mechanism. `name` is its key in a survey. */
 type MissingScramCredential = Omit<NewScramCredential, 'password'> & { readonly name: string }
 
 const listMissingLogins = (
@@ -65,14 +66,16 @@ export const createMissingUsers = (
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
 
       const passwords = missing.map(({ user }) => ({ user, password: getPassword(user) }))
-      const without = new Map(
+      const withoutPassword = new Map(
         passwords.flatMap(({ user, password }) =>
           password.known ? [] : [[user, `${user}: ${password.why}`] as const],
         ),
       )
-      const names = missing.filter(({ user }) => !without.has(user)).map(({ name }) => name)
-      const text = [...without.values()]
-      return names.length === 0 ? { nothing: `NOT CREATED: ${text.join('; ')}` } : { target: { names, without: text } }
+      const names = missing.filter(({ user }) => !withoutPassword.has(user)).map(({ name }) => name)
+      const reasons = [...withoutPassword.values()]
+      return names.length === 0
+        ? { nothing: `NOT CREATED: ${reasons.join('; ')}` }
+        : { target: { names, without: reasons } }
     },
     preview: (target, commands) => ({
       sentence: describeLoginCreation(target),
@@ -82,6 +85,7 @@ export const createMissingUsers = (
     act: async (world, { names }, signal) => {
       refused.clear()
       const selected = new Set(names)
+      // With an empty set of existing logins, this lists all logins of the backup.
       for (const { name, ...login } of listMissingLogins(await read(world, signal), new Set())) {
         if (!selected.has(name)) continue
         const password = getPassword(login.user)
@@ -99,8 +103,8 @@ export const createMissingUsers = (
       if (pending.length > 0)
         return { state: 'not-started', detail: `${pending.length} of ${plural(names.length, 'SCRAM login')} missing` }
       const problems = [...without, ...refused.values()]
-      const text = problems.length === 0 ? '' : `; NOT CREATED: ${joinTruncated(problems, 10)}`
-      return { state: 'done', detail: `${plural(names.length - refused.size, 'SCRAM login')} created${text}` }
+      const notCreated = problems.length === 0 ? '' : `; NOT CREATED: ${joinTruncated(problems, 10)}`
+      return { state: 'done', detail: `${plural(names.length - refused.size, 'SCRAM login')} created${notCreated}` }
     },
   })
 }
@@ -154,12 +158,13 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
     title: 'Restore settings that were changed on running brokers',
     why: 'No deployment file has these settings.',
     resolve: async (world) => {
-      const saved = await readChosenMetadata(restore, world)
-      if (saved.brokerSettings === null) return { nothing: 'the backup has no broker settings: an older kdr made it' }
+      const metadata = await readChosenMetadata(restore, world)
+      if (metadata.brokerSettings === null)
+        return { nothing: 'the backup has no broker settings: an older kdr made it' }
       const existing = getAccessPart(await world.survey(), 'settings')
       if (!existing.known)
         return { nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}` }
-      const names = listBackedUpSettings(saved).flatMap(({ name, value }) =>
+      const names = listBackedUpSettings(metadata).flatMap(({ name, value }) =>
         value === null || existing.value.has(name) ? [] : [name],
       )
       return names.length === 0 ? { nothing: 'every setting is already there' } : { target: { names } }
@@ -190,8 +195,8 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       const pending = names.filter((name) => !existing.value.has(name) && !refused.has(name))
       if (pending.length > 0)
         return { state: 'under-way', detail: `${pending.length} of ${plural(names.length, 'setting')} not set yet` }
-      const text = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 10)}`
-      return { state: 'done', detail: `${plural(names.length - refused.size, 'setting')} restored${text}` }
+      const notSet = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 10)}`
+      return { state: 'done', detail: `${plural(names.length - refused.size, 'setting')} restored${notSet}` }
     },
   })
 }

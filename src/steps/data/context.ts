@@ -64,10 +64,15 @@ export interface TopicReport extends CommonReport {
   readonly backups: readonly string[]
   /** The backup that kdr made of the topic before deleting it, or null if the topic was empty or did not exist. */
   readonly saved: string | null
+  /**
+   * The numbers of records: `restored` from the old topic, `appended` from topics that had its name later, and
+   * `removed`, which the replaced topic had and which do not come back.
+   */
   readonly restored: number
   readonly appended: number
   readonly removed: number
   readonly unsaved: readonly UnsavedPeriod[]
+  /** `repeats` counts the appended records that the group will read a second time. */
   readonly groups: readonly { readonly group: string; readonly repeats: number }[]
 }
 

@@ -101,7 +101,12 @@ export interface TopicIncident {
    * did not answer.
    */
   readonly afterTime: number | null
+  /**
+   * Where the records come from. `original` is the topic to bring back, and `appended` are the topics that had its name
+   * after it. A `backup` of null in one of these stands for the live topic.
+   */
   readonly sources: TopicSources
+  /** The periods whose records are in no backup. */
   readonly unsaved: readonly UnsavedPeriod[]
   /** The group offsets from a survey that was saved between the last backup and the deletion. */
   readonly laterOffsets: readonly SavedGroup[]
@@ -111,9 +116,9 @@ export interface TopicIncident {
 
 /** Reads the first record of some non-empty partitions, so that kdr can compare the live topic with its backups. */
 const readLiveFirstRecords = async (world: ReadWorld, { shape, extents }: LiveTopic, signal: AbortSignal) => {
-  const firsts: FirstRecord[] = []
-  const filled = [...extents.entries()].filter(([, { start, end }]) => end > start)
-  for (const [partition, { start }] of filled.slice(0, MAX_COMPARED_PARTITIONS)) {
+  const firstRecords: FirstRecord[] = []
+  const nonEmpty = [...extents.entries()].filter(([, { start, end }]) => end > start)
+  for (const [partition, { start }] of nonEmpty.slice(0, MAX_COMPARED_PARTITIONS)) {
     const fetched = await world.backup.fetchRaw(
       { topic: shape.name, partition },
       start,
@@ -133,12 +138,12 @@ const readLiveFirstRecords = async (world: ReadWorld, { shape, extents }: LiveTo
         .slice(0, 2)
         .flatMap(decodeRecords)
         .find(({ offset }) => offset >= start)
-      if (record !== undefined) firsts.push({ partition, record })
+      if (record !== undefined) firstRecords.push({ partition, record })
     } finally {
       fetched.release()
     }
   }
-  return firsts
+  return firstRecords
 }
 
 /** Counts the offsets from the first record after `time` on. Returns null if a partition does not answer. */
@@ -149,12 +154,13 @@ const countOffsetsAfter = async (
   signal: AbortSignal,
 ) => {
   const partitions = extents.map((_, partition) => ({ topic: shape.name, partition }))
-  const firsts = listKnownValues(
+  const firstOffsets = listKnownValues(
     (await world.kafka.offsets({ kind: 'since', time: time + 1 }, partitions, signal)).map(({ offset }) => offset),
   )
-  if (firsts.length < extents.length) return null
-  return sumBy(firsts.entries(), ([at, first]) =>
-    first < 0n ? 0 : Math.max(0, Number((extents[at]?.end ?? first) - first)),
+  if (firstOffsets.length < extents.length) return null
+  // Kafka answers -1 for a partition that has no record after that time.
+  return sumBy(firstOffsets.entries(), ([partition, first]) =>
+    first < 0n ? 0 : Math.max(0, Number((extents[partition]?.end ?? first) - first)),
   )
 }
 
@@ -178,7 +184,7 @@ const readLaterSurvey = async (
   if (found === null) return null
 
   const { manifest } = await loadManifestPair(store, backup.name, signal)
-  const ends = new Map(
+  const backupEnds = new Map(
     manifest.partitions.filter((row) => row.topic === topic).map((row) => [row.partition, BigInt(row.end)]),
   )
   const rows = [...iterateSavedPartitions(found.survey)].filter((row) => row.topic.id === id)
@@ -189,7 +195,7 @@ const readLaterSurvey = async (
 
   return {
     atLeast: sumBy(rows, ({ partition, lastStable }) =>
-      Math.max(0, Number((lastStable ?? 0n) - (ends.get(partition) ?? 0n))),
+      Math.max(0, Number((lastStable ?? 0n) - (backupEnds.get(partition) ?? 0n))),
     ),
     groups: groups.filter(({ offsets }) => offsets.length > 0),
   }
@@ -204,7 +210,7 @@ const resolveIncident = async (
   openStore: RecoveryStoreOpener,
 ): Promise<StepResolution<TopicIncident>> => {
   const signal = world.clock.deadline(hours(1))
-  const opened = await openStore()
+  const openedStore = await openStore()
   if (KAFKA_STATE_TOPICS.has(topic))
     return {
       blocked: `${topic} is an internal topic of Kafka, which no backup has`,
@@ -219,24 +225,24 @@ const resolveIncident = async (
 
   const live = found.target
   const { clusterId, missing } = await world.backup.topics([topic], signal)
-  const hidden = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
-  if (hidden !== undefined)
-    return { unknown: `kdr cannot tell whether ${topic} exists: ${hidden.error}`, hint: kdr('doctor') }
+  const unreadable = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+  if (unreadable !== undefined)
+    return { unknown: `kdr cannot tell whether ${topic} exists: ${unreadable.error}`, hint: kdr('doctor') }
 
   const foundAt = world.clock.now()
-  const current = live && {
+  const liveFacts = live && {
     id: live.shape.id,
     interrupted: isInLoadMode(live),
     firsts: await readLiveFirstRecords(world, live, signal),
   }
-  const chosen = await chooseTopicSources(
-    opened,
-    { topic, clusterId, toTime, backup, live: current, now: foundAt },
+  const search = await chooseTopicSources(
+    openedStore,
+    { topic, clusterId, toTime, backup, live: liveFacts, now: foundAt },
     signal,
   )
-  if ('blocked' in chosen) return chosen
+  if ('blocked' in search) return search
 
-  const sources = chosen.target
+  const sources = search.target
   const afterTime = live === null || toTime === null ? null : await countOffsetsAfter(world, live, toTime, signal)
   // If a log no longer starts at offset 0, going back in time would restore its deleted records. So refuse only if
   // every log is complete.
@@ -250,7 +256,7 @@ const resolveIncident = async (
   let laterOffsets: readonly SavedGroup[] = []
   for (const part of [sources.original, ...sources.appended]) {
     if (part.backup === null || part.deletedBy === null) continue
-    const survey = await readLaterSurvey(opened, { topic, clusterId }, part, signal).catch(
+    const survey = await readLaterSurvey(openedStore, { topic, clusterId }, part, signal).catch(
       onKdrError(signal, () => null),
     )
     if (part === sources.original) laterOffsets = survey?.groups ?? []
@@ -275,13 +281,18 @@ export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPer
   return `records written from ${from} until the deletion (before ${to}) are in ${where}: ${count}`
 }
 
+/**
+ * Returns the backups that the records come from, in order: `base`, then the one that continues it up to --to-time,
+ * then those of the later topics.
+ */
 const listSourceBackups = ({ base, continuation, appended }: TopicSources): readonly string[] =>
   unique([base, continuation, ...appended].flatMap((part) => part?.backup?.name ?? []))
 
 const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident): string => {
   if (live === null) return `${topic} does not exist`
-  const later = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
-  if (sources.original.backup === null) return `${topic} has ${later} after that time`
+  const laterRecords = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
+  // Without a backup of the original topic, the live topic itself is the one to take back in time.
+  if (sources.original.backup === null) return `${topic} has ${laterRecords} after that time`
   const { shape, extents } = live
   const records = plural(countOffsets(extents), 'record')
   return `${topic} was created again, with ${plural(shape.partitions, 'partition')} and about ${records}`
@@ -339,6 +350,8 @@ export const findSavedCopy = async (
     const rows = manifest.partitions.filter((row) => row.topic === topic && row.topicId === live?.shape.id)
     const ends = listSavedEnds(manifest, rows)
     if (rows.length === 0) continue
+
+    // If the backup could not read every consumer group, list those that it has.
     if (listUnreadGroupReasons(manifest).length === 0) return { name, ends, onlyGroups: null }
     const metadata = await (await openArchive(store, name, keyring, signal)).metadata(signal)
     const groups = listGroupsWithOffsets(metadata).filter(({ offsets }) => offsets.length > 0)
@@ -357,7 +370,7 @@ export interface CombinedRecords extends CombineSummary {
  * a run is preceded by a dry run that needs the same work.
  */
 export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
-  let last: { readonly key: string; readonly combined: CombinedTopic } | null = null
+  let cached: { readonly key: string; readonly combined: CombinedTopic } | null = null
   return async (
     world: Pick<ReadWorld, 'reportProgress'>,
     { topic, sources, live, laterOffsets }: TopicIncident,
@@ -371,8 +384,9 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
         detail: 'reading',
         measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
       })
-    if (last?.key !== key) last = { key, combined: await combineTopic(await openStore(), request, progress, signal) }
-    return last.combined
+    if (cached?.key !== key)
+      cached = { key, combined: await combineTopic(await openStore(), request, progress, signal) }
+    return cached.combined
   }
 }
 
@@ -404,12 +418,21 @@ export const combineTopicRecords = (
     why: 'kdr checks every record before it deletes anything, and finds the partition of each record that it appends.',
     budget: { expected: seconds(30), deadline: hours(24) },
     resolve: async (world) => {
-      const found = incident.value()
+      const topicIncident = incident.value()
       const signal = world.clock.deadline(hours(24))
-      const saved = found.live === null ? null : await findSavedCopy(await openStore(), found, signal)
-      const { summary } = await combine(world, found, { toTime, retainedOnly, saved: saved?.name ?? null }, signal)
+      const saved = topicIncident.live === null ? null : await findSavedCopy(await openStore(), topicIncident, signal)
+      const { summary } = await combine(
+        world,
+        topicIncident,
+        { toTime, retainedOnly, saved: saved?.name ?? null },
+        signal,
+      )
       return {
-        target: { ...summary, warnings: [...summary.warnings, ...listApplicationWarnings(found, summary)], saved },
+        target: {
+          ...summary,
+          warnings: [...summary.warnings, ...listApplicationWarnings(topicIncident, summary)],
+          saved,
+        },
       }
     },
     summary: ({ restored, appended, removed, deleted, saved, warnings }) =>

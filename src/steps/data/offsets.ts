@@ -55,11 +55,13 @@ interface OffsetPlan {
   readonly group: string
   readonly isShareGroup: boolean
   readonly source: OffsetsReport['source']
+  /** Why kdr has chosen this source. */
   readonly because: string
   readonly offsets: readonly OffsetChange[]
   readonly warnings: readonly Message[]
 }
 
+/** Describes the topics of these offsets. `hidden` is a topic that kdr could not describe although it may exist. */
 const readTopicIds = async (world: ReadWorld, offsets: readonly { readonly topic: string }[], signal: AbortSignal) => {
   const { topics, missing, clusterId } = await world.backup.topics(unique(offsets.map(({ topic }) => topic)), signal)
   const hidden = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
@@ -77,39 +79,42 @@ const checkPastOffsets = async (
     return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: kdr('doctor') }
 
   const warnings = new Set<Message>()
-  const same = past.filter(({ topic, partition, topicId }) => {
-    const now = topics.get(topic)
+  const inSameTopics = past.filter(({ topic, partition, topicId }) => {
+    const liveTopic = topics.get(topic)
     const isSame =
-      now !== undefined &&
-      partition < now.partitions.length &&
-      (now.id === null || topicId === null || now.id === topicId)
-    const state =
-      now === undefined
+      liveTopic !== undefined &&
+      partition < liveTopic.partitions.length &&
+      (liveTopic.id === null || topicId === null || liveTopic.id === topicId)
+    const problem =
+      liveTopic === undefined
         ? 'no longer exists'
         : `was created again after ${name}, so its old offsets lead to other records`
     if (!isSame)
-      warnings.add(advise`${topic} ${state}: kdr sets no offset there; see ${kdr('recover', 'topic', topic)}`)
-    else if (now.id === null || topicId === null)
+      warnings.add(advise`${topic} ${problem}: kdr sets no offset there; see ${kdr('recover', 'topic', topic)}`)
+    else if (liveTopic.id === null || topicId === null)
       warnings.add(`without topic ids, kdr cannot tell whether ${topic} was created again`)
     return isSame
   })
+
   const [starts, ends] = await Promise.all([
-    world.kafka.offsets({ kind: 'log-start' }, same, signal),
-    world.kafka.offsets({ kind: 'high-watermark' }, same, signal),
+    world.kafka.offsets({ kind: 'log-start' }, inSameTopics, signal),
+    world.kafka.offsets({ kind: 'high-watermark' }, inSameTopics, signal),
   ])
   const valid: PastOffset[] = []
-  for (const [index, at] of same.entries()) {
+  for (const [index, pastOffset] of inSameTopics.entries()) {
     const [start, end] = [starts[index]?.offset, ends[index]?.offset]
-    const partition = formatPartition(at)
+    const partition = formatPartition(pastOffset)
     if (start?.known !== true || end?.known !== true)
       return { unknown: `the offsets of ${partition} could not be read`, hint: kdr('diagnose') }
 
-    if (at.offset > end.value)
-      warnings.add(`${partition} ends at ${end.value}, before the old offset ${at.offset}: kdr sets no offset there`)
-    else valid.push({ ...at, offset: maxOffset(at.offset, start.value) })
-    if (at.offset < start.value)
+    if (pastOffset.offset > end.value)
       warnings.add(
-        `the records ${at.offset} to ${start.value - 1n} of ${partition} have expired: ` +
+        `${partition} ends at ${end.value}, before the old offset ${pastOffset.offset}: kdr sets no offset there`,
+      )
+    else valid.push({ ...pastOffset, offset: maxOffset(pastOffset.offset, start.value) })
+    if (pastOffset.offset < start.value)
+      warnings.add(
+        `the records ${pastOffset.offset} to ${start.value - 1n} of ${partition} have expired: ` +
           `the group continues at ${start.value}`,
       )
   }
@@ -122,7 +127,7 @@ const resolveOffsetPlan = async (
   openStore: RecoveryStoreOpener,
 ): Promise<StepResolution<OffsetPlan>> => {
   const signal = world.clock.deadline(hours(1))
-  const opened = await openStore()
+  const openedStore = await openStore()
   const groups = getAccessPart(await world.survey(), 'groups')
   if (!groups.known)
     return { unknown: `consumer groups could not be read: ${groups.why}`, hint: adviseOnUnknown(groups) }
@@ -134,7 +139,7 @@ const resolveOffsetPlan = async (
   const committed = Array.from(existing?.offsets ?? [], ([at, position]) => ({ ...at, ...position }))
   const { clusterId, topics } = await readTopicIds(world, committed, signal)
   const current = committed.map((at) => ({ ...at, topicId: topics.get(at.topic)?.id ?? null }))
-  const chosen = await chooseOffsetSnapshot(opened, { group, clusterId, toTime, backup, current }, signal)
+  const chosen = await chooseOffsetSnapshot(openedStore, { group, clusterId, toTime, backup, current }, signal)
   if ('blocked' in chosen) return chosen
 
   const { snapshot, because } = chosen
@@ -147,9 +152,10 @@ const resolveOffsetPlan = async (
       blocked: advise`no offset of group ${group} in ${snapshot.name} is still valid: ${joinAdviceTruncated(warnings, 3)}`,
     }
 
-  const now = new PartitionMap(committed.map((at) => [at, at]))
+  const committedByPartition = new PartitionMap(committed.map((at) => [at, at]))
   const offsets = valid.toSorted(compareByPartition).map(({ topic, partition, offset, metadata }): OffsetChange => {
-    const before = now.get({ topic, partition })?.offset ?? null
+    const before = committedByPartition.get({ topic, partition })?.offset ?? null
+    // A leader epoch of -1 means that the offset is committed without one.
     return { topic, partition, offset, metadata: metadata ?? '', leaderEpoch: -1, before }
   })
   if (offsets.every(({ offset, before }) => offset === before))
@@ -161,11 +167,11 @@ const resolveOffsetPlan = async (
       hint: 'name a time before the reset with --to-time',
     }
 
-  const past = new PartitionMap(snapshot.offsets.map((at) => [at, at]))
-  const added = committed.filter((at) => past.get(at) === undefined)
-  const kept =
-    added.length > 0 &&
-    `${snapshot.name} has no offset in ${joinTruncatedBy(added, formatPartition)}: these stay as they are`
+  const pastByPartition = new PartitionMap(snapshot.offsets.map((at) => [at, at]))
+  const withoutPastOffset = committed.filter((at) => pastByPartition.get(at) === undefined)
+  const keptWarning =
+    withoutPastOffset.length > 0 &&
+    `${snapshot.name} has no offset in ${joinTruncatedBy(withoutPastOffset, formatPartition)}: these stay as they are`
   const isShareGroup = existing?.isShareGroup === true || snapshot.offsets.some((at) => at.isShareGroup === true)
   const source = { kind: snapshot.kind, name: snapshot.name, at: formatInstant(snapshot.at) }
 
@@ -176,7 +182,7 @@ const resolveOffsetPlan = async (
       source,
       because,
       offsets,
-      warnings: compact([...chosen.warnings, ...warnings, kept]),
+      warnings: compact([...chosen.warnings, ...warnings, keptWarning]),
     },
   }
 }
@@ -226,6 +232,7 @@ const checkOffsetsSet = (now: Survey, plan: OffsetPlan): StepProgress => {
 const MAX_SHOWN_OFFSETS = 12
 
 const describeMoves = (offsets: readonly OffsetChange[]): readonly string[] => {
+  /** Sums the offsets by which the group moves forward (`sign` 1) or back (`sign` -1). */
   const sumMoves = (sign: number) =>
     sumBy(offsets, ({ offset, before }) => Math.max(0, sign * Number(offset - (before ?? offset))))
   const [back, forward] = [sumMoves(-1), sumMoves(1)]

@@ -51,9 +51,11 @@ import {
 
 export const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
 
-/** Counts the offsets that the topic has gained since its copy was saved. */
+/** Counts the offsets that the topic has gained since its copy was saved. With empty `ends`, every offset counts. */
 const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: SavedCopy['ends']): number =>
-  sumBy(extents.entries(), ([at, { start, end }]) => Math.max(0, Number(end - maxOffset(start, ends[at] ?? 0n))))
+  sumBy(extents.entries(), ([partition, { start, end }]) =>
+    Math.max(0, Number(end - maxOffset(start, ends[partition] ?? 0n))),
+  )
 
 /** How long to wait for the lock of the store, which a scheduled backup may hold for a long time. */
 const STORE_LOCK_TIMEOUT_MS = minutes(30)
@@ -99,6 +101,7 @@ export const saveCopy = async (
   )
 }
 
+/** Builds the step that saves the live topic, unless this run already has a complete copy of it. */
 export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: RecoveryStoreOpener): Step =>
   perform<{ readonly topic: string }, { readonly name: string; readonly records: number }>({
     id: 'save-topic',
@@ -109,19 +112,23 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
     guards: [runningClientsGuard((_, { topic }) => ({ topics: [topic], groups: [] }))],
     budget: { expected: minutes(1), deadline: hours(24) },
     resolve: async (world) => {
-      const found = incident.value()
-      const now = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), found.topic)
-      if (!('target' in now)) return now
+      const topicIncident = incident.value()
+      const found = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), topicIncident.topic)
+      if (!('target' in found)) return found
 
-      const live = now.target
-      if (live === null || live.shape.id !== found.live?.shape.id) return { nothing: 'there is no topic to save' }
-      if (countOffsets(live.extents) === 0 && found.sources.original.backup !== null)
+      const live = found.target
+      if (live === null || live.shape.id !== topicIncident.live?.shape.id)
+        return { nothing: 'there is no topic to save' }
+      // `sources.original` is the topic to bring back. If its `backup` is null, that is the live topic itself, and kdr
+      // needs the copy even if it is empty.
+      if (countOffsets(live.extents) === 0 && topicIncident.sources.original.backup !== null)
         return { nothing: 'the topic is empty' }
 
-      const copy = await findSavedCopy(await openStore(), found, world.clock.deadline(minutes(10)))
+      const copy = await findSavedCopy(await openStore(), topicIncident, world.clock.deadline(minutes(10)))
+      // `onlyGroups` is null if the copy has the offsets of every group.
       if (copy?.onlyGroups === null && countUnsaved(live, copy.ends) === 0)
         return { nothing: `it is saved as ${copy.name}` }
-      return { target: { topic: found.topic } }
+      return { target: { topic: topicIncident.topic } }
     },
     preview: ({ topic }) => ({
       sentence: `back up ${topic} into the store`,
@@ -199,6 +206,10 @@ const runAgainHint = (topic: string): string =>
 const describeUnsaved = (topic: string, count: number): string =>
   `${topic} has ${plural(count, 'record')} that the saved copy lacks`
 
+/**
+ * Refuses the deletion if the topic has a record that the saved copy lacks. The copy has none of a topic with another
+ * id.
+ */
 const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): GuardRefusal | null => {
   const found = findLiveTopic(now, topic)
   if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
@@ -212,24 +223,27 @@ const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): Gua
  * topic. A group that is missing from the copy matters only if it has offsets in this topic, or still cannot be read.
  */
 const checkOffsetsSaved = (now: Survey, topic: string, saved: SavedCopy | null): GuardRefusal | null => {
-  const kept = saved?.onlyGroups ?? null
-  if (kept === null) return null
+  const savedGroups = saved?.onlyGroups ?? null
+  if (savedGroups === null) return null
   const hint = advise`when ${kdr('doctor')} can read the groups, run the same ${nameCommand('recover')} topic again: it saves their offsets`
   const groups = getAccessPart(now, 'groups')
   if (!groups.known)
     return buildUnknownRefusal('SAVED', `the saved copy may lack offsets of groups: ${groups.why}`, [topic], hint)
 
-  const mayRead = ({ offsets, unreadable }: GroupContents) =>
+  const mayHaveOffsets = ({ offsets, unreadable }: GroupContents) =>
     unreadable !== undefined || [...offsets].some(([at]) => at.topic === topic)
-  const lacking = [...groups.value].filter(([name, group]) => !kept.includes(name) && mayRead(group))
-  if (lacking.length === 0) return null
+  const unsavedGroups = [...groups.value].filter(
+    ([name, group]) => !savedGroups.includes(name) && mayHaveOffsets(group),
+  )
+  if (unsavedGroups.length === 0) return null
 
-  const names = joinTruncated(lacking.map(([name]) => name))
+  const names = joinTruncated(unsavedGroups.map(([name]) => name))
   return buildRefusal('SAVED', `the saved copy of ${topic} lacks the offsets of ${names}`, [topic], hint)
 }
 
 /**
  * Whether this is the new topic that kdr has created to load the records into. `replaced` is the id of the old topic.
+ * On a Kafka without topic ids, kdr can only check that the topic is empty and has the settings for loading.
  */
 export const isRecreatedByKdr = (live: LiveTopic, replaced: string | null): boolean =>
   isInLoadMode(live) && (live.shape.id === null ? countOffsets(live.extents) === 0 : live.shape.id !== replaced)
@@ -248,16 +262,20 @@ const checkReplaced = (now: Survey, { topic, id }: ReplacedTopic): StepProgress 
  * can recreate the topic at once.
  */
 const deleteTopicById = async (world: WriteWorld, { topic, id }: ReplacedTopic, signal: AbortSignal): Promise<void> => {
-  const ended = new AbortController()
-  const waiting = AbortSignal.any([signal, ended.signal])
+  const finished = new AbortController()
+  const waiting = AbortSignal.any([signal, finished.signal])
   const readId = async () => (await world.backup.topics([topic], waiting)).topics[0]?.id
   try {
     await Promise.race([
       world.change.restore.deleteTopics([topic], waiting),
-      poll(world.clock, readId, { until: (now) => now !== undefined && now !== id, every: 100, signal: waiting }),
+      poll(world.clock, readId, {
+        until: (liveId) => liveId !== undefined && liveId !== id,
+        every: 100,
+        signal: waiting,
+      }),
     ])
   } finally {
-    ended.abort()
+    finished.abort()
   }
 }
 
@@ -276,7 +294,7 @@ const readTopicExtents = async ({ backup, kafka }: WriteWorld, topic: string, si
     throw new KdrError(`the offsets of ${topic} could not be read`, { code: 'records-unsaved', hint: kdr('diagnose') })
   }
   const [starts, ends] = [await read('log-start'), await read('high-watermark')]
-  return { id: found.id, extents: ends.map((end, at) => ({ start: starts[at] ?? 0n, end })) }
+  return { id: found.id, extents: ends.map((end, partition) => ({ start: starts[partition] ?? 0n, end })) }
 }
 
 /** How often kdr tries again when a client recreates the topic first, through auto.create.topics.enable. */
@@ -304,12 +322,14 @@ export const replaceTopic = async (
       signal,
     })
     if (live !== null) {
+      // A topic with another id was created since, so none of its records is saved.
       if (live.id !== replaced.id) replaced = { topic, id: live.id, ends: [] }
       const unsaved = countUnsaved(live, replaced.ends)
       if (unsaved > 0)
         throw new KdrError(describeUnsaved(topic, unsaved), { code: 'records-unsaved', hint: runAgainHint(topic) })
       await deleteTopicById(world, replaced, signal)
     }
+
     const planned = toNewTopics(restore, getTopicPlans(restore, { topics: [topic] }))
     const create = async () => (await world.change.restore.createTopics(planned, signal)).get(topic)
     const refusal = await poll(world.clock, create, {
@@ -322,6 +342,7 @@ export const replaceTopic = async (
     if (!refusal.includes('TOPIC_ALREADY_EXISTS') || isStillBeingDeleted(refusal))
       throw new KdrError(`topic ${topic} was not created: ${refusal}`, { code: 'topic-not-created' })
 
+    // A client has recreated the topic first. The next attempt deletes that one too, if it is still empty.
     replaced = { topic, id: null, ends: [] }
     await world.clock.sleep(seconds(1), signal)
   }
@@ -374,18 +395,18 @@ export const replaceLiveTopic = (
     challenge: ({ topic }) => topic,
     resolve: async (world) => {
       await requireReadableChain(restore, world)
-      const { topic, live: first } = incident.value()
+      const { topic, live: atStart } = incident.value()
       const found = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), topic)
       if (!('target' in found)) return found
 
       const live = found.target
       if (live === null) return { nothing: 'the topic does not exist' }
       const { id } = live.shape
-      if (isRecreatedByKdr(live, first?.shape.id ?? null)) return { nothing: 'kdr has already created the topic' }
+      if (isRecreatedByKdr(live, atStart?.shape.id ?? null)) return { nothing: 'kdr has already created the topic' }
 
       // A dry run has no saved copy, so assume that the copy will end where the topic ended when the run began.
-      const ends = records.value().saved?.ends ?? first?.extents.map(({ end }) => end) ?? []
-      return { target: { topic, id, ends: id === first?.shape.id ? ends : [] } }
+      const ends = records.value().saved?.ends ?? atStart?.extents.map(({ end }) => end) ?? []
+      return { target: { topic, id, ends: id === atStart?.shape.id ? ends : [] } }
     },
     preview: ({ topic }, commands) => ({
       sentence: `delete ${topic} and create it again`,

@@ -93,7 +93,10 @@ const reportTo = (world: LoadWorld) => (detail: string) => world.reportProgress(
 const withInterrupt = (world: LoadWorld, signal: AbortSignal): AbortSignal =>
   AbortSignal.any([signal, world.interruptSignal])
 
-/** Stops the loads of other runs. Does nothing if kdr may not list the store; the operator was warned of that. */
+/**
+ * Stops the loads of other runs, and removes the loads of this run that are `over`. Does nothing if kdr may not list
+ * the store; the operator was warned of that.
+ */
 const stopEarlierLoads = async (world: WriteWorld, sharing: ShardedLoadSetup, signal: AbortSignal): Promise<void> => {
   const cluster = await readClusterId(world, signal)
   if (cluster === null) return
@@ -138,6 +141,7 @@ export const stopEarlierLoadsFirst = (sharing: ShardedLoadSetup | undefined): Pr
 interface Coordinator {
   readonly world: WriteWorld
   readonly restore: RestoreContext
+  /** The access to the marker files in the store, and the other things that a sharded load needs. */
   readonly sharing: ShardedLoadSetup
   readonly source: LoadSource
 }
@@ -152,9 +156,10 @@ const findResumableLoad = async (
   const loads = await listShardedLoads(markers, cluster, signal)
   const load = loads.findLast(({ id, over }) => !over && id.startsWith(buildRunLoadPrefix(cluster, world.run)))
   if (load === undefined) return null
-  const read = await readLoadPlan(markers, load, signal).catch(onCode(null, 'shard-unreadable'))
-  return read?.plan.of === shardCount && isSameTarget(read.partitions, restore.plan.value().partitions)
-    ? { load, producer: read.plan.producer }
+  const published = await readLoadPlan(markers, load, signal).catch(onCode(null, 'shard-unreadable'))
+  // `plan.of` is the number of shards.
+  return published?.plan.of === shardCount && isSameTarget(published.partitions, restore.plan.value().partitions)
+    ? { load, producer: published.plan.producer }
     : null
 }
 
@@ -214,11 +219,13 @@ interface SupervisionContext {
   readonly world: WriteWorld
   readonly lease: LoadWriteLease
   readonly monitor: WorkerShardMonitor
+  /** Loads the records of a shard that this process has claimed. */
   readonly load: (shard: number, claim: ClaimedRestoreShard) => Promise<void>
   readonly claimShard: (shard: number) => Promise<ClaimedRestoreShard>
   readonly stopSignal: AbortSignal
 }
 
+/** Claims a stalled shard and loads it. It is no error if yet another process claims the shard meanwhile. */
 const takeOverShard = async ({ claimShard, load }: SupervisionContext, shard: number): Promise<void> => {
   const claim = await claimShard(shard)
   await load(shard, claim)
@@ -235,6 +242,7 @@ const loadAndSupervise = async (context: SupervisionContext, ownClaim: ClaimedRe
   const refresh = async () => monitor.update(await world.survey(['contents']), lease.load, clock.monotonic())
   await monitorWhile(world, refresh, () => load(1, ownClaim))
   for (await refresh(); !monitor.allLoaded; await refresh()) {
+    // This throws if another process has claimed the coordinator's shard, or if the load is over.
     ownClaim.mayWrite()
     const stalled = monitor.findStalledShard(clock.monotonic())
     if (stalled !== null) await takeOverShard(context, stalled)
@@ -268,12 +276,12 @@ export const coordinateShards = async (
 
     // The workers begin when they see that the first shard is claimed.
     ownClaim = await claimShard(1, true)
-    const shares = assignPartitionsToShards(plans, source.stored, shardCount, false)
-    const monitor = new WorkerShardMonitor(shares, takeoverTimeout, clock.monotonic())
+    const plansByShard = assignPartitionsToShards(plans, source.stored, shardCount, false)
+    const monitor = new WorkerShardMonitor(plansByShard, takeoverTimeout, clock.monotonic())
     const shared = { producer, others: () => monitor.describeProblems(clock.monotonic()) }
-    const loadShare = (shard: number, { mayWrite }: ClaimedRestoreShard) =>
-      loadPlannedPartitions(world, source, shares[shard - 1] ?? [], { ...shared, mayWrite }, signal)
-    await loadAndSupervise({ world, lease, monitor, load: loadShare, claimShard, stopSignal }, ownClaim).finally(
+    const loadShard = (shard: number, { mayWrite }: ClaimedRestoreShard) =>
+      loadPlannedPartitions(world, source, plansByShard[shard - 1] ?? [], { ...shared, mayWrite }, signal)
+    await loadAndSupervise({ world, lease, monitor, load: loadShard, claimShard, stopSignal }, ownClaim).finally(
       ownClaim.release,
     )
   } catch (error) {
@@ -284,9 +292,12 @@ export const coordinateShards = async (
   } finally {
     lease.close()
   }
+
+  // `end` writes the marker `over`. It returns false if another process may coordinate the load by now.
   if (await ownClaim.end()) await removeLoadMarkers(markers, load, signal)
 }
 
+/** Publishes one load for the pods, and waits until they have finished it. */
 const loadWithPods = async (
   coordinator: Coordinator,
   loaders: RestoreWorkerPods,
@@ -303,11 +314,12 @@ const loadWithPods = async (
     // The pods begin when they see this claim.
     ownClaim = await claimShard(POD_COORDINATOR_SHARD)
     const { mayWrite, release } = ownClaim
-    const plans = assignPartitionsToShards(restore.plan.value().partitions, source.stored, loaders.workers, true)
-    const monitor = new LoaderPodMonitor(plans, (plan) => source.stored.get(plan)?.bytes ?? 0, clock.monotonic())
+    const plansByShard = assignPartitionsToShards(restore.plan.value().partitions, source.stored, loaders.workers, true)
+    const monitor = new LoaderPodMonitor(plansByShard, (plan) => source.stored.get(plan)?.bytes ?? 0, clock.monotonic())
 
     const checkPods = async (): Promise<boolean> => {
       if (loaders.done()) return true
+      // This throws if another process has claimed the coordinator's shard, or if the load is over.
       mayWrite()
       monitor.update(await world.survey(['contents']), clock.monotonic())
       world.reportProgress(monitor.describeProgress())
@@ -384,10 +396,12 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
       const now = await world.survey(['partitions', 'contents'])
       const plan = restore.plan.value()
       const replaced = new Set(plan.topics.filter((topic) => needsReplacement(now, topic)).map(({ target }) => target))
-      const left = plan.partitions.some(
+      const hasRecordsToLoad = plan.partitions.some(
         (each) => each.records > 0 && (replaced.has(each.target) || !isFullyLoaded(now, each)),
       )
-      return left ? { target: { workers: loaders.workers } } : { nothing: 'every partition already has its records' }
+      return hasRecordsToLoad
+        ? { target: { workers: loaders.workers } }
+        : { nothing: 'every partition already has its records' }
     },
     preview: ({ workers }) => ({
       sentence: `start ${plural(workers, 'pod')} of kdr in namespace ${loaders.namespace}`,

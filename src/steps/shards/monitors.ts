@@ -2,6 +2,8 @@
 // protocol in coordinator.ts). The coordinator, which is the process that leads the restore, follows the progress of
 // the workers by the partitions' offsets. A worker in a Kubernetes pod checks that its coordinator is still alive while
 // it waits for work.
+//
+// A survey (`now`) is one reading of the cluster's state. A parameter `at` is the present time on the monotonic clock.
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { LEASE_POLL_INTERVAL_MS } from '../../backup/restore/shard-lease.ts'
 import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'
@@ -47,6 +49,7 @@ const measureShards = (shards: readonly ShardProgress[]) => ({
 
 interface WorkerShardProgress extends ShardProgress {
   readonly shard: number
+  /** How often a process has claimed the shard. A new claim counts as progress. */
   readonly claimCount: number
   readonly progressedAt: Millis
   /** A partition whose offsets kdr cannot read, and since when. It is null if all offsets can be read. */
@@ -59,11 +62,11 @@ export class WorkerShardMonitor {
   readonly #stallTimeout: Millis
   #workers: readonly WorkerShardProgress[]
 
-  /** `shares` has the partitions of each shard. The first shard is the coordinator's own, and is not tracked. */
-  constructor(shares: readonly (readonly PartitionRestorePlan[])[], stallTimeout: Millis, at: Millis) {
-    this.#shardCount = shares.length
+  /** `plansByShard` has the partitions of each shard. Shard 1 is the coordinator's own, and is not tracked. */
+  constructor(plansByShard: readonly (readonly PartitionRestorePlan[])[], stallTimeout: Millis, at: Millis) {
+    this.#shardCount = plansByShard.length
     this.#stallTimeout = stallTimeout
-    this.#workers = shares.slice(1).map((plans, index) => ({
+    this.#workers = plansByShard.slice(1).map((plans, index) => ({
       ...toUnloadedShard(plans),
       shard: index + 2,
       claimCount: 0,
@@ -99,8 +102,8 @@ export class WorkerShardMonitor {
     return this.#workers.every(({ remaining }) => remaining === 0)
   }
 
-  #listIdle(at: Millis, length: Millis): WorkerShardProgress[] {
-    return this.#workers.filter(({ remaining, progressedAt }) => remaining > 0 && at - progressedAt >= length)
+  #listIdle(at: Millis, minIdle: Millis): WorkerShardProgress[] {
+    return this.#workers.filter(({ remaining, progressedAt }) => remaining > 0 && at - progressedAt >= minIdle)
   }
 
   /** Returns the shard that has been idle for longest, or null if none has reached the stall timeout. */
@@ -145,6 +148,7 @@ const MAX_LISTED_PODS = 8
 export class LoaderPodMonitor {
   readonly #getBytes: (plan: PartitionRestorePlan) => number
   readonly #began: Millis
+  /** The progress of each pod's shard. */
   #shares: readonly ShardProgress[]
   /** Stored bytes that are not loaded yet: at the first update, and now. */
   #bytes: { readonly first: number; readonly now: number } | null = null
@@ -178,11 +182,11 @@ export class LoaderPodMonitor {
   }
 
   #describePods(): string {
-    const all = this.#shares.map(computePercentLoaded)
-    if (all.length === 1) return ''
-    return all.length <= MAX_LISTED_PODS
-      ? `; pods at ${all.join(', ')} %`
-      : `; ${plural(all.length, 'pod')} at ${Math.min(...all)} to ${Math.max(...all)} %`
+    const percentages = this.#shares.map(computePercentLoaded)
+    if (percentages.length === 1) return ''
+    return percentages.length <= MAX_LISTED_PODS
+      ? `; pods at ${percentages.join(', ')} %`
+      : `; ${plural(percentages.length, 'pod')} at ${Math.min(...percentages)} to ${Math.max(...percentages)} %`
   }
 
   describeProgress(): ProgressUpdate {
@@ -236,9 +240,9 @@ export const createCoordinatorCheck = (
 ) => {
   let [lastAliveAt, lastCheckAt] = [clock.monotonic(), Number.NEGATIVE_INFINITY]
   return async (): Promise<void> => {
-    const now = clock.monotonic()
-    if (now - lastCheckAt < LOCK_CHECK_INTERVAL_MS) return
-    lastCheckAt = now
+    const time = clock.monotonic()
+    if (time - lastCheckAt < LOCK_CHECK_INTERVAL_MS) return
+    lastCheckAt = time
     const timeout = clock.deadline(LOCK_READ_TIMEOUT_MS)
     const isAlive = await raceAbort(isCoordinated(), timeout).catch((error: unknown) => {
       if (!(error instanceof KdrError) && !timeout.aborted) throw error
@@ -248,8 +252,8 @@ export const createCoordinatorCheck = (
     })
 
     // If the lock cannot be read, the coordinator may be alive.
-    if (isAlive !== false) lastAliveAt = now
-    else if (now - lastAliveAt >= COORDINATOR_TIMEOUT_MS)
+    if (isAlive !== false) lastAliveAt = time
+    else if (time - lastAliveAt >= COORDINATOR_TIMEOUT_MS)
       throw new KdrError(`no kdr has led run ${run} for ${formatDuration(COORDINATOR_TIMEOUT_MS)}`, {
         code: NO_COORDINATOR_CODE,
         exit: 'locked',

@@ -40,6 +40,7 @@ import { createCoordinatorCheck } from './monitors.ts'
 export interface RestoreWorkerOptions {
   readonly ports: ShardedLoadPorts
   readonly shard: number
+  /** The number of shards, as in `--shard 2/4`. */
   readonly of: number
   /**
    * The id of the only run to work for, as a pod has, or null to work for any run. With an id, the worker also compares
@@ -119,7 +120,10 @@ const explainMismatch = (
   return plan.of === of ? explainDifference(plan) : `it has ${plan.of} shards, not ${of}`
 }
 
-/** Waits until a coordinator has begun a matching load. Throws `run-unled` if the worker's run has no coordinator. */
+/**
+ * Waits until a coordinator has begun a matching "load", which is a published plan with its marker files. `handled` has
+ * the loads that this worker has already tried. Throws `run-unled` if the worker's run has no coordinator.
+ */
 const waitForNextLoad = async (
   options: RestoreWorkerOptions,
   cluster: string,
@@ -196,9 +200,9 @@ const loadShard = async (
       exit: 'refused',
     })
 
-  const stored = indexStoredPartitions(chain, unique(partitions.map(({ topic }) => topic)))
+  const backupPartitions = indexStoredPartitions(chain, unique(partitions.map(({ topic }) => topic)))
   const ownPartitions =
-    assignPartitionsToShards(partitions, stored, of, plan.options.pods !== undefined)[shard - 1] ?? []
+    assignPartitionsToShards(partitions, backupPartitions, of, plan.options.pods !== undefined)[shard - 1] ?? []
   // Check whether the load is already complete. Its coordinator may have died right after the last record, and the
   // worker should then wait for the next restore.
   const now = await world.survey(['contents'])
@@ -217,7 +221,10 @@ const loadShard = async (
 
   const { user, host } = plan.by
   report(`loading shard ${shard} of ${of} of ${name} for run ${plan.run} (${user}@${host})`)
-  const source = { options: { toTime, bytesPerSecond: options.bytesPerSecond ?? computeWorkerRate(plan) }, stored }
+  const source = {
+    options: { toTime, bytesPerSecond: options.bytesPerSecond ?? computeWorkerRate(plan) },
+    stored: backupPartitions,
+  }
   const lease = new LoadWriteLease(load, cluster, ports)
   try {
     const claim = await acquireRestoreShard(lease, ports, shard, report, signal)
@@ -236,10 +243,12 @@ const loadShard = async (
         if (now === null || !ownPartitions.every((plan) => isFullyLoaded(now, plan))) throw error
       })
       .finally(() => claim.release())
+
+    // Only a pod has a `run`. It compares its own partitions with the backup, so that the coordinator need not.
     if (run !== null)
       await compareBoundaryRecords(
         world,
-        { options: plan.options, stored },
+        { options: plan.options, stored: backupPartitions },
         samplePartitionPlans(ownPartitions),
         signal,
       )

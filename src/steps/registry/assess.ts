@@ -61,6 +61,7 @@ export interface SchemaManifestFile {
 }
 
 interface RegistryIncident {
+  /** The nodes that run the registry's instances. */
   readonly members: readonly string[]
   readonly because: Message
   /** Schemas that must be there at the end: those of the manifest, or those that kdr found. */
@@ -137,13 +138,14 @@ const uniteSchemaKeys = (lists: readonly (readonly SchemaKey[])[]): readonly Sch
 
 const listSchemasInMemory = ({ instances }: RegistryView) => listKnownValues(instances.map(({ held }) => held))
 
+/** Returns every schema that the registry's topic (`stored`) or the memory of an instance has. */
 const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
   uniteSchemaKeys([valueOr(view.stored, null)?.keys ?? [], ...listSchemasInMemory(view)])
 
 /** Returns the expected schemas that the topic or an instance lacks, as far as those could be read. */
 const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {
-  const stored = view.stored.known ? subtractSchemas(expected, view.stored.value.keys) : []
-  return uniteSchemaKeys([stored, ...listSchemasInMemory(view).map((held) => subtractSchemas(expected, held))])
+  const missingInTopic = view.stored.known ? subtractSchemas(expected, view.stored.value.keys) : []
+  return uniteSchemaKeys([missingInTopic, ...listSchemasInMemory(view).map((held) => subtractSchemas(expected, held))])
 }
 
 const findOriginalMode = ({ instances }: RegistryView): string | null =>
@@ -155,17 +157,19 @@ const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(
 const describeSchemas = (keys: readonly SchemaKey[]): string => joinTruncatedBy(keys, describeSchemaVersion, 3)
 
 /**
- * Looks for records whose schema ids the registry has lost and would give to new schemas. Returns a sentence that names
- * their topics, or null if there are none.
+ * Looks for "unreserved" ids: schema ids in records that the registry has lost and would give to new schemas. Returns a
+ * sentence that names their topics, or null if there are none.
  */
 const findUnreservedIds = async (world: ReadWorld, { topic, stored }: RegistryView): Promise<string | null> => {
+  // `isDenied` means that kdr may not read the registry's topic.
   if (!stored.known || stored.value.isDenied) return null
   const signal = world.clock.deadline(hours(1))
   const { uses } = await sampleSchemaUse(world, stored.value.keys, null, signal)
-  const highest = new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId('')
+  // The empty string names the default context.
+  const highestId = new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId('')
   const topics = unique(
     listLostUses(uses, stored.value.keys)
-      .filter(({ id }) => id > highest)
+      .filter(({ id }) => id > highestId)
       .map((use) => use.topic),
   )
   return topics.length === 0 ? null : `records of ${joinTruncated(topics)} have ids that ${topic} has lost`
@@ -189,9 +193,9 @@ const resolveRegistryIncident = async (
   if (manifest !== null && 'blocked' in manifest) return manifest
 
   const manifestKeys = manifest?.versions.map(toSchemaKey) ?? []
-  const safe = view.stored.known ? applySoftDeletes(manifestKeys, view.stored.value.keys) : manifestKeys
+  const restorable = view.stored.known ? applySoftDeletes(manifestKeys, view.stored.value.keys) : manifestKeys
   const onlyInMemory = view.stored.known
-    ? subtractSchemas(listExistingSchemas(view), [...view.stored.value.keys, ...safe])
+    ? subtractSchemas(listExistingSchemas(view), [...view.stored.value.keys, ...restorable])
     : []
   if (onlyInMemory.length > 0)
     return {
@@ -201,11 +205,13 @@ const resolveRegistryIncident = async (
       hint: advise`${kdrNext('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
     }
 
+  // `finding.holds` is true if the registry fails, false if it works, and null if kdr cannot tell.
   const finding = diagnoseRegistry(now)
-  const missing = listMissingSchemas(view, safe)
-  const importing = manifest !== null && isLeftInImportMode(view)
+  const missing = listMissingSchemas(view, restorable)
+  const isImporting = manifest !== null && isLeftInImportMode(view)
   const unreserved = finding.holds === false && missing.length === 0 ? await findUnreservedIds(world, view) : null
-  const works = finding.holds === false && missing.length === 0 && !importing && unreserved === null
+  const works = finding.holds === false && missing.length === 0 && !isImporting && unreserved === null
+
   if (works && !ifNeeded) {
     if (manifest !== null)
       return {
@@ -222,7 +228,7 @@ const resolveRegistryIncident = async (
   if (finding.holds === null && missing.length === 0)
     return { unknown: advise`kdr cannot tell whether the registry fails: ${finding.because}`, hint: adviseDoctor() }
 
-  const lost =
+  const otherProblem =
     missing.length > 0
       ? `${missing.length} schemas of the manifest are missing (${describeSchemas(missing)})`
       : (unreserved ?? 'the registry was left in mode IMPORT')
@@ -230,9 +236,9 @@ const resolveRegistryIncident = async (
   return {
     target: {
       members: view.instances.flatMap(({ member }) => member ?? []),
-      because: finding.holds === true || works ? finding.because : lost,
-      expected: manifest === null ? listExistingSchemas(view) : safe,
-      safe,
+      because: finding.holds === true || works ? finding.because : otherProblem,
+      expected: manifest === null ? listExistingSchemas(view) : restorable,
+      safe: restorable,
       raw: manifest?.raw != null,
       stale: view.instances
         .filter(({ held }) => listLostSchemas(view, valueOr(held, [])).length > 0)
@@ -292,6 +298,7 @@ export interface SchemaLoss {
   readonly because: string
 }
 
+/** Whether kdr may read and write the topic. If the brokers do not say, kdr assumes that it may. */
 const mayUseTopic = async ({ backup, clock }: ReadWorld, topic: string): Promise<boolean> => {
   const allowed = (await backup.authorizedOperations([topic], [], clock.deadline(minutes(1)))).topics.get(topic)
   return allowed?.known !== true || (allowed.value.has('READ') && allowed.value.has('WRITE'))
@@ -301,7 +308,7 @@ const resolveSchemaLoss = async (
   world: ReadWorld,
   { value }: RegistryDecision,
 ): Promise<StepResolution<SchemaLoss>> => {
-  const { safe, expected, raw, stale } = value()
+  const { safe: restorable, expected, raw: hasRawRecords, stale: staleInstances } = value()
   const view = getRegistryView(await world.survey())
   if (view === null) return { unknown: 'the registry could not be read' }
   if (!view.stored.known) return { unknown: `the schemas in ${view.topic} could not be read: ${view.stored.why}` }
@@ -311,31 +318,38 @@ const resolveSchemaLoss = async (
   const toLoss = (how: SchemaLoss['how'], because: string) => ({
     target: { how, topic: view.topic, lost: missing.length, because },
   })
-  const complete = `${view.topic} has all ${expected.length} expected schemas`
+  const nothingMissing = `${view.topic} has all ${expected.length} expected schemas`
   const isImporting = modes[GLOBAL_SUBJECT] === 'IMPORT' || isLeftInImportMode(view)
   const mayAppend = !isDenied && (await mayUseTopic(world, view.topic))
+
   if (missing.length === 0) {
-    if (safe.length > 0 && isImporting) return toLoss('import', `${complete}, but the registry was left in mode IMPORT`)
+    if (restorable.length > 0 && isImporting)
+      return toLoss('import', `${nothingMissing}, but the registry was left in mode IMPORT`)
     const unreserved = mayAppend ? await findUnreservedIds(world, view) : null
     if (unreserved !== null) return toLoss('replay', unreserved)
-    return toLoss('none', expected.length === 0 ? 'not checked: kdr has no earlier list of schemas' : complete)
+    return toLoss('none', expected.length === 0 ? 'not checked: kdr has no earlier list of schemas' : nothingMissing)
   }
 
-  const lost = `${view.topic} has lost ${missing.length} of ${expected.length} schemas: ${describeSchemas(missing)}`
-  if (safe.length === 0)
+  const loss = `${view.topic} has lost ${missing.length} of ${expected.length} schemas: ${describeSchemas(missing)}`
+  if (restorable.length === 0)
     return {
-      blocked: `${lost}; without a manifest kdr cannot restore them`,
+      blocked: `${loss}; without a manifest kdr cannot restore them`,
       hint: advise`if an instance still has them in its memory, run ${kdr('schemas', 'export', 'FILE')},
           then run this again with --schemas FILE`,
     }
 
-  const isEmpty = keys.length === 0 || (isImporting && listUnexpectedSchemas(safe, keys).length === 0)
+  // An import needs an empty registry, or one that has only what an interrupted import has put there. It also needs
+  // Confluent's registry, not Karapace.
+  const isEmpty = keys.length === 0 || (isImporting && listUnexpectedSchemas(restorable, keys).length === 0)
   const canImport = isEmpty && valueOr(view.identities, []).some(({ isKarapace }) => !isKarapace)
-  if (mayAppend) return toLoss(!raw && canImport && stale.length === 0 ? 'import' : 'replay', lost)
-  if (isEmpty && !valueOr(view.identities, []).some(({ isKarapace }) => isKarapace)) return toLoss('import', lost)
+
+  // If kdr may write the topic, it imports only when the manifest has no raw records, and no instance has schemas only
+  // in its memory.
+  if (mayAppend) return toLoss(!hasRawRecords && canImport && staleInstances.length === 0 ? 'import' : 'replay', loss)
+  if (isEmpty && !valueOr(view.identities, []).some(({ isKarapace }) => isKarapace)) return toLoss('import', loss)
 
   return {
-    blocked: `${lost}. kdr may not write the topic, and only an empty registry of Confluent accepts an import`,
+    blocked: `${loss}. kdr may not write the topic, and only an empty registry of Confluent accepts an import`,
     hint: `give kdr a login that may read and write ${view.topic}`,
   }
 }

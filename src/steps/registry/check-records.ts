@@ -41,16 +41,16 @@ const decode = async (schema: SchemaVersion, versions: ReadonlyMap<string, Schem
   if (schema.type !== 'AVRO' || hasEncodingRules(schema)) return 'undecoded'
   // biome-ignore lint/correctness/noUnresolvedImports: its main is a folder, which Node resolves and Biome does not.
   const { default: avro } = await import('avsc')
-  const [registry, seen] = [{}, new Set<SchemaVersion>()]
+  const [avroTypes, compiled] = [{}, new Set<SchemaVersion>()]
 
   // Avro needs the names of referenced schemas first.
   const compile = (one: SchemaVersion) => {
-    seen.add(one)
+    compiled.add(one)
     for (const { subject, version } of one.references) {
       const found = versions.get(toVersionKey({ subject: qualifyReference(subject, one.subject), version }))
-      if (found !== undefined && !seen.has(found)) compile(found)
+      if (found !== undefined && !compiled.has(found)) compile(found)
     }
-    return avro.Type.forSchema(JSON.parse(one.schema), { registry })
+    return avro.Type.forSchema(JSON.parse(one.schema), { registry: avroTypes })
   }
 
   let type: ReturnType<typeof compile> | undefined
@@ -73,6 +73,7 @@ const createIdChecker = ({ registry, clock }: WriteWorld, urls: readonly string[
   const answers = new Map<string, boolean>()
   let attempts = 20
   return async (schema: SchemaVersion): Promise<boolean> => {
+    // A registry may format a Protobuf schema differently from its topic, so that text is not compared.
     const isSame = (text: SchemaText | null) =>
       text !== null && (text.type === 'PROTOBUF' || digestSchema(text) === digestSchema(schema))
     const ask = async () =>
@@ -83,6 +84,7 @@ const createIdChecker = ({ registry, clock }: WriteWorld, urls: readonly string[
     const isServed =
       answers.get(toIdKey(schema)) ??
       (await poll(clock, ask, { until: Boolean, every: seconds(0.5), attempts, signal }))
+    // After one full wait, the instances have had their time to catch up, so do not wait again for further ids.
     if (!isServed) attempts = 1
     answers.set(toIdKey(schema), isServed)
     return isServed
@@ -108,15 +110,24 @@ export const checkRecordSchemas = async (
   { urls, versions, saved, topics }: RecordCheckRequest,
   signal: AbortSignal,
 ): Promise<RecordSchemaCheck> => {
+  // `uses` has sample records for the schema ids in each topic, and `unread` has the topics that could not be read.
   const { uses, unread, byHeader } = await sampleSchemaUse(world, [...versions, ...saved], topics, signal)
   const [findLive, findSaved] = [createSchemaFinder(versions), createSchemaFinder(saved)]
   const byVersion = new Map(versions.map((each) => [toVersionKey(each), each]))
   const isServed = createIdChecker(world, urls, signal)
 
+  /**
+   * Judges one sampled record. In addition to the results of `decode`, it returns `unknown` if the registry lacks the
+   * id, and `changed` if the id has another schema than in the export or backup.
+   */
   const judge = async (use: SchemaUse) => {
-    const [schema, before] = [findLive(use), findSaved(use)]
+    const [schema, savedSchema] = [findLive(use), findSaved(use)]
     if (schema === undefined || !(await isServed(schema))) return 'unknown'
-    if (before !== undefined && toIdKey(before) === toIdKey(schema) && digestSchema(before) !== digestSchema(schema))
+    if (
+      savedSchema !== undefined &&
+      toIdKey(savedSchema) === toIdKey(schema) &&
+      digestSchema(savedSchema) !== digestSchema(schema)
+    )
       return 'changed'
     const result = await decode(schema, byVersion, use)
     // A topic without a subject may not use the registry at all, and its bytes may look like a schema id by chance. So
@@ -159,7 +170,11 @@ export const listRecordShortfalls = ({ schemas }: Survey) => [
   ...(valueOr(schemas, null)?.unread ?? []).map((what) => shortfall('doubt', what)),
 ]
 
-/** Builds the check for a run that does not recover the registry itself. It works even if no instance answers. */
+/**
+ * Builds the check for a run that does not recover the registry itself. It works even if no instance answers.
+ * `listTopics` returns the topics to sample, or null for all. The step adds its result to the survey (kdr's reading of
+ * the cluster's state) as `schemas`.
+ */
 export const checkRestoredSchemas = (
   load: SavedSchemasLoader,
   listTopics: (schemasTopic: string) => readonly string[] | null,
@@ -189,9 +204,12 @@ export const checkRestoredSchemas = (
         return checkRecordSchemas(world, { urls, versions, saved, topics: listTopics(topic) }, signal)
       }
 
-      const nothing = { decoded: [], undecoded: [], undecodable: [], skipped: [] }
+      const emptyResult = { decoded: [], undecoded: [], undecodable: [], skipped: [] }
       const result = await check().catch(
-        unlessAborted(signal, (error) => ({ ...nothing, unread: [`schema ids not checked: ${errorMessage(error)}`] })),
+        unlessAborted(signal, (error) => ({
+          ...emptyResult,
+          unread: [`schema ids not checked: ${errorMessage(error)}`],
+        })),
       )
       return { schemas: known({ ...result, problems: [], hasWritten: false }, topic) }
     },

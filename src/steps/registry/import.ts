@@ -4,6 +4,9 @@
 // 1. Switch the registry to mode IMPORT.
 // 2. Register every version with its old id, referenced schemas first. Then apply deletions and settings.
 // 3. Leave mode IMPORT, because clients cannot register schemas in it.
+//
+// A survey is one reading of the cluster's state. In it, `stored` has the contents of the registry's topic. The `safe`
+// schemas of an incident are those of the manifest.
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
@@ -178,24 +181,28 @@ const importMissing = async (
   const { keys, modes } = view.stored.value
   const findVersion = (list: readonly SchemaKey[], { subject, version }: SchemaKey) =>
     list.find((key) => key.subject === subject && key.version === version)
-  const order = sortSchemasForImport(manifest.versions, path)
-  const missing = order.filter((version) => findVersion(keys, version) === undefined)
+  const sortedVersions = sortSchemasForImport(manifest.versions, path)
+  const missing = sortedVersions.filter((version) => findVersion(keys, version) === undefined)
 
   // Switch only the contexts that lack schemas to mode IMPORT. One that has all its schemas refuses that mode (error
   // 42205).
   const contexts = listSchemaContexts(missing)
   for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
-  const { uses } = await sampleSchemaUse(world, order, null, signal)
-  if (listLostUses(uses, order).length > 0)
+
+  // If records use ids that the manifest lacks, new schemas must never get those ids. Importing and deleting a
+  // placeholder with a high id raises the id counter above them. The empty string names the default context.
+  const { uses } = await sampleSchemaUse(world, sortedVersions, null, signal)
+  if (listLostUses(uses, sortedVersions).length > 0)
     for (const context of ['', ...contexts]) {
-      const placeholder = buildIdPlaceholder(context, findHighestId([...uses, ...order]) + RESERVED_IDS)
+      const placeholder = buildIdPlaceholder(context, findHighestId([...uses, ...sortedVersions]) + RESERVED_IDS)
       await registry.importVersion(url, placeholder, signal)
       await registry.deleteVersion(url, placeholder.subject, placeholder.version, signal)
     }
+
   for (const version of missing) await registry.importVersion(url, version, signal)
 
   // Schemas that refer to others are deleted first, because a referenced schema cannot be deleted.
-  for (const version of [...order].reverse()) {
+  for (const version of [...sortedVersions].reverse()) {
     if (version.deleted && findVersion(keys, version)?.deleted !== true)
       await registry.deleteVersion(url, version.subject, version.version, signal)
   }
@@ -239,6 +246,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
 
       const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) return manifest
+      // The result is not needed. This throws for circular or missing references, before any schema is registered.
       sortSchemasForImport(manifest.versions, incident.manifest.path)
       return {
         target: {
@@ -267,15 +275,16 @@ const importSchemas = (incident: RegistryDecision): Step =>
 
       const { safe } = incident.value()
       const stored = view.stored.value
-      const missing = subtractSchemas(safe, stored.keys).length
+      const missingCount = subtractSchemas(safe, stored.keys).length
       // If kdr may not read the registry's topic, it can see only the settings of subjects that have versions, so it
       // checks only those.
       const subjects = new Set([GLOBAL_SUBJECT, ...safe.map(({ subject }) => subject)])
-      const unset = [...listMissingSettings(configs, stored.configs), ...listMissingModes(modes, stored.modes)].filter(
-        ([subject]) => !stored.isDenied || subjects.has(subject),
-      ).length
-      const measure = { done: safe.length - missing, total: safe.length, unit: 'versions' }
-      if (missing + unset === 0)
+      const unsetCount = [
+        ...listMissingSettings(configs, stored.configs),
+        ...listMissingModes(modes, stored.modes),
+      ].filter(([subject]) => !stored.isDenied || subjects.has(subject)).length
+      const measure = { done: safe.length - missingCount, total: safe.length, unit: 'versions' }
+      if (missingCount + unsetCount === 0)
         return {
           state: 'done',
           detail: `all ${safe.length} versions are registered, with the settings that the manifest has`,
@@ -284,7 +293,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
 
       return {
         state: 'not-started',
-        detail: `${missing} of ${safe.length} versions and ${unset} settings are missing`,
+        detail: `${missingCount} of ${safe.length} versions and ${unsetCount} settings are missing`,
         measure,
       }
     },

@@ -48,23 +48,24 @@ const probeWrites = async (
   signal: AbortSignal,
 ): Promise<Pick<RegistryProbeResult, 'hasWritten' | 'problems'>> => {
   const { registry } = world.change
-  const [first = ''] = urls
+  const [firstUrl = ''] = urls
   // If the mode cannot be read, kdr assumes READWRITE: the write then shows whether that is right.
-  const mode = (await world.registry.mode(first, null, signal).catch(unlessAborted(signal, () => null))) ?? 'READWRITE'
-  const problems = mode === 'IMPORT' ? [`${first} is in mode IMPORT: clients cannot register schemas`] : []
+  const mode =
+    (await world.registry.mode(firstUrl, null, signal).catch(unlessAborted(signal, () => null))) ?? 'READWRITE'
+  const problems = mode === 'IMPORT' ? [`${firstUrl} is in mode IMPORT: clients cannot register schemas`] : []
   if (mode !== 'READWRITE') return { hasWritten: false, problems }
 
-  /** Adds `problem` to the list if the request fails, or if its answer equals `wrong`. */
-  const test = async (problem: string, request: Promise<unknown>, wrong?: boolean): Promise<void> => {
+  /** Adds `problem` to the list if the request fails, or if it returns `wrongAnswer`. */
+  const test = async (problem: string, request: Promise<unknown>, wrongAnswer?: boolean): Promise<void> => {
     const answer = await request.catch(
       unlessAborted(signal, (error) => problems.push(`${problem}: ${errorMessage(error)}`)),
     )
-    if (wrong !== undefined && answer === wrong) problems.push(problem)
+    if (wrongAnswer !== undefined && answer === wrongAnswer) problems.push(problem)
   }
 
   const write = async (): Promise<void> => {
-    await registry.configure(first, subject, 'BACKWARD', signal)
-    if (mayTakeId) await registry.register(first, subject, buildAvroRecord(subject, BASE_FIELDS), signal)
+    await registry.configure(firstUrl, subject, 'BACKWARD', signal)
+    if (mayTakeId) await registry.register(firstUrl, subject, buildAvroRecord(subject, BASE_FIELDS), signal)
   }
 
   try {
@@ -78,11 +79,15 @@ const probeWrites = async (
       await test(`${url} calls an incompatible schema compatible`, ask(INCOMPATIBLE_FIELDS), true)
     }
   } finally {
-    await test(`${subject} could not be removed`, registry.remove(first, subject, signal))
+    await test(`${subject} could not be removed`, registry.remove(firstUrl, subject, signal))
   }
   return { hasWritten: true, problems }
 }
 
+/**
+ * Builds the step. `file` is an export of the schemas to compare with, if there is one. The step adds its result to the
+ * survey (kdr's reading of the cluster's state) as `schemas`.
+ */
 export const probeSchemaRegistry = (
   file: SchemaManifestFile | null,
   skipReason: () => string | null = () => null,
@@ -122,6 +127,7 @@ export const probeSchemaRegistry = (
     },
     expect: (now) => now,
     done: (now, { subject }) => {
+      // `by` names the source of the result. A result of another test does not count.
       if (!now.schemas.known || now.schemas.by !== `probe ${subject}`)
         return { state: 'not-started', detail: 'kdr has not tested the registry' }
       const { problems } = now.schemas.value

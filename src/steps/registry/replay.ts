@@ -64,15 +64,17 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     const source = await load(world, signal)
     if (source === null) return null
     const { topic, records } = source
-    const live = await readSchemaRecords(world, topic, signal)
+    const liveRecords = await readSchemaRecords(world, topic, signal)
     const saved = replaySchemaRecords(records).versions
-    const versions = [...saved, ...replaySchemaRecords(live).versions]
-    const until = world.clock.monotonic() + sampleTimeout
-    sample ??= await sampleSchemaUse(world, versions, null, signal, () => world.clock.monotonic() > until)
-    const assumed = sample.isCutShort ? findHighestId(versions) + 1 : 0
-    const highestLost = Math.max(assumed, findHighestId(listLostUses(sample.uses, versions)))
-    const merge = planSchemaMerge(live, records, { highestLost, savedWins })
-    return { ...merge, ...sample, topic, live, saved }
+    const versions = [...saved, ...replaySchemaRecords(liveRecords).versions]
+
+    // `sample.uses` has the schema ids that real records use. An id without a schema in `versions` is lost.
+    const sampleDeadline = world.clock.monotonic() + sampleTimeout
+    sample ??= await sampleSchemaUse(world, versions, null, signal, () => world.clock.monotonic() > sampleDeadline)
+    const assumedLostId = sample.isCutShort ? findHighestId(versions) + 1 : 0
+    const highestLost = Math.max(assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
+    const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins })
+    return { ...merge, ...sample, topic, live: liveRecords, saved }
   }
 }
 
@@ -104,6 +106,7 @@ const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaRepla
     resolve: async (world) => {
       const merge = await compare(world, false)
       if (merge === null || merge.records.length === 0) return NOTHING_MISSING
+      // `moves` has the versions that were registered since the loss, and that must make room for restored ones.
       const { topic, records, restored, moves, nextId } = merge
       const changes = compact([
         restored.length > 0 && `these versions come back: ${joinTruncatedBy(restored, describeSchemaVersion, 3)}`,
@@ -124,7 +127,12 @@ const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaRepla
   })
 
 interface SchemaClashes {
+  /** The ids that mean one schema in the saved records, and another in the registry. */
   readonly clashing: readonly AmbiguousId[]
+  /**
+   * The ids that the saved records lack, and that the registry seems to have given to a new schema after losing the old
+   * one. kdr can only report these.
+   */
   readonly reused: readonly AmbiguousId[]
   /**
    * The saved versions that are not restored unless the operator agrees to give the clashing ids their old meaning
@@ -196,10 +204,10 @@ const overwriteClashes = (
     budget: REPLAY_BUDGET,
     guards,
     resolve: async (world) => {
-      const shown = new Set(found.value().clashing.map(({ id }) => id))
-      const clashes = shown.size === 0 ? [] : ((await compare(world, false))?.clashes ?? [])
+      const listedIds = new Set(found.value().clashing.map(({ id }) => id))
+      const clashes = listedIds.size === 0 ? [] : ((await compare(world, false))?.clashes ?? [])
       if (clashes.length === 0) return { nothing: 'no saved id has another meaning' }
-      if (clashes.every(({ live }) => shown.has(live.id))) return { target: found.value() }
+      if (clashes.every(({ live }) => listedIds.has(live.id))) return { target: found.value() }
       return { blocked: 'more ids have got a second meaning since kdr listed them: start a new run' }
     },
     preview: ({ clashing }) => ({
@@ -221,6 +229,7 @@ const overwriteClashes = (
     summary: describeAppended,
   })
 
+/** Returns the three steps of the header, and the result of the second one as `clashes`. */
 export const replaySchemas = (spec: SchemaReplaySpec) => {
   const compare = createComparer(spec)
   const clashes = findClashes(compare)

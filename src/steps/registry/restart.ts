@@ -1,6 +1,10 @@
 // Restarts the Schema Registry instances that need it, one at a time, each after the previous one serves again. Two
 // checks come first: that Kafka has what a registry needs to start, and that no two instances advertise the same URL,
 // which no restart would repair.
+//
+// A survey is one reading of the cluster's state. In its view of the registry, `stored` has the schemas in the
+// registry's topic, and `identities` has the instances in the registry's group with their advertised URLs. An instance
+// `reads` if it answers read requests, and `held` has the schemas in its memory.
 import {
   act,
   type ForEachPart,
@@ -163,6 +167,7 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
   }
   if (node === undefined || !node.state.known || !node.uid.known)
     return { state: 'unknown', detail: `${name} could not be read` }
+  // The uid identifies one start of a node. It is null in the target if the instance was not running.
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
   if (node.state.value === 'stopped') {
     const detail = `${name} does not run`
@@ -182,6 +187,7 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
 const projectReloadedSchemas = ({ stored }: RegistryView): RegistryInstance['held'] =>
   mapKnown(stored, ({ keys }) => keys)
 
+/** Predicts the survey for a dry run, in which this instance has restarted and serves. */
 const withInstanceServing = (now: Survey, name: string): Survey =>
   projectRegistry(
     projectNode(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected') }),
@@ -209,16 +215,20 @@ export const withAllInstancesServing = (now: Survey): Survey =>
  */
 const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
   const view = getRegistryView(now)
+  // `safe` has the schemas of the export. `stale` has the uids of the instances that had schemas only in memory.
   const { safe = [], stale = [] } = incident.valueOrNull() ?? {}
   if (view === null || !view.stored.known) return []
 
-  const lost = subtractSchemas(safe, view.stored.value.keys).length
+  const missingInTopic = subtractSchemas(safe, view.stored.value.keys).length
   return view.instances.flatMap((instance): readonly RegistryRestartNeed[] => {
     const member = findNodeByName(now, instance.member ?? '')
     if (member === undefined || !instance.held.known) return []
-    const behind = subtractSchemas(safe, instance.held.value).length - lost
-    if (behind === 0 && !stale.includes(valueOr(member.uid, null) ?? '')) return []
-    return [{ instance, member, isBehind: behind > 0, because: `it must read ${view.topic} from the beginning again` }]
+    // No instance can read the schemas that the topic itself lacks, so those do not count.
+    const unreadCount = subtractSchemas(safe, instance.held.value).length - missingInTopic
+    if (unreadCount === 0 && !stale.includes(valueOr(member.uid, null) ?? '')) return []
+    return [
+      { instance, member, isBehind: unreadCount > 0, because: `it must read ${view.topic} from the beginning again` },
+    ]
   })
 }
 
@@ -256,9 +266,14 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       const { member, because } = need
       if (!member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${member.uid.why}` }
       // A pod of a Deployment always comes back with another name.
-      const renamed = member.workload.known && member.workload.value?.kind === 'Deployment'
+      const getsNewName = member.workload.known && member.workload.value?.kind === 'Deployment'
       return {
-        target: { member: name, uid: member.uid.value, revives: member.restartPolicy === 'always' || renamed, because },
+        target: {
+          member: name,
+          uid: member.uid.value,
+          revives: member.restartPolicy === 'always' || getsNewName,
+          because,
+        },
       }
     },
     effect: 'restart',

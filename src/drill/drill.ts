@@ -89,8 +89,8 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
 
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
   const ledger = await openLedger(ports, listSurveyedBrokerIds(healthy), signal)
-  const settled: RunEvent[] = []
-  let saved: BackedUpDrill<Options> | null = null
+  const settledSteps: RunEvent[] = []
+  let backedUp: BackedUpDrill<Options> | null = null
   let recovered = false
 
   /**
@@ -104,19 +104,23 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
 
   try {
     await timed('write a ledger of acknowledged records', () => clock.sleep(WARM_UP_MS, signal))
-    if (save !== undefined) saved = await timed('make a full and an incremental backup', () => save(ledger, healthy))
-    const before =
-      saved?.before ??
+    if (save !== undefined) backedUp = await timed('make a full and an incremental backup', () => save(ledger, healthy))
+    const surveyBeforeFault =
+      backedUp?.before ??
       (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
-    const broken = await timed(`break it: ${request.fault}`, () =>
-      request.faults.inject(request.fault, saved?.victim ?? {}, signal),
+    const brokenNodes = await timed(`break it: ${request.fault}`, () =>
+      request.faults.inject(request.fault, backedUp?.victim ?? {}, signal),
     )
-    await saved?.afterFault?.()
+    await backedUp?.afterFault?.()
 
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
     const incidentSources = { runs: deps.store, healthyAt: healthy.takenAt }
-    const run = await executeRunWithPhases({ ...((saved ?? prepared)?.deps ?? deps), incidentSources }, phases, settled)
+    const run = await executeRunWithPhases(
+      { ...((backedUp ?? prepared)?.deps ?? deps), incidentSources },
+      phases,
+      settledSteps,
+    )
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
     await timed('stop writing', () => ledger.stop())
@@ -124,12 +128,22 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     const score = await timed('read the ledger back', () =>
       ledger.score(clock.deadline(recovered ? minutes(2) : seconds(30), signal)),
     )
-    const restored = findRestoresInEvents(settled, before.takenAt)
-    const lost = await timed('assess the losses', () =>
-      assessLedgerLoss(deps.ports, ledger.topic, before, restored, signal),
+    // The loss is also counted from offsets. That count must know which partitions the recovery has restored.
+    const restored = findRestoresInEvents(settledSteps, surveyBeforeFault.takenAt)
+    const assessedLoss = await timed('assess the losses', () =>
+      assessLedgerLoss(deps.ports, ledger.topic, surveyBeforeFault, restored, signal),
     )
-    const findings = (await saved?.check?.(clock.deadline(seconds(30), signal))) ?? []
-    const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases, findings })
+    const findings = (await backedUp?.check?.(clock.deadline(seconds(30), signal))) ?? []
+    const report = buildDrillReport(request, {
+      healthy,
+      broken: brokenNodes,
+      diagnoses,
+      run,
+      score,
+      lost: assessedLoss,
+      phases,
+      findings,
+    })
     recordDrillScore(deps, report)
     return report
   } finally {
@@ -139,7 +153,7 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
       .remove(clock.deadline(seconds(30)))
       .catch(() => onPhase(`kdr could not delete the topic ${ledger.topic}`))
     // After a failed recovery, a resumed run still needs the backups.
-    for (const each of recovered ? [prepared, saved] : [prepared])
+    for (const each of recovered ? [prepared, backedUp] : [prepared])
       await each
         ?.clear(clock.deadline(seconds(30)))
         .catch(() => onPhase('kdr could not delete the data that the drill prepared'))
@@ -184,10 +198,13 @@ const assessLedgerLoss = async (
       { against: { kind: 'survey', name: 'before', survey: before }, now, restored },
       signal,
     )
-    const own = partitions.filter((each) => each.topic === topic)
-    return own.length === 0
+    const ledgerPartitions = partitions.filter((each) => each.topic === topic)
+    return ledgerPartitions.length === 0
       ? null
-      : own.reduce<number | null>((sum, { lost }) => (sum === null || lost === null ? null : sum + lost), 0)
+      : ledgerPartitions.reduce<number | null>(
+          (sum, { lost }) => (sum === null || lost === null ? null : sum + lost),
+          0,
+        )
   } catch {
     signal.throwIfAborted()
     return null
@@ -255,14 +272,15 @@ const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<Survey> => {
 const waitForVerdict = async <Options>({ deps, expects }: DrillRequest<Options>): Promise<DrillDiagnoses> => {
   const { clock } = deps.ports
   const expected = expects?.verdict ?? deps.scenario.verdict
+  // The result has the `first` diagnosis that showed a failure, and the last one as `got`.
   let first: Diagnosis | undefined
   let settlingSince: Instant | null = null
-  const { diagnosis: got } = await pollDiagnosis(deps, (now) => {
-    if (expected !== 'healthy' && (now.verdict === 'healthy' || now.verdict === 'unknown')) return false
-    first ??= now
-    if (expected !== 'healthy' && now.verdict === expected) return true
+  const { diagnosis: got } = await pollDiagnosis(deps, (diagnosis) => {
+    if (expected !== 'healthy' && (diagnosis.verdict === 'healthy' || diagnosis.verdict === 'unknown')) return false
+    first ??= diagnosis
+    if (expected !== 'healthy' && diagnosis.verdict === expected) return true
     // If the expected verdict is `healthy`, the cluster must stay healthy for the whole waiting time.
-    settlingSince = expected === 'healthy' && now.verdict !== 'healthy' ? null : (settlingSince ?? clock.now())
+    settlingSince = expected === 'healthy' && diagnosis.verdict !== 'healthy' ? null : (settlingSince ?? clock.now())
     return settlingSince !== null && clock.now() - settlingSince > VERDICT_SETTLE_MS
   })
   return { first: first ?? got, got }

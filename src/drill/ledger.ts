@@ -76,12 +76,12 @@ export const readTopicRecords = async (
     }
   }
 
-  const readOpenPartitions = async (): Promise<void> => {
-    const open = positions.flatMap((position, partition) => (isFullyRead(position) ? [] : [{ topic, partition }]))
-    if (open.length === 0 || signal.aborted) return
+  const readUnfinishedPartitions = async (): Promise<void> => {
+    const unfinished = positions.flatMap((position, partition) => (isFullyRead(position) ? [] : [{ topic, partition }]))
+    if (unfinished.length === 0 || signal.aborted) return
     const toUnknownOffsets = (error: unknown) =>
-      open.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
-    const ends = await kafka.offsets({ kind: 'high-watermark' }, open, signal).catch(toUnknownOffsets)
+      unfinished.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
+    const ends = await kafka.offsets({ kind: 'high-watermark' }, unfinished, signal).catch(toUnknownOffsets)
     for (const { partition, offset } of ends) {
       const position = positions[partition]
       if (position === undefined) continue
@@ -92,13 +92,15 @@ export const readTopicRecords = async (
   }
 
   // Retry, because a partition without a leader soon gets one. After the deadline, `positions` shows what is unread.
-  await poll(clock, readOpenPartitions, {
+  await poll(clock, readUnfinishedPartitions, {
     until: () => positions.every(isFullyRead),
     every: READ_RETRY_MS,
     signal,
   }).catch(() => {})
   return Object.fromEntries(
-    positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])),
+    positions.flatMap((position, partition) =>
+      isFullyRead(position) ? [] : [[`${topic}-${partition}`, position.why]],
+    ),
   )
 }
 
@@ -132,10 +134,11 @@ const scoreLedger = (
   saved: ReadonlySet<string> | null,
   times: ReadonlyMap<string, Instant> | null,
 ): LedgerScore => {
+  // An id begins with the number of its partition (see `createId`).
   const toPartitionName = (id: string) => `${topic}-${id.split('-')[0]}`
   const lost = [...acknowledged].filter((id) => !copies.has(id) && !(toPartitionName(id) in unread))
   const lostIn = Object.fromEntries([...groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))
-  const duplicated = [...copies.values()].filter((times) => times > 1).length
+  const duplicated = [...copies.values()].filter((count) => count > 1).length
   const lostSaved = saved === null ? {} : { lostSaved: lost.filter((id) => saved.has(id)).length }
   const lostSeconds = times === null ? {} : { lostSeconds: measureLostSeconds(times, new Set(lost)) }
 
@@ -197,8 +200,8 @@ export const openLedger = async (
   const { clock, probe } = ports
   const topic = `${LEDGER_TOPIC_PREFIX}${clock.randomHex(6)}`
   const replicas = Math.min(3, brokers.length)
-  const count = brokers.length * PARTITIONS_PER_BROKER
-  const assignments = Array.from({ length: count }, (_, first) =>
+  const partitionCount = brokers.length * PARTITIONS_PER_BROKER
+  const assignments = Array.from({ length: partitionCount }, (_, first) =>
     Array.from({ length: replicas }, (__, next) => brokers[(first + next) % brokers.length] ?? -1),
   )
   await probe.createTopic(
@@ -207,10 +210,13 @@ export const openLedger = async (
     { 'min.insync.replicas': String(Math.min(2, replicas)), 'retention.ms': '-1' },
     signal,
   )
+
   const acknowledged = new Set<string>()
-  let saved: ReadonlySet<string> | null = null
-  const times = new Map<string, Instant>()
+  let idsInLastBackup: ReadonlySet<string> | null = null
+  const acknowledgedAt = new Map<string, Instant>()
+  // This is set if the score must include `lostSeconds`.
   let isTimed = false
+  // These records got an error or no answer, but may have been stored.
   const unanswered = new Set<string>()
   let stopped = false
 
@@ -220,7 +226,7 @@ export const openLedger = async (
   const createId = (partition: number, sent: number): string => {
     const unique = `${partition}-${sent}-${clock.randomHex(4)}`
     let suffix = 0
-    while (partitionByMurmur2(Buffer.from(`${unique}-${suffix}`), count) !== partition) suffix += 1
+    while (partitionByMurmur2(Buffer.from(`${unique}-${suffix}`), partitionCount) !== partition) suffix += 1
     return `${unique}-${suffix}`
   }
 
@@ -235,7 +241,7 @@ export const openLedger = async (
           clock.deadline(PRODUCE_TIMEOUT_MS),
         )
         acknowledged.add(id)
-        times.set(id, clock.now())
+        acknowledgedAt.set(id, clock.now())
         await clock.sleep(writeInterval)
       } catch {
         unanswered.add(id)
@@ -249,14 +255,18 @@ export const openLedger = async (
     acknowledged: () => acknowledged.size,
     markBackupStart: (at) => {
       isTimed = at !== undefined
-      saved = new Set([...acknowledged].filter((id) => at === undefined || (times.get(id) ?? at) < at))
+      idsInLastBackup = new Set(
+        [...acknowledged].filter((id) => at === undefined || (acknowledgedAt.get(id) ?? at) < at),
+      )
     },
     stop: async () => {
       stopped = true
       await Promise.all(writers)
     },
     append: async (records, deadline) => {
-      const ids = Array.from({ length: records }, (_, at) => createId(at % count, acknowledged.size + at))
+      const ids = Array.from({ length: records }, (_, index) =>
+        createId(index % partitionCount, acknowledged.size + index),
+      )
       await probe.produce(
         { topic, partition: 0 },
         ids.map((id) => ({ key: Buffer.from(id), value: Buffer.from(id) })),
@@ -266,15 +276,22 @@ export const openLedger = async (
     },
     settle: async (deadline) => {
       if (unanswered.size === 0) return
-      const { copies } = await readLedger(ports, topic, count, deadline)
+      const { copies } = await readLedger(ports, topic, partitionCount, deadline)
       for (const id of unanswered) if (copies.has(id)) acknowledged.add(id)
     },
     score: async (deadline) =>
-      scoreLedger(topic, await readLedger(ports, topic, count, deadline), acknowledged, saved, isTimed ? times : null),
+      scoreLedger(
+        topic,
+        await readLedger(ports, topic, partitionCount, deadline),
+        acknowledged,
+        idsInLastBackup,
+        isTimed ? acknowledgedAt : null,
+      ),
     remove: (deadline) => probe.deleteTopic(topic, deadline),
   }
 }
 
+/** The topic for the sample records of a Schema Registry drill (see prepare.ts). */
 export const DRILL_TOPIC = '__kdr_drill_orders'
 
 /** Deletes the ledgers of killed drills. Reports a failure and goes on. */

@@ -15,7 +15,7 @@ import { type BackedUpDrill, createDrillBackup, DRILL_SURVEY_TIMEOUT_MS, type Dr
 
 const DRILL_GROUP = '__kdr_drill_readers'
 
-/** The records that a producer writes to the recreated topic, before and after its backup. */
+/** How many records a producer writes to the recreated topic, once before its backup and once after it. */
 const RECORDS_AFTER_FAULT = 10
 
 /** Returns the function that the drill calls before the fault, to commit the offsets and make the backups. */
@@ -57,20 +57,21 @@ export const prepareDataDrill =
       before,
       victim: { topic, group: DRILL_GROUP },
       afterFault: async () => {
+        // If the fault has deleted the topic and nothing has recreated it, there is nothing to write to or to back up.
         if ((await listPartitions()).length === 0) return
         if (subject === 'topic') await ledger.append(RECORDS_AFTER_FAULT, signal)
         await backUp('auto')
         if (subject === 'topic') await ledger.append(RECORDS_AFTER_FAULT, signal)
       },
       check: async (deadline) => {
-        const now = new PartitionMap(
+        const got = new PartitionMap(
           ((await backup.groupOffsets([DRILL_GROUP], deadline))[0]?.offsets ?? []).map((at) => [at, at.offset]),
         )
         return offsets
-          .filter((at) => now.get(at) !== at.offset)
+          .filter((at) => got.get(at) !== at.offset)
           .map(
             (at) =>
-              `the group continues in ${formatPartition(at)} at ${now.get(at) ?? 'no offset'} instead of ${at.offset}`,
+              `the group continues in ${formatPartition(at)} at ${got.get(at) ?? 'no offset'} instead of ${at.offset}`,
           )
       },
       clear: () => backups.remove(),

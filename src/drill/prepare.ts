@@ -89,9 +89,9 @@ const DRILL_SCHEMA_VERSIONS: readonly SchemaVersion[] = [
 
 /** Encodes a record in Confluent's wire format: the schema id, then Avro data such as `{ id: "a1" }`. */
 const encodeWireFormat = (id: number, ...data: readonly number[]): Buffer => {
-  const head = Buffer.alloc(5)
-  head.writeInt32BE(id, 1)
-  return Buffer.concat([head, Buffer.from(data)])
+  const header = Buffer.alloc(5)
+  header.writeInt32BE(id, 1)
+  return Buffer.concat([header, Buffer.from(data)])
 }
 
 /** Registers the drill's schemas, unless the registry already has subjects, as it does after an earlier drill. */
@@ -101,6 +101,7 @@ const registerDrillSchemas = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const subjects = await ports.registry.subjects(url, { deleted: true }, signal)
+  // A "canary" subject is a temporary one of kdr's own tests, and does not count.
   if (subjects.some((subject) => !isCanarySubject({ subject }))) return
   await registry.setMode(url, null, 'IMPORT', signal)
   for (const each of DRILL_SCHEMA_VERSIONS) await registry.importVersion(url, each, signal)
@@ -110,6 +111,7 @@ const registerDrillSchemas = async (
   await registry.setMode(url, null, 'READWRITE', signal)
 }
 
+/** Creates a topic with two records that use the drill's schemas, unless it already exists. */
 const sendRecords = async (
   { ports, write: { probe } }: RunDeps<RecoveryOptions>,
   healthy: Survey,
@@ -126,6 +128,7 @@ const sendRecords = async (
     signal,
   )
 
+  // These are the Avro bytes of `{ id: "a1" }` and `{ id: "a2", note: "" }`.
   const records = [encodeWireFormat(107, 4, 97, 49), encodeWireFormat(109, 4, 97, 50, 0)].map((value) => ({
     key: null,
     value,
@@ -285,7 +288,7 @@ export const createDrillBackup = async (
 export const createDrillBackups =
   (deps: RunDeps<RecoveryOptions>, { stores, kdrVersion, application, deployment, remove }: DrillBackups) =>
   async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill<RecoveryOptions>> => {
-    const [store, ...copies] = stores
+    const [store, ...otherStores] = stores
     const { clock } = deps.ports
     const { signal } = deps.interrupt
 
@@ -299,7 +302,8 @@ export const createDrillBackups =
 
     const name = await backUp('incremental', store)
     // The recovery reads only the first store, so this checks that the others are readable.
-    for (const copy of copies) await openVerifiedChain(copy, await backUp('incremental', copy), null, () => {}, signal)
+    for (const copy of otherStores)
+      await openVerifiedChain(copy, await backUp('incremental', copy), null, () => {}, signal)
     await clock.sleep(BACKUP_PAUSE_MS, signal)
 
     // Stop the ledger. During a real recovery, no application writes to a topic before it is completely restored.

@@ -32,6 +32,7 @@ const FAULT_LEAD_MS = seconds(2)
 
 /** Waits for the first incremental backup. Throws `backup-incomplete` if kdr protect makes none. */
 const waitForIncrement = async ({ ports, interrupt: { signal } }: RunDeps<RecoveryOptions>, status: ProtectStatus) => {
+  // `status.moment` is the latest moment to which the cluster can be restored, with the backup that has it.
   const read = () => (status.moment?.backup.startsWith('incremental') === true ? status.moment : null)
   const moment = await poll(ports.clock, read, { until: Boolean, every: seconds(0.25), timeout: minutes(3), signal })
   if (moment !== null) return moment
@@ -90,6 +91,8 @@ export const createProtectedDrill = (
     running = suppressUnhandledRejection(runProtector(setup, status, stopping.signal))
 
     const moment = await waitForIncrement(deps, status)
+
+    // Wait for the worst case, which is just before the next backup.
     await clock.sleep(moment.at + schedule.every - FAULT_LEAD_MS - clock.now(), signal)
     const before = await takeSurvey(signal)
     await writeSavedSurvey(store, before, signal)
@@ -101,11 +104,12 @@ export const createProtectedDrill = (
       ledger.markBackupStart(parseInstant(date))
       const restore = { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name }
       const rebuild = { ...toRebuildOptions(application), deployment, goneNodes: [], backup: restore }
-      saved.deps = { ...deps, options: { ...deps.options, rebuild } }
+      // The drill reads `deps` only after this function has run.
+      backedUp.deps = { ...deps, options: { ...deps.options, rebuild } }
     }
 
-    const saved = { deps, before, afterFault, clear: () => stop().then(remove) }
-    return saved
+    const backedUp = { deps, before, afterFault, clear: () => stop().then(remove) }
+    return backedUp
   }
 
   return { save, stop }

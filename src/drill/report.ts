@@ -23,7 +23,9 @@ export interface DrillReport {
   readonly platform: string
   readonly kafka: string
   readonly fault: Fault
+  /** What the fault has hit, such as the names of nodes. */
   readonly broken: readonly string[]
+  /** The verdicts: the expected one, the `first` that showed a failure, and the final one (`got`). */
   readonly diagnosis: {
     readonly expected: string
     readonly first: string
@@ -56,7 +58,11 @@ export interface DrillSetup<Options> {
   readonly deps: RunDeps<Options>
   readonly fault: Fault
   readonly kafka: string
-  /** What the drill expects, if that is not the scenario's usual diagnosis followed by a successful recovery. */
+  /**
+   * What the drill expects, if that is not the scenario's usual diagnosis followed by a successful recovery. With
+   * `grantsLoss`, the drill agrees when the recovery asks to accept a possible loss, but still requires that no record
+   * is lost.
+   */
   readonly expects?: { readonly verdict?: Verdict; readonly outcome?: 'refused'; readonly grantsLoss?: true }
 }
 
@@ -75,6 +81,7 @@ interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
  * named no number. The key `all` stands for every partition.
  */
 const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> => {
+  // A gate is the question before a change, and its `challenge` is the text that had to be typed.
   const getAcceptedCount = (name: string, { challenge }: Gate) =>
     name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null
   return new Map(
@@ -93,9 +100,11 @@ const listLossProblems = (
   { acknowledged, lost, lostSaved = 0, lostSeconds = 0, lostIn, unread }: LedgerScore,
   accepted: ReadonlyMap<string, number | null>,
 ): readonly string[] => {
-  const names = Object.keys(lostIn)
-  const unaccepted = accepted.has(ALL_PARTITIONS) ? [] : names.filter((name) => !accepted.has(name))
-  const exceeded = names.filter((name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY))
+  const partitionsWithLoss = Object.keys(lostIn)
+  const unaccepted = accepted.has(ALL_PARTITIONS) ? [] : partitionsWithLoss.filter((name) => !accepted.has(name))
+  const exceeded = partitionsWithLoss.filter(
+    (name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY),
+  )
   const unreadable = Object.entries(unread).map(([name, why]) => `${name} (${why})`)
   const unacceptedNote =
     accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`
@@ -119,19 +128,20 @@ export const buildDrillReport = <Options>(
 ): DrillReport => {
   const expected = expects?.verdict ?? deps.scenario.verdict
   const expectedOutcome = expects?.outcome ?? 'recovered'
-  const named = listKnownValues(got.brokers.flatMap((id) => findBrokerById(healthy, id)?.member ?? []))
-  const right = got.verdict === expected && named.every((node) => broken.includes(node))
+  const diagnosedNodes = listKnownValues(got.brokers.flatMap((id) => findBrokerById(healthy, id)?.member ?? []))
+  const isDiagnosisRight = got.verdict === expected && diagnosedNodes.every((node) => broken.includes(node))
   const accepted = expects?.grantsLoss === true ? new Map<string, null>() : listAcceptedLosses(run)
-  const records = toEvidence(score.acknowledged, 'acknowledged record')
+  // A PASS needs evidence of what was checked. `evidence` is null if no record was acknowledged.
+  const evidence = toEvidence(score.acknowledged, 'acknowledged record')
   const problems = compact([
-    !right &&
-      `diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ` +
+    !isDiagnosisRight &&
+      `diagnosed ${got.verdict} of ${diagnosedNodes.join(', ') || 'nothing'} instead of ${expected} of ` +
         `${broken.join(', ')}: ${spellCommands(got.because, deps.selection)}`,
     nameOutcome(run) !== expectedOutcome &&
       `the outcome is ${nameOutcome(run)} instead of ${expectedOutcome}: ${run.why}`,
     ...listLossProblems(score, accepted),
     ...findings,
-    records === null && 'no test record was acknowledged, so the drill proves nothing',
+    evidence === null && 'no test record was acknowledged, so the drill proves nothing',
   ])
 
   return {
@@ -141,7 +151,7 @@ export const buildDrillReport = <Options>(
     kafka,
     fault,
     broken,
-    diagnosis: { expected, first: first.verdict, got: got.verdict, right },
+    diagnosis: { expected, first: first.verdict, got: got.verdict, right: isDiagnosisRight },
     ledger: score,
     assessment: { lost },
     phases,
@@ -150,7 +160,7 @@ export const buildDrillReport = <Options>(
     lossAccepted: [...accepted.keys()],
     run: run.run,
     rtoSeconds: run.rtoSeconds,
-    result: records === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', records),
+    result: evidence === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', evidence),
     problems,
   }
 }

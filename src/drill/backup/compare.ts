@@ -87,6 +87,7 @@ const openPartitionReader = (kafka: RestoredClusterReader, at: TopicPartition, f
         if (await fetchMore()) continue
         return undefined
       }
+      // The list is reversed, so that `pop` returns the records in order.
       records = decodeRecords(batch.value)
         .filter(({ offset }) => offset >= next)
         .reverse()
@@ -110,6 +111,7 @@ const openPartitionReader = (kafka: RestoredClusterReader, at: TopicPartition, f
  */
 const findKeptOffsetsStart = (stored: StoredPartition): bigint | null => {
   const base = computePreservedBaseOffset(stored, stored.records)
+  // To keep offsets, a restore fills the partition with empty records up to `base`, but only up to a limit.
   if (base === null || base > MAX_FILLED_OFFSETS) return null
   return stored.gaps.filter(isExpiredGap).reduce((start, { to }) => maxOffset(start, BigInt(to)), 0n)
 }
@@ -119,10 +121,12 @@ const comparePartition = async (
   stored: StoredPartition,
   groupOffsets: readonly bigint[],
 ): Promise<PartitionComparison> => {
+  // `stored` is the partition in the backup.
   const at = { topic: stored.topic, partition: stored.partition }
   const reader = openPartitionReader(kafka, at, await readLogStart(at), signal)
   const keptFrom = findKeptOffsetsStart(stored)
-  const pending = groupOffsets.toSorted((a, b) => (a < b ? 1 : -1))
+  // These are the groups' offsets that the comparison has not reached yet, with the lowest one last.
+  const pendingOffsets = groupOffsets.toSorted((a, b) => (a < b ? 1 : -1))
   const positions = new Map<bigint, bigint>()
   let records = 0
 
@@ -137,8 +141,8 @@ const comparePartition = async (
         if (keptFrom !== null && expected.offset >= keptFrom && found.offset !== expected.offset)
           return `the record of offset ${expected.offset} is at offset ${found.offset}`
 
-        while (pending.length > 0 && (pending.at(-1) as bigint) <= expected.offset)
-          positions.set(pending.pop() as bigint, found.offset)
+        while (pendingOffsets.length > 0 && (pendingOffsets.at(-1) as bigint) <= expected.offset)
+          positions.set(pendingOffsets.pop() as bigint, found.offset)
         records += 1
       }
     return null
@@ -153,7 +157,8 @@ const comparePartition = async (
 
     const extra = await reader.read()
     if (extra !== undefined) return `the lab has a record at offset ${extra.offset} that the backup does not have`
-    for (const offset of pending) positions.set(offset, reader.end())
+    // A group that had read every record must point to the end of the log.
+    for (const offset of pendingOffsets) positions.set(offset, reader.end())
 
     const end = (computePreservedBaseOffset(stored, stored.records) ?? 0n) + BigInt(stored.records)
     return keptFrom === null || reader.end() === end ? null : `the log ends at offset ${reader.end()}, not at ${end}`
@@ -171,8 +176,8 @@ const comparePartition = async (
 /** Reads the committed offsets of the cluster's groups, by group. */
 const readGroupOffsets = async (kafka: RestoredClusterReader, hasShareGroups: boolean, signal: AbortSignal) => {
   const consumers = (await kafka.groupOffsets(null, signal)).map(({ group, offsets }) => [group, offsets] as const)
-  const shares = hasShareGroups ? [...(await kafka.shareGroupOffsets(signal))] : []
-  const all = [...consumers, ...shares.map(([group, offsets]) => [group, valueOr(offsets, [])] as const)]
+  const shareGroups = hasShareGroups ? [...(await kafka.shareGroupOffsets(signal))] : []
+  const all = [...consumers, ...shareGroups.map(([group, offsets]) => [group, valueOr(offsets, [])] as const)]
   return new Map(all.map(([group, offsets]) => [group, new PartitionMap(offsets.map((row) => [row, row]))]))
 }
 
@@ -192,10 +197,10 @@ export const compareWithBackup = async (request: ComparisonRequest): Promise<Lab
   const { archives, topics, kafka, signal } = request
   const metadata = await (archives.at(-1) as RestoreArchive).metadata(signal)
   const chosen = new Set(topics)
-  const positions = listGroupsWithOffsets(metadata).flatMap(({ group, protocolType, offsets }) =>
+  const groupPositions = listGroupsWithOffsets(metadata).flatMap(({ group, protocolType, offsets }) =>
     offsets.filter(({ topic }) => chosen.has(topic)).map((row) => ({ ...row, group, protocolType })),
   )
-  const byPartition = groupBy(positions, formatPartition)
+  const byPartition = groupBy(groupPositions, formatPartition)
 
   const stored = listStoredPartitions(archives, topics)
   const parallel = Math.min(MAX_PARALLEL_PARTITIONS, computeCompareConcurrency(stored))
@@ -205,9 +210,9 @@ export const compareWithBackup = async (request: ComparisonRequest): Promise<Lab
   })
   const results = new PartitionMap(compared)
 
-  const hasShareGroups = positions.some(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
-  const committed = positions.length === 0 ? null : await readGroupOffsets(kafka, hasShareGroups, signal)
-  const describeMisplaced = (position: (typeof positions)[number]): readonly string[] => {
+  const hasShareGroups = groupPositions.some(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
+  const committed = groupPositions.length === 0 ? null : await readGroupOffsets(kafka, hasShareGroups, signal)
+  const describeMisplaced = (position: (typeof groupPositions)[number]): readonly string[] => {
     // `expected` is undefined if the partition differs and was not read to its end. That difference is reported
     // already.
     const expected = results.get(position)?.positions.get(BigInt(position.offset))
@@ -216,7 +221,7 @@ export const compareWithBackup = async (request: ComparisonRequest): Promise<Lab
     const state = found === undefined ? 'has no offset' : `is at offset ${found}`
     return [`group ${position.group} ${state} in ${formatPartition(position)}, but its next record is at ${expected}`]
   }
-  const misplaced = [...groupBy(positions, ({ group }) => group).values()].flatMap((ofGroup) =>
+  const misplaced = [...groupBy(groupPositions, ({ group }) => group).values()].flatMap((ofGroup) =>
     ofGroup.flatMap(describeMisplaced).slice(0, 1),
   )
 
@@ -225,7 +230,7 @@ export const compareWithBackup = async (request: ComparisonRequest): Promise<Lab
     partitions: partitions.length,
     renumbered: partitions.filter(({ keepsOffsets }) => !keepsOffsets).length,
     records: sumBy(partitions, ({ records }) => records),
-    groups: unique(positions.map(({ group }) => group)).length,
+    groups: unique(groupPositions.map(({ group }) => group)).length,
     differences: [...partitions.flatMap(({ difference }) => difference ?? []), ...misplaced],
   }
 }

@@ -61,13 +61,14 @@ export const chooseBackupDrillExit = (problems: readonly BackupDrillProblem[]): 
 /** Builds the report. A drill that has compared no record fails, even if it found no problem. */
 export const buildBackupDrillReport = (
   subject: Pick<BackupDrillReport, 'cluster' | 'kafka'> & { readonly backup: BackupManifest; readonly at: Instant },
-  { scope, topics, phases, problems: found, comparison }: BackupDrillFindings,
+  { scope, topics, phases, problems: earlierProblems, comparison }: BackupDrillFindings,
 ): BackupDrillReport => {
   const { differences = [], ...counts } = comparison ?? {}
+  // A PASS needs evidence of what was checked. `evidence` is null if no record was compared.
   const evidence = toEvidence(comparison?.records ?? 0, 'record')
   const problems: BackupDrillProblem[] = [
     ...differences.map((what) => ({ kind: 'different' as const, what })),
-    ...found,
+    ...earlierProblems,
   ]
   if (evidence === null && problems.length === 0)
     problems.push({ kind: 'incomplete', what: 'the backup has no record of these topics, so the drill proves nothing' })

@@ -16,20 +16,21 @@ const RETRY_TIMEOUT_MS = minutes(15)
 export const createSlowBrokerHandler = (
   clock: Pick<Clock, 'monotonic' | 'sleep'>,
 ): FailureHandler & { readonly sink: EventSink } => {
-  const begun = new Set<string>()
+  const startedSteps = new Set<string>()
   const firstFailures = new Map<string, Millis>()
-  let lacksData = false
+  let isRetryable = false
 
   return {
     by: 'policy',
     sink: (event) => {
-      if (event.type === 'step.intent') begun.add(event.key)
-      if (event.type === 'step.failed') lacksData = event.kind === 'unknown' && !begun.has(event.key)
+      // A step journals its intent right before it changes something.
+      if (event.type === 'step.intent') startedSteps.add(event.key)
+      if (event.type === 'step.failed') isRetryable = event.kind === 'unknown' && !startedSteps.has(event.key)
     },
     choose: async ({ key }, signal) => {
       const since = firstFailures.get(key) ?? clock.monotonic()
       firstFailures.set(key, since)
-      if (!lacksData || clock.monotonic() - since >= RETRY_TIMEOUT_MS) return { choice: 'stop' }
+      if (!isRetryable || clock.monotonic() - since >= RETRY_TIMEOUT_MS) return { choice: 'stop' }
 
       await clock.sleep(RETRY_INTERVAL_MS, signal)
       return { choice: 'look' }

@@ -1,11 +1,16 @@
 // Describes one direction of MirrorMaker 2: how it names the copies of topics, which topics it copies, and its
 // settings, as kdr reads them from the configuration of its connectors.
+//
+// The mirror copies from its `source` cluster to its `target`. It either runs as connectors on Kafka Connect, or is
+// "dedicated", which means that it is a process of its own (connect-mirror-maker.sh).
 
 import { type Millis, seconds } from '../../units.ts'
 import { parsePartition } from '../partitions.ts'
 import type { MirrorPolicy } from './pair.ts'
 
-/** `source` and `target` are MirrorMaker's aliases of the clusters. */
+/**
+ * How one direction of the mirror names its copies. `source` and `target` are MirrorMaker's aliases of the clusters.
+ */
 export interface MirrorRoute {
   readonly source: string
   readonly target: string
@@ -13,7 +18,10 @@ export interface MirrorRoute {
   readonly separator: string
 }
 
-/** The header of a record that kdr has written again after a failover. Such a record is out of order. */
+/**
+ * The header of a "replayed" record: one that the mirror had not copied before a failover, and that a failback has
+ * appended to the standby. Such a record is out of order.
+ */
 export const REPLAYED_HEADER = 'kdr-replayed'
 
 /** Returns the name of a topic's copy on the target. The identity policy keeps the name, except for heartbeats. */
@@ -52,7 +60,7 @@ export const isMirrorOwnTopic = (topic: string, aliases: readonly string[]): boo
     (alias) => topic.startsWith(alias) && isMirrorOwnTopic(topic.slice(alias.length).replace(/^[._-]+/, ''), aliases),
   )
 
-/** Regular expressions, each for a whole name. */
+/** Selects topics by regular expressions, each of which must match a whole name. */
 interface MirrorNameFilter {
   readonly include: readonly string[]
   readonly exclude: readonly string[]
@@ -70,7 +78,7 @@ export interface MirrorSettings extends MirrorRoute {
   readonly enabled: boolean
   /** Every source connector is stored as paused or stopped. */
   readonly isPaused: boolean
-  /** One for each source connector. */
+  /** The topic filter of each source connector. */
   readonly topics: readonly MirrorNameFilter[]
   /** How many partitions of each topic its tasks had when it last ran; null: not known. */
   readonly assigned: ReadonlyMap<string, number> | null
@@ -122,13 +130,13 @@ const toNameFilter = (config: MirrorConnectorConfig['config']): MirrorNameFilter
   exclude: splitList(config['topics.exclude'] ?? config['topics.blacklist'] ?? DEFAULT_EXCLUDED_TOPICS),
 })
 
-/** Tells whether any pattern matches the whole name. Java syntax that JavaScript lacks gives `otherwise`. */
-const matchesAny = (patterns: readonly string[], name: string, otherwise: boolean): boolean =>
+/** Tells whether any pattern matches the whole name. A Java pattern that JavaScript rejects counts as `ifInvalid`. */
+const matchesAny = (patterns: readonly string[], name: string, ifInvalid: boolean): boolean =>
   patterns.some((pattern) => {
     try {
       return new RegExp(`^(?:${pattern})$`).test(name)
     } catch {
-      return otherwise
+      return ifInvalid
     }
   })
 
@@ -142,6 +150,7 @@ const passesFilters = (filters: readonly MirrorNameFilter[], name: string): bool
  */
 export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | null, topic: string): boolean => {
   if (topic.startsWith('__') || isMirrorOwnTopic(topic, [route.source, route.target])) return false
+  // MirrorMaker does not copy a renamed copy back to the cluster that it came from.
   if (toOriginalTopic(route, topic) !== null) return false
   if (settings?.assigned?.has(topic)) return true
   if (settings?.assigned && (settings.hasOwnFilter || !settings.hasAlias || /^\.|[.-]internal$/.test(topic)))
@@ -164,10 +173,12 @@ const countAssigned = (sources: readonly MirrorConnectorConfig[]): MirrorSetting
   return counts
 }
 
+/** Parses a boolean setting. A setting that is not given counts as on. */
 const isOn = (value = 'true') => value.trim().toLowerCase() === 'true'
 
 export const SOURCE_CONNECTOR = 'MirrorSourceConnector'
 
+/** Reads the groups and the offsets topic of a dedicated MirrorMaker, with MirrorMaker's defaults. */
 const toDedicated = (config: MirrorConnectorConfig['config'], source: string, target: string) => ({
   group: config['target.cluster.group.id'] ?? `${source}-mm2`,
   heartbeatGroup: isOn(config['emit.heartbeats.enabled'])
@@ -179,6 +190,7 @@ const toDedicated = (config: MirrorConnectorConfig['config'], source: string, ta
     `mm2-offsets.${source}.internal`,
 })
 
+/** Tells whether the connector has a transform that drops the records with `REPLAYED_HEADER`. */
 const hasReplayFilter = (config: MirrorConnectorConfig['config']): boolean =>
   splitList(config['transforms'] ?? '').some((name) => {
     const predicate = `predicates.${config[`transforms.${name}.predicate`]}`
@@ -190,12 +202,14 @@ const hasReplayFilter = (config: MirrorConnectorConfig['config']): boolean =>
     )
   })
 
+/** Finds the cluster to which a connector writes, by comparing its producer's servers with those of both clusters. */
 const findDestination = (config: MirrorConnectorConfig['config']): MirrorDestination => {
   const listServers = (key: string) => splitList(config[key]?.toLowerCase().replaceAll(/\w+:\/\//g, '') ?? '')
   const servers = listServers(PRODUCER_SERVERS_KEY)
   if (servers.length === 0) return 'worker'
-  const isOf = (side: string) => listServers(`${side}.cluster.bootstrap.servers`).some((at) => servers.includes(at))
-  return (['source', 'target'] as const).find(isOf) ?? 'other'
+  const writesTo = (side: string) =>
+    listServers(`${side}.cluster.bootstrap.servers`).some((server) => servers.includes(server))
+  return (['source', 'target'] as const).find(writesTo) ?? 'other'
 }
 
 /** Reads the settings of one direction from its connectors. Returns null if it has no source connector. */
@@ -211,36 +225,38 @@ export const toMirrorSettings = (
         [source, ''].includes(config['source.cluster.alias'] ?? 'source') &&
         [target, ''].includes(config['target.cluster.alias'] ?? 'target'),
     )
-  const sources = listOfClass(SOURCE_CONNECTOR)
-  const configs = sources.map(({ config }) => config)
+  const sourceConnectors = listOfClass(SOURCE_CONNECTOR)
+  const configs = sourceConnectors.map(({ config }) => config)
   const checkpoints = listOfClass('MirrorCheckpointConnector').map(({ config }) => config)
-  const [first] = configs
-  if (first === undefined) return null
-  const tasks = sources.flatMap((each) => each.tasks ?? [])
-  const hasAlias = first['source.cluster.alias'] !== ''
+  const [firstConfig] = configs
+  if (firstConfig === undefined) return null
+  const tasks = sourceConnectors.flatMap((each) => each.tasks ?? [])
+  const hasAlias = firstConfig['source.cluster.alias'] !== ''
   return {
     source,
     target,
     policy:
-      !hasAlias || /(Identity|Legacy)ReplicationPolicy$/.test(first['replication.policy.class'] ?? '')
+      !hasAlias || /(Identity|Legacy)ReplicationPolicy$/.test(firstConfig['replication.policy.class'] ?? '')
         ? 'identity'
         : 'default',
-    separator: first['replication.policy.separator'] ?? '.',
-    connectors: sources.map(({ name }) => name),
+    separator: firstConfig['replication.policy.separator'] ?? '.',
+    connectors: sourceConnectors.map(({ name }) => name),
     enabled: configs.some((config) => isOn(config['enabled'])),
-    isPaused: sources.every(({ isPaused }) => isPaused === true),
+    isPaused: sourceConnectors.every(({ isPaused }) => isPaused === true),
     topics: configs.map(toNameFilter),
-    assigned: countAssigned(sources),
+    assigned: countAssigned(sourceConnectors),
     hasOwnFilter: configs.some((config) => config['topic.filter.class']?.endsWith('.DefaultTopicFilter') === false),
     hasAlias,
-    dedicated: sources[0]?.name === SOURCE_CONNECTOR ? toDedicated(first, source, target) : null,
+    // A dedicated MirrorMaker names each connector after its class.
+    dedicated: sourceConnectors[0]?.name === SOURCE_CONNECTOR ? toDedicated(firstConfig, source, target) : null,
     readsCommitted: configs.every(
       (config) =>
         (config['source.consumer.isolation.level'] ?? config['consumer.isolation.level'])?.trim() === 'read_committed',
     ),
-    syncsOnTarget: first['offset-syncs.topic.location'] === 'target',
+    syncsOnTarget: firstConfig['offset-syncs.topic.location'] === 'target',
     syncsGroups: checkpoints.some((config) => isOn(config['sync.group.offsets.enabled'] ?? 'false')),
     syncInterval: seconds(Number(checkpoints[0]?.['sync.group.offsets.interval.seconds']) || 60),
+    // The filter for replayed records does not count, because it leaves the records of applications alone.
     transforms: configs.some(
       (config) => splitList(config['transforms'] ?? '').length > Number(hasReplayFilter(config)),
     ),

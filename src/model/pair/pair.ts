@@ -1,12 +1,16 @@
 // Describes a pair, which is a primary cluster and a standby cluster that MirrorMaker 2 (the mirror) fills. This file
 // has the pair's settings, the state of its mirror, and the record that kdr keeps on both clusters.
 //
-// The comments use these terms:
-// - A move is a failover or a failback. It sends the clients to the other cluster, which becomes the active side.
-// - The cut is the end offset of each partition on the new active side at the moment when the mirror had stopped.
-// - Stranded records were written to the primary, but had not reached the standby at an unplanned failover.
-// - The replay writes the stranded records to the standby during a failback.
-// - To seed a mirror means to set the offsets from which it starts to copy.
+// This file uses these terms:
+// - A move is a failover or a failback. It takes the clients from the source cluster to the target, which becomes the
+//   active side. The source is the primary in a failover, and the standby in a failback.
+// - The forward mirror copies from the primary to the standby, and the reverse mirror copies back. The code of a move
+//   calls the mirror that copies to its target `incoming`, and the other one `outgoing`.
+// - The write block keeps applications from writing to the idle side. Messages and stored fields call it the fence.
+// - The cut is the end offset of each partition on the target at the moment when the mirror had stopped.
+// - Stranded records are those on the primary that had not reached the standby at an unplanned failover.
+// - The replay appends the stranded records to the standby during a failback.
+// - To seed a mirror is to set the offsets from which it starts to copy.
 import type { Instant, Millis } from '../../units.ts'
 
 /** `identity`: a topic keeps its name. `default`: the copy of `orders` is `a.orders`. */
@@ -65,15 +69,17 @@ export interface PairSettings {
   readonly objectives: { readonly rto: Millis; readonly rpo: Millis }
 }
 
-/** The names of its dedicated MirrorMakers on their platforms. */
+/** Lists the names that the pair's dedicated MirrorMakers have on their platforms. */
 export const listMirrorServices = ({ forward, reverse }: PairSettings): readonly string[] =>
   [forward, reverse].flatMap((control) => (control?.kind === 'service' ? [control.name] : []))
 
 /** Tells whether a node runs a service. Its name may have a project or host first, and a number or `.service` last. */
 export const isNodeOfService = (node: string, service: string): boolean => {
-  const own = service.split('/').at(-1)
+  const serviceName = service.split('/').at(-1)
   const names = [node, node.replace(/(?:[-_]\d+|\.service)$/, '')]
-  return names.some((name) => name === own || ['-', '_', '/'].some((joint) => name.endsWith(`${joint}${own}`)))
+  return names.some(
+    (name) => name === serviceName || ['-', '_', '/'].some((separator) => name.endsWith(`${separator}${serviceName}`)),
+  )
 }
 
 export const DEFAULT_PAIR_SETTINGS = {
@@ -108,6 +114,7 @@ export interface ReturnedPartition {
   readonly lacksFrom: bigint | null
 }
 
+/** What a failback has found on the old primary. `partitions` also lists those without stranded records. */
 export interface StrandedFindings {
   readonly partitions: readonly ReturnedPartition[]
   /** Whether all these records are certainly stranded. If not, the standby may have some of them. */
@@ -176,6 +183,7 @@ export interface PairRecord {
   readonly sizeLimits: Readonly<Record<string, string>>
   /** The stranded records of the last failback. `archive` is null if there were none to save. */
   readonly stranded: (StrandedFindings & { readonly archive: string | null }) | null
+  /** The partitions of the standby in which a failback has begun or finished the replay. */
   readonly replay: readonly ReplayedPartition[]
   /**
    * The ranges that the reverse mirror has copied back. A failback compares them with the standby after it has moved

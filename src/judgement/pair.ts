@@ -1,9 +1,14 @@
 // Answers questions about a failover or failback between a pair of mirrored clusters: how far the move has come, which
 // topics it covers, and which cluster accepts writes.
 //
-// The input is a survey (one reading of a cluster's state) of the "target", the cluster that the clients move to. Its
-// field `pair.source` is the survey of the cluster that they leave. The pair's "record" is the state that kdr keeps in
-// the topic `__kdr_pair`. The failover's "write block" keeps clients from writing to one of the clusters.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
+//   the primary in a failover, and the standby in a failback.
+// - `now` is a survey (one reading of the state) of the target, and `now.pair.source` is that of the source. A `side`
+//   is either survey. `from` and `to` have the names of the source and the target.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
+// - The pair's "record" is the state of the two clusters, which kdr stores in the topic `__kdr_pair` on both.
+// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
 import { unique } from '../collections.ts'
 import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
 import { valueOr } from '../model/known.ts'
@@ -23,7 +28,10 @@ export const getPair = ({ pair }: Survey): PairView => {
 /** A direction of the mirror: `incoming` copies to the target, and `outgoing` copies from it. */
 export type MirrorSideName = 'incoming' | 'outgoing'
 
-/** Returns one direction of the mirror, with the clusters that it reads and writes. */
+/**
+ * Returns one direction of the mirror, with the surveys of the cluster that it reads (`origin`) and of the one that it
+ * writes (`destination`). In the result, `target` is the name of the destination.
+ */
 export const getMirrorSides = (now: Survey, which: MirrorSideName) => {
   const { incoming, outgoing, source, from, to } = getPair(now)
   return which === 'incoming'
@@ -37,13 +45,23 @@ export const getMirrorSides = (now: Survey, which: MirrorSideName) => {
  */
 export const getPairRecord = (now: Survey): PairRecord => {
   const { record, settings, incoming } = getPair(now)
-  const none = { revision: 0, at: 0, run: '', movingTo: null, clusterIds: {}, cut: [], sizeLimits: {}, replay: [] }
+  const emptyFields = {
+    revision: 0,
+    at: 0,
+    run: '',
+    movingTo: null,
+    clusterIds: {},
+    cut: [],
+    sizeLimits: {},
+    replay: [],
+  }
+  // The default counts as `seeded`: the mirror to the standby is already in use, and needs no start offsets from kdr.
   const flags = { isSourceClosed: false, unfenced: false, unplanned: false, seeded: true, stranded: null }
   const lists = { copiedBack: [], fencedTopics: [] }
 
   return (
     valueOr(record, null) ?? {
-      ...none,
+      ...emptyFields,
       ...flags,
       ...lists,
       active: settings.primary.alias,
@@ -90,7 +108,7 @@ export const listMovedCopies = (now: Survey): readonly string[] =>
 export const listPairTopics = (now: Survey): readonly string[] =>
   unique([...listMovedTopics(now), ...[...listTopicsOf(now).keys()].filter((topic) => isMoved(getPair(now), topic))])
 
-/** The partitions of these topics that have no leader, or whose leader does not answer. */
+/** Lists the partitions of these topics that have no leader, or whose leader does not answer. */
 export const listUnservedPartitions = (side: Survey, topics: readonly string[]): readonly string[] =>
   topics.flatMap((topic) =>
     (listTopicsOf(side).get(topic)?.partitions ?? []).flatMap(({ known }, at) => (known ? [] : [`${topic}-${at}`])),
@@ -143,7 +161,9 @@ export const listWriteBlockedTopics = (
   })
 }
 
-/** Lists the topics that have any part of the write block, including deleted ones. */
+/**
+ * Lists the topics that have any part of the write block on `side`. That includes deleted topics, whose ACLs remain.
+ */
 export const listTopicsToOpen = (now: Survey, side: Survey): readonly string[] => {
   const topics = unique([...listPairTopics(now), ...getPairRecord(now).fencedTopics])
   return listWriteBlockedTopics(side, getPair(now).settings.writeBlock, topics, 'some')
@@ -167,8 +187,10 @@ export const listLockedOutWriters = (now: Survey, acls: readonly AclBinding[]): 
   if (settings.writeBlock.kind === 'acl')
     return settings.writeBlock.principals.filter((name) => !writers.includes(name))
   // The mirror's own principal does not count as an application. It is the one that may write the checkpoints topic.
-  const mirror = listWriters(acls, [`${from.alias}.checkpoints.internal`]).find((name) => writers.includes(name))
-  return writers.some((name) => name !== mirror) ? [] : ['the applications']
+  const mirrorPrincipal = listWriters(acls, [`${from.alias}.checkpoints.internal`]).find((name) =>
+    writers.includes(name),
+  )
+  return writers.some((name) => name !== mirrorPrincipal) ? [] : ['the applications']
 }
 
 /** Returns why kdr cannot tell which topics have the write block, or null if it can. */
@@ -195,6 +217,7 @@ export const judgeWriteAccess = (now: Survey, which: 'source' | 'target'): Write
   return topics.length > 0 && blocked.length === topics.length ? 'fenced' : 'open'
 }
 
+/** Lists those of these topics that have grown on one side in the last seconds, or that kdr has not watched so long. */
 export const listGrowingTopics = (now: Survey, which: 'source' | 'target', topics: readonly string[]) =>
   topics.filter((topic) => getPair(now).growing[which].has(topic))
 
@@ -210,8 +233,10 @@ export const findClusterId = ({ clusterId, members }: Survey): string | null =>
 export const findUnsupported = (now: Survey, which: MirrorSideName, ...uses: readonly MirrorUse[]) => {
   const { mirror, opposite, destination, target } = getMirrorSides(now, which)
   const { settings, transactional } = getPair(now)
-  const [id, workerId] = [findClusterId(destination), mirror.workerClusterId]
-  const isWorkerOnTarget = id && workerId ? id === workerId : mirror.isWorkerOnTarget
+  const [destinationId, workerClusterId] = [findClusterId(destination), mirror.workerClusterId]
+  // Go by the cluster ids if both are known, and otherwise by where the mirror's configuration is stored.
+  const isWorkerOnTarget =
+    destinationId && workerClusterId ? destinationId === workerClusterId : mirror.isWorkerOnTarget
   const setup = { ...mirror, opposite: opposite.settings, target, isWorkerOnTarget, transactional }
   return listUnsupported({ ...setup, writeBlock: settings.writeBlock.kind }, uses)[0] ?? null
 }

@@ -2,14 +2,19 @@
 // right before a change. Together they ensure that clients can write to one cluster only, and that no consumer group
 // skips a record.
 //
-// The terms of this file:
-// - `from` or "the source" is the cluster that the clients leave. `to` or "the target" is the one that they move to.
-// - The `incoming` mirror copies from the source to the target, and the `outgoing` mirror copies the other way.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster (`from`) to the "target"
+//   (`to`). The source is the primary in a failover, and the standby in a failback.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back. The
+//   "reverse" mirror is whichever of them copies from the standby to the primary.
 // - The pair's "record" is the state that kdr keeps in the topic `__kdr_pair`, such as which cluster is active.
-// - The "cut" is the list of each partition's end offset at the time when the mirror was stopped.
-// - "Stranded" records are those that the old primary has and the mirror never copied. To "replay" them is to write
-//   them to the standby later.
+// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
+// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
+// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
+//   "replays" them, which means that it appends them to the standby.
 // - A "dedicated" mirror is a MirrorMaker 2 process of its own, outside a Kafka Connect cluster.
+// - A refusal with `lacksData`, such as one from `buildUnknownRefusal`, may pass when the guard is checked again.
 import { compact, unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, kdrOn } from '../../model/advice.ts'
@@ -79,14 +84,15 @@ export const rightPairGuard = buildPairGuard('right-pair', (now) => {
   if (findClusterId(now) !== null && findClusterId(now) === findClusterId(source))
     return buildRefusal('right-pair', `${from.cluster} and ${to.cluster} are the same cluster`, [to.cluster])
 
-  const recorded = new Map(Object.entries(getPairRecord(now).clusterIds))
+  const recordedIds = new Map(Object.entries(getPairRecord(now).clusterIds))
   for (const [{ alias, cluster }, side] of [
     [from, source],
     [to, now],
   ] as const) {
-    const [id, before] = [findClusterId(side), recorded.get(alias)]
-    if (id === null || before === undefined || id === before) continue
-    const because = `${cluster} has the id ${id}, but the pair was recorded with ${before}`
+    const [id, recordedId] = [findClusterId(side), recordedIds.get(alias)]
+    if (id === null || recordedId === undefined || id === recordedId) continue
+    const because = `${cluster} has the id ${id}, but the pair was recorded with ${recordedId}`
+    // Only a new id of the idle cluster can be forced. The active cluster must be the one that the record describes.
     const isIdle = alias !== getPairRecord(now).active
     return buildRefusal('right-pair', because, [cluster], `check pairs.${settings.name}`, isIdle ? FORCIBLE : {})
   }
@@ -121,6 +127,8 @@ export const primaryLostGuard = (getEnds: () => readonly Omit<PartitionCut, 'cop
 export const oneWriterGuard = buildPairGuard('one-writer', (now) => {
   const { from, to, isPlanned, settings } = getPair(now)
   const access = judgeWriteAccess(now, 'source')
+  // A run that cancels an unfinished move reopens the cluster that is still active. It needs no write block on the
+  // other cluster, which was never opened. But if kdr cannot see that cluster, it cannot be sure of that.
   if (isCancelling(now) && isPlanned && access === 'unknown') {
     const because = `kdr cannot see ${from.cluster}, which a later failover may have opened`
     return buildRefusal(
@@ -137,7 +145,10 @@ export const oneWriterGuard = buildPairGuard('one-writer', (now) => {
   if (growing.length > 0)
     return buildUnknownRefusal('one-writer', `${from.cluster} still takes writes`, growing, 'stop their producers')
 
+  // A write block of the kind `stop` leaves the cluster open. The operator has confirmed that the producers are
+  // stopped.
   const isClosed = access === 'fenced' || (access === 'open' && isPlanned && settings.writeBlock.kind === 'stop')
+  // `unfenced` means that the operator has accepted a source without a write block.
   if (isClosed || (!isPlanned && getPairRecord(now).unfenced)) return null
   const instead = advise`if ${from.cluster} is lost: ${kdr('failover', settings.name)}`
   return buildUnknownRefusal('one-writer', `kdr cannot see that ${from.cluster} is fenced`, [to.cluster], instead)
@@ -165,7 +176,9 @@ export const mirrorInReachGuard = (which: MirrorSideName) =>
 export const mirrorStoppedGuard = (which: MirrorSideName, getCut: () => readonly PartitionCut[] = () => []) =>
   buildPairGuard('mirror-stopped', (now) => {
     const mirror = getPair(now)[which]
+    // A run that cancels a move makes no cut, so the incoming mirror does not matter.
     if (which === 'incoming' && isCancelling(now)) return null
+    // A mirror that is `down` copies nothing now, but may start again by itself.
     if (mirror.state === 'running' || mirror.state === 'down' || mirror.isPaused === false)
       return buildRefusal(
         'mirror-stopped',
@@ -200,7 +213,8 @@ export const hasMirrorWorkers = (now: Survey, which: MirrorSideName): boolean | 
 
 /**
  * Refuses while MirrorMaker runs and would ignore its "seeds", the start offsets that kdr writes for it. A task reads
- * its offsets only when it starts. A paused task keeps its position, and would copy every record back.
+ * its offsets only when it starts. A paused task keeps its position, and would copy every record back. `isDue` says
+ * whether this run will seed the mirror at all.
  */
 export const seedsReadGuard = (which: MirrorSideName, isDue: (now: Survey) => boolean = () => true) =>
   buildPairGuard('mirror-stopped', (now) => {
@@ -210,6 +224,7 @@ export const seedsReadGuard = (which: MirrorSideName, isDue: (now: Survey) => bo
     // of that group then prove nothing.
     const isShared = opposite.isPaused === false && opposite.settings?.dedicated?.heartbeatGroup === group
     if (mirror.control === 'connect' || isShared || !isDue(now)) return null
+
     const groups = destination.rights.known ? destination.rights.value.groups : destination.rights
     if (!groups.known)
       return buildUnknownRefusal('mirror-stopped', `the groups could not be read: ${groups.why}`, [target])
@@ -221,13 +236,13 @@ export const seedsReadGuard = (which: MirrorSideName, isDue: (now: Survey) => bo
 /** Lists the partitions of the source that the target lacks, or that no task of the mirror has been assigned yet. */
 export const listUncopiedPartitions = (now: Survey): readonly string[] => {
   const { route, settings } = getPair(now).incoming
-  const copies = listMovedTopics(now).map((topic) => {
+  const copiedCounts = listMovedTopics(now).map((topic) => {
     const count = listTopicsOf(now).get(toTargetTopic(route, topic))?.partitions.length ?? 0
     return settings?.assigned ? Math.min(count, settings.assigned.get(topic) ?? 0) : count
   })
   return listMovedTopics(now).flatMap((topic, at) =>
     (listTopicsOf(getPair(now).source).get(topic)?.partitions ?? []).flatMap((_, partition) =>
-      partition < (copies[at] ?? 0) ? [] : [`${topic}-${partition}`],
+      partition < (copiedCounts[at] ?? 0) ? [] : [`${topic}-${partition}`],
     ),
   )
 }
@@ -239,11 +254,13 @@ export const listUncopiedPartitions = (now: Survey): readonly string[] => {
 export const canDrainGuard = buildPairGuard('drained', (now) => {
   const { incoming, outgoing, source, settings, from, isPlanned } = getPair(now)
   if (!isPlanned) return null
-  const found = findUnsupported(now, 'incoming', 'drain')
-  const refuse = found?.isDoubt ? buildUnknownRefusal : buildRefusal
-  if (found !== null) return refuse('drained', found.because, [nameMirror(incoming)], found.instead)
+  const unsupported = findUnsupported(now, 'incoming', 'drain')
+  const refuse = unsupported?.isDoubt ? buildUnknownRefusal : buildRefusal
+  if (unsupported !== null) return refuse('drained', unsupported.because, [nameMirror(incoming)], unsupported.instead)
 
   const moved = new Set(listMovedTopics(now))
+  // In a failback, find the partitions that the primary mirrors and that have grown on the standby since the cut, but
+  // that the reverse mirror does not copy. Their new records would stay on the standby.
   const leftBehind = getPairRecord(now).cut.filter(
     (row) =>
       from.alias === settings.standby.alias &&
@@ -275,6 +292,7 @@ export const drainedGuard = (getEnds: () => readonly Omit<PartitionCut, 'copied'
     return buildRefusal('drained', because, grown.map(formatPartition), 'stop their producers, then start a new run')
   })
 
+/** Returns the consumer groups of one side by name. The map is also empty if they could not be read. */
 export const listGroupsOf = ({ rights }: Survey) =>
   (rights.known ? valueOr(rights.value.groups, null) : null) ?? new Map<string, never>()
 
@@ -295,10 +313,13 @@ export const idleGroupGuard = buildPairGuard<{ readonly running: readonly string
 /** Refuses to replay records if the mirror's settings would copy the replayed records back. */
 export const replayFilterGuard = buildPairGuard('no-loop', (now) => {
   const { incoming, to } = getPair(now)
-  const found = findUnsupported(now, 'incoming', 'replay')
+  const unsupported = findUnsupported(now, 'incoming', 'replay')
   // A dedicated MirrorMaker stores its new configuration some seconds after its start.
-  const options = { lacksData: found?.isDoubt || incoming.control !== 'connect', ...(found?.isDoubt && FORCIBLE) }
-  return found && buildRefusal('no-loop', found.because, [to.cluster], found.instead, options)
+  const options = {
+    lacksData: unsupported?.isDoubt || incoming.control !== 'connect',
+    ...(unsupported?.isDoubt && FORCIBLE),
+  }
+  return unsupported && buildRefusal('no-loop', unsupported.because, [to.cluster], unsupported.instead, options)
 })
 
 /**
@@ -310,16 +331,22 @@ export const refuseMirrorSettings = (now: Survey, which: MirrorSideName): GuardR
   const { route, settings } = mirror
   const isReverse = route.source === getPair(now).settings.standby.alias
   const needsFilter = isReverse && which === 'incoming' && getPairRecord(now).replay.length > 0 && settings !== null
-  const found = findUnsupported(
+  const unsupported = findUnsupported(
     now,
     which,
     ...compact<MirrorUse>(['start', isReverse && 'reverse', needsFilter && 'replay']),
   )
-  if (found === null) return null
+  if (unsupported === null) return null
 
-  const stored = `; it starts with what mm2-configs.${route.source}.internal has stored, so delete that topic too`
-  const instead = `${found.instead}${settings?.dedicated ? stored : ''}`
-  return buildRefusal('no-loop', found.because, [nameMirror(mirror)], instead, found.isDoubt ? FORCIBLE : {})
+  const storedConfigHint = `; it starts with what mm2-configs.${route.source}.internal has stored, so delete that topic too`
+  const instead = `${unsupported.instead}${settings?.dedicated ? storedConfigHint : ''}`
+  return buildRefusal(
+    'no-loop',
+    unsupported.because,
+    [nameMirror(mirror)],
+    instead,
+    unsupported.isDoubt ? FORCIBLE : {},
+  )
 }
 
 /**
@@ -330,8 +357,8 @@ export const noLoopGuard = (which: MirrorSideName) =>
   buildPairGuard('no-loop', (now) => {
     const { mirror, opposite } = getMirrorSides(now, which)
     const { seeded, policy } = getPairRecord(now)
-    const mayRun = opposite.state === 'running' || (opposite.state === 'down' && opposite.settings !== null)
-    if (mayRun && (policy === 'identity' || opposite.settings?.policy !== 'default'))
+    const mayOppositeRun = opposite.state === 'running' || (opposite.state === 'down' && opposite.settings !== null)
+    if (mayOppositeRun && (policy === 'identity' || opposite.settings?.policy !== 'default'))
       return buildRefusal(
         'no-loop',
         `records would go round: ${opposite.detail}`,
@@ -367,17 +394,17 @@ export const replayReadGuard = buildPairGuard('replay-read', (now) => {
 
   const { cut, replay } = getPairRecord(now)
   const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
-  const between = [...listGroupsOf(getPair(now).source)].filter(([, { offsets }]) =>
+  const groupsBeforeReplayEnd = [...listGroupsOf(getPair(now).source)].filter(([, { offsets }]) =>
     replay.some((row) => {
       const offset = offsets.get(row)?.offset ?? 0n
       return offset > (cutEnds.get(row) ?? 0n) && offset < (row.to ?? 0n)
     }),
   )
-  if (between.length === 0 || hasSwitched(now)) return null
+  if (groupsBeforeReplayEnd.length === 0 || hasSwitched(now)) return null
 
-  const idle = between.filter(([, group]) => !isGroupRunning(group)).map(([name]) => name)
+  const idle = groupsBeforeReplayEnd.filter(([, group]) => !isGroupRunning(group)).map(([name]) => name)
   const instead = idle.length === 0 ? 'let them catch up' : `start ${joinTruncated(idle)}, and let it catch up`
-  const names = unique(between.map(([name]) => name))
+  const names = unique(groupsBeforeReplayEnd.map(([name]) => name))
 
   return buildRefusal('replay-read', 'groups have not read the replayed records yet', names, instead, {
     ...FORCIBLE,

@@ -1,13 +1,14 @@
-// The types and helpers that all steps of a failover or failback share. The words used in this folder:
-// - A "pair" is a primary and a standby cluster, with MirrorMaker (the "mirror") between them.
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The run's own
-//   cluster is the target.
-// - The "record" is the pair's state, which kdr stores in the topic `__kdr_pair` on both clusters.
-// - The "switch" is the moment at which the record names the target as the active side.
-// - The "write block" keeps applications from writing to a cluster. The configuration calls it `fence`.
-// - "Stranded" records are those that the mirror had not copied from the primary when it failed.
-//
-// A survey is one reading of the cluster's state.
+// The types and helpers that all steps of a failover or failback share. This folder uses these terms:
+// - A "pair" is a primary and a standby cluster, with MirrorMaker 2 (the "mirror") between them.
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
+//   the primary in a failover, and the standby in a failback. The run's own cluster is the target.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The pair's "record" is the state of the two clusters, which kdr stores in the topic `__kdr_pair` on both. The
+//   "switch" is the moment at which that record names the target as the active cluster.
+// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
+// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover.
 
 import { omitUndefined } from '../../collections.ts'
 import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
@@ -44,6 +45,7 @@ interface PairClusterInput {
   readonly schemasTopic: string
 }
 
+/** What every step knows about the move: its kind, the pair's settings, and the means to reach both clusters. */
 export interface PairMove {
   readonly kind: PairRunKind
   readonly settings: PairSettings
@@ -75,6 +77,7 @@ const REUSE_SURVEY_MS = 500
  * change, and the safety checks before a change always take their own.
  */
 export const surveyPair = async (world: ReadWorld): Promise<Survey> => {
+  // A survey that asks for no aspects (parts) reads nothing, and has the data of the last one.
   const last = await world.survey([])
   const isFresh = last.pair?.record.known === true && world.clock.monotonic() - last.pair.endedAt < REUSE_SURVEY_MS
   return isFresh ? last : world.survey(PAIR_ASPECTS)
@@ -100,10 +103,10 @@ export const beforeSwitch = (step: Step): Step =>
     ...(isWriteStep(step) && { guards: [rightPairGuard, ...step.guards] }),
     aspects: [...new Set([...PAIR_ASPECTS, ...step.aspects])],
     resolve: async (world) => {
-      const stage = await resolveOnPair((now) =>
+      const switchCheck = await resolveOnPair((now) =>
         hasSwitched(now) ? { nothing: `${getPair(now).to.cluster} is the active side already` } : { target: null },
       )(world)
-      return 'target' in stage ? step.resolve(world) : stage
+      return 'target' in switchCheck ? step.resolve(world) : switchCheck
     },
     done: (now: Survey, target: unknown) =>
       getPair(now).record.known && hasSwitched(now)
@@ -111,17 +114,20 @@ export const beforeSwitch = (step: Step): Step =>
         : step.done(now, target),
   }) as Step
 
+/** Returns the survey with this change to its pair. A dry run continues from such a prediction ("projection"). */
 export const projectPair = (now: Survey, change: Partial<PairView>): Survey => ({
   ...now,
   pair: { ...getPair(now), ...change },
 })
 
+/** Returns the survey with this change to the pair's record, and marks it as a prediction, even without a change. */
 export const projectRecord = (now: Survey, change: Partial<PairRecord>): Survey =>
   projectPair(now, { record: asProjected({ ...getPairRecord(now), ...change }) })
 
 /** Whether the survey is only a dry run's prediction of the state after a change, and not a reading of the clusters. */
 export const isMoveProjected = (now: Survey): boolean => getPair(now).record.by === PROJECTED_SOURCE
 
+/** Returns the clients that can change one cluster of the pair. */
 export const getWriter = ({ change }: WriteWorld, { alias }: Pick<PairSide, 'alias'>): PairSideWriter => {
   const writer = change.pair?.[alias]
   if (writer === undefined) throw new Error(`this run cannot change ${alias}`)
@@ -168,6 +174,7 @@ export const updatePairRecord = async (
   const record = { ...before, ...changed, ...stamp, clusterIds: { ...before.clusterIds, ...ids } }
   const text = JSON.stringify(record, (_, value: unknown) => (typeof value === 'bigint' ? String(value) : value))
   const records = [{ key: Buffer.from(toPairRecordKey([source.alias, target.alias])), value: Buffer.from(text) }]
+
   await appendByKey(world, target, PAIR_RECORD_TOPIC, records, signal)
   if (!pair.source.contents.known) return
   if (pair.isPlanned) return appendByKey(world, source, PAIR_RECORD_TOPIC, records, signal)
@@ -192,11 +199,12 @@ const beginMove = (now: Survey): Partial<PairRecord> | null => {
   for (const [topic, { overrides }] of listTopicsOf(source)) {
     const limit = valueOr(overrides, null)?.get(SIZE_LIMIT_KEY) ?? null
     if (limit === null) limits.delete(topic)
+    // A limit of 0 is a write block from an earlier run, and must not replace the topic's saved value.
     else if (limit !== BLOCKING_SIZE_LIMIT) limits.set(topic, limit)
   }
 
-  const isSized = getPair(now).settings.writeBlock.kind === 'size'
-  return { movingTo: to.alias, isSourceClosed: false, sizeLimits: isSized ? Object.fromEntries(limits) : {} }
+  const blocksBySize = getPair(now).settings.writeBlock.kind === 'size'
+  return { movingTo: to.alias, isSourceClosed: false, sizeLimits: blocksBySize ? Object.fromEntries(limits) : {} }
 }
 
 /** Wraps a step, so that the record marks the move as begun before the step changes anything. */

@@ -1,10 +1,17 @@
-// The steps of a failover or failback that lead up to the "cut", which is the point at which the mirror has stopped
-// copying. A planned move first waits until the mirror has copied everything and the consumers have left. Then kdr
-// records where each log of the target ends, so that a later failback can tell old records from new ones.
+// The steps of a failover or failback that lead up to the "cut": the end offset of each partition on the target at the
+// moment when the mirror has stopped. A planned move first waits until the mirror has copied everything (the source is
+// then "drained") and the consumers have left. Then kdr records the cut, so that a later failback can tell old records
+// from new ones.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The "switch" is the
-// moment at which the target becomes the active cluster. The pair's record is the state of the move, which kdr stores
-// in a topic on both clusters.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
+//   the primary in a failover, and the standby in a failback.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
+//   moment at which that record names the target as the active cluster.
+// - `isMoveProjected` is true in a dry run, once the survey is a prediction instead of a reading.
 import { type Decision, decide, type Step, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, listGroupsOf, listUncopiedPartitions } from '../../judgement/guards/pair.ts'
@@ -40,6 +47,7 @@ import {
 } from './context.ts'
 import { compareUnread, describeLacking, type UnreadComparison } from './unread.ts'
 
+/** The `resolve` of a step that always runs, and needs no input. */
 const NO_TARGET = async () => ({ target: null })
 
 /** Returns the progress of a wait for the mirror: done once it no longer lags and `problems` is empty. */
@@ -95,6 +103,7 @@ export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
     },
   })
 
+/** Builds the step that waits until no group that reads a mirrored topic has members on the source. */
 export const waitForConsumers = ({ incoming: { source } }: PairMove): Step =>
   waitFor<null>({
     id: 'wait-for-consumers',
@@ -140,6 +149,7 @@ export const listWatchedCut = ({ partitions, watched }: MoveCut): readonly Parti
   return partitions.filter(({ topic }) => topics.has(topic))
 }
 
+/** Lists the end offsets of these topics' partitions on one cluster, without those that kdr could not read. */
 export const listEnds = (side: Survey, topics: readonly string[]) =>
   topics.flatMap((topic) =>
     (listTopicsOf(side).get(topic)?.partitions ?? []).flatMap((_, partition) => {
@@ -150,14 +160,19 @@ export const listEnds = (side: Survey, topics: readonly string[]) =>
 
 /**
  * Returns the target's topics that only the mirror writes to. With MirrorMaker's IdentityReplicationPolicy, a copy has
- * the same name as its original, so kdr finds the copies by the mirror's task assignments and stored offsets.
+ * the same name as its original, so kdr finds the copies by the mirror's task assignments and stored offsets. If it
+ * knows neither, every moved topic counts. The schemas topic never counts, because a Schema Registry writes to it.
  */
-export const listWatchedTopics = (move: PairMove, now: Survey, copied: readonly MirrorOffset[]): readonly string[] => {
+export const listWatchedTopics = (
+  move: PairMove,
+  now: Survey,
+  mirrorOffsets: readonly MirrorOffset[],
+): readonly string[] => {
   const { route, settings } = getPair(now).incoming
-  const names = [...(settings?.assigned?.keys() ?? []), ...copied.map(({ topic }) => topic)]
-  const noted = new Set(names.map((topic) => toTargetTopic(route, topic)))
+  const names = [...(settings?.assigned?.keys() ?? []), ...mirrorOffsets.map(({ topic }) => topic)]
+  const knownCopies = new Set(names.map((topic) => toTargetTopic(route, topic)))
   return listMovedCopies(now).filter(
-    (topic) => topic !== move.target.schemasTopic && (noted.size === 0 || noted.has(topic)),
+    (topic) => topic !== move.target.schemasTopic && (knownCopies.size === 0 || knownCopies.has(topic)),
   )
 }
 
@@ -176,17 +191,22 @@ export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComp
     budget: { expected: seconds(5), deadline: minutes(30) },
     expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),
     migrate: (journalled) => ({ compared: [], ...journalled }),
-    resolve: resolveOnPair<MoveCut>(async (first, world) => {
-      if (hasSwitched(first)) return { target: { partitions: [], watched: [], sourceEnds: [], compared: [] } }
-      const { incoming, isPlanned, from, to } = getPair(first)
+    resolve: resolveOnPair<MoveCut>(async (initial, world) => {
+      if (hasSwitched(initial)) return { target: { partitions: [], watched: [], sourceEnds: [], compared: [] } }
+      const { incoming, isPlanned, from, to } = getPair(initial)
+
       const signal = startReadDeadline(world)
-      const noted = isPlanned ? [] : valueOr(await readSourceOffsets(world, incoming.route, signal), [])
-      const watched = listWatchedTopics(move, first, noted)
+      // The mirror's stored offsets say how far it has copied. A planned move needs none, as it reads the source's
+      // ends.
+      const mirrorOffsets = isPlanned ? [] : valueOr(await readSourceOffsets(world, incoming.route, signal), [])
+      const watched = listWatchedTopics(move, initial, mirrorOffsets)
 
       // If kdr can neither see nor pause the mirror, its heartbeats are the only sign that it still runs.
-      const isUnseen = incoming.state === 'unknown' && incoming.isPaused === undefined
+      const isMirrorUnseen = incoming.state === 'unknown' && incoming.isPaused === undefined
       const listGrowing = (now: Survey) =>
-        isMoveProjected(now) ? [] : listGrowingTopics(now, 'target', isUnseen ? [...watched, 'heartbeats'] : watched)
+        isMoveProjected(now)
+          ? []
+          : listGrowingTopics(now, 'target', isMirrorUnseen ? [...watched, 'heartbeats'] : watched)
       const now = await surveyUntil(world, (each) => each.contents.known && listGrowing(each).length === 0, {
         aspects: PAIR_ASPECTS,
         every: seconds(0.5),
@@ -202,24 +222,25 @@ export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComp
       const unserved = [...listUnservedPartitions(now, listMovedCopies(now)), ...listUnservedPartitions(source, moved)]
       if (unserved.length > 0) return { unknown: `kdr cannot read where ${joinTruncated(unserved)} ends` }
 
-      const behind = isMoveProjected(now)
+      const undrained = isMoveProjected(now)
         ? []
         : await listUndrained(toMirrorLink(move.incoming, incoming), getPair(now), moved, signal)
-      if (behind.length > 0)
+      if (undrained.length > 0)
         return {
-          blocked: `${to.cluster} lacks records: ${joinTruncated(behind, 3)}`,
+          blocked: `${to.cluster} lacks records: ${joinTruncated(undrained, 3)}`,
           hint: advise`stop the producers of ${from.cluster}; ${kdr('runs', 'resume')} drains it again`,
         }
       if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
         return { unknown: 'the groups could not be read' }
 
       const compared = isPlanned && !isMoveProjected(now) ? await compareUnread(move, now, world, getCompared()) : []
-      const unread = compared.filter(({ missing }) => missing === null)
-      if (unread.length > 0) return { unknown: describeLacking(unread) }
+      const unreadable = compared.filter(({ missing }) => missing === null)
+      if (unreadable.length > 0) return { unknown: describeLacking(unreadable) }
 
       const sourceEnds = listEnds(source, moved)
+      // Note the last copied offset of each source partition. In a drained source, that is the one before the end.
       const copied = new PartitionMap([
-        ...noted.map((row) => [row, row.offset] as const),
+        ...mirrorOffsets.map((row) => [row, row.offset] as const),
         ...sourceEnds.map((row) => [row, row.end - 1n] as const),
       ])
       const topics = [...listTopicsOf(now).keys()].filter(

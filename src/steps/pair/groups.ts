@@ -1,8 +1,19 @@
 // Moves the consumer groups to the target of a failover or failback. `findPositions` finds the offset at which each
 // group continues there, and `setGroups` commits it. When in doubt, a group reads records again; it never skips any.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". "Stranded" records are
-// those that the mirror had not copied from the primary when it failed.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
+//   the primary in a failover, and the standby in a failback.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
+// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
+//   "replays" them, which means that it appends them to the standby.
+// - A "bookmark" is a group's committed offset with hashes of the records before it, by which kdr finds the same place
+//   on the target.
+// - `reread` is the most records that a group reads again. `rereadIfIdle` is that number if the group has not read
+//   since its bookmark.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
@@ -40,19 +51,21 @@ export interface MovedPositions {
  */
 const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
   const { cut, stranded, replay } = getPairRecord(now)
-  const returned = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
-  const passed = new PartitionMap([
+  const primaryPartitions = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
+  // The offset on the standby at which the replay ends, or null if it is unfinished. In a partition without a replay,
+  // the cut of the failover takes its place.
+  const replayEnds = new PartitionMap([
     ...cut.map((row) => [row, row.end] as const),
     ...replay.map((row) => [row, row.to] as const),
   ])
 
   return positions.map((position) => {
-    const row = returned.get(position)
+    const row = primaryPartitions.get(position)
     const committed = listGroupsOf(getPair(now).source).get(position.group)?.offsets.get(position)?.offset
     if (row === undefined || row.count === 0 || committed === undefined) return position
-    const bound = passed.get(position)
-    const hasPassed = bound !== null && committed >= (bound ?? 0n)
-    const offset = hasPassed
+    const replayEnd = replayEnds.get(position)
+    const hasReadReplay = replayEnd !== null && committed >= (replayEnd ?? 0n)
+    const offset = hasReadReplay
       ? maxOffset(position.offset, row.end)
       : minOffset(position.offset, row.ranges[0]?.from ?? 0n)
     const reread = Math.max(0, position.reread + Number(position.offset - offset))
@@ -68,14 +81,17 @@ const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): 
 const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
   const placed = new Set(positions.map(toGroupPartitionKey))
   return positions.flatMap((position) => {
-    const at = { ...position, topic: toSourceTopic(getPair(now).incoming.route, position.topic) ?? position.topic }
-    const extent = listTopicsOf(now).get(at.topic)?.partitions[at.partition]
-    const isCommitted = listGroupsOf(now).get(at.group)?.offsets.get(at) !== undefined
-    if (placed.has(toGroupPartitionKey(at)) || extent?.known !== true || isCommitted) return [position]
+    const original = {
+      ...position,
+      topic: toSourceTopic(getPair(now).incoming.route, position.topic) ?? position.topic,
+    }
+    const extent = listTopicsOf(now).get(original.topic)?.partitions[original.partition]
+    const isCommitted = listGroupsOf(now).get(original.group)?.offsets.get(original) !== undefined
+    if (placed.has(toGroupPartitionKey(original)) || extent?.known !== true || isCommitted) return [position]
     const { start, end } = extent.value
     const reread = Number(end - start)
     const rereadIfIdle = position.rereadIfIdle === null ? null : reread
-    return [position, { ...at, offset: start, metadata: '', method: 'log-start', reread, rereadIfIdle }]
+    return [position, { ...original, offset: start, metadata: '', method: 'log-start', reread, rereadIfIdle }]
   })
 }
 
@@ -85,7 +101,7 @@ const hasMembers = (now: Survey, group: string): boolean =>
 /** Returns placeholder positions for a dry run, in which the target does not have the records yet. */
 const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
   const moved = new Set(listMovedTopics(now))
-  const exact = {
+  const placeholder = {
     offset: 0n,
     leaderEpoch: -1,
     metadata: null,
@@ -95,7 +111,7 @@ const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
     rereadIfIdle: 0,
   } as const
   return [...listGroupsOf(getPair(now).source)].flatMap(([group, { offsets, isShareGroup }]) =>
-    [...offsets].flatMap(([at]) => (moved.has(at.topic) && !isShareGroup ? [{ ...at, group, ...exact }] : [])),
+    [...offsets].flatMap(([at]) => (moved.has(at.topic) && !isShareGroup ? [{ ...at, group, ...placeholder }] : [])),
   )
 }
 
@@ -119,25 +135,28 @@ export const findPositions = (
 
       const [link, signal] = [toMirrorLink(move.incoming, incoming), startReadDeadline(world)]
       const ends = cut.value().partitions.map(({ topic, partition, end }) => ({ topic, partition, offset: end }))
-      const known = isPlanned
+      // A planned move takes exact bookmarks now. An unplanned one relies on those that `kdr protect` has saved, and
+      // checks them against the committed offsets from the source or its backup.
+      const sourcePositions = isPlanned
         ? { bookmarks: await takeBookmarks(link, signal) }
         : { commits: (await readSettings(world)).commits }
-      const { positions, missing, notes } = await findGroupPositions(link, { ...known, ends }, signal)
-      const lacking = missing.map((row) => `${row.group} in ${formatPartition(row)}`)
+      const { positions, missing, notes } = await findGroupPositions(link, { ...sourcePositions, ends }, signal)
+
+      const unmirrored = missing.map((row) => `${row.group} in ${formatPartition(row)}`)
       const running = unique(positions.map(({ group }) => group)).filter((group) => hasMembers(now, group))
-      const shared = [...listGroupsOf(source)].flatMap(([name, { isShareGroup }]) => (isShareGroup ? [name] : []))
-      const all = compact([
+      const shareGroups = [...listGroupsOf(source)].flatMap(([name, { isShareGroup }]) => (isShareGroup ? [name] : []))
+      const allNotes = compact([
         ...notes,
         running.length > 0 &&
           `${joinTruncated(running)} had members on the target before the switch: check its offsets`,
-        lacking.length > 0 && `not mirrored, so without a position: ${joinTruncated(lacking)}`,
-        shared.length > 0 && `kdr does not move share groups: ${joinTruncated(shared)}`,
+        unmirrored.length > 0 && `not mirrored, so without a position: ${joinTruncated(unmirrored)}`,
+        shareGroups.length > 0 && `kdr does not move share groups: ${joinTruncated(shareGroups)}`,
       ])
 
       return {
         target: {
           positions: move.kind === 'failback' ? placeAroundStranded(now, positions) : addPlainTopics(now, positions),
-          notes: all,
+          notes: allNotes,
         },
       }
     }),
@@ -189,28 +208,36 @@ const waitForStaleMembers = (world: ReadWorld, groups: readonly string[]): Promi
 /** Commits the positions, and commits them again until they have stayed unchanged for `settle`. */
 const commitUntilSettled = async (
   world: WriteWorld,
-  all: readonly GroupPosition[],
+  positions: readonly GroupPosition[],
   settle: Millis,
   signal: AbortSignal,
 ) => {
   const { clock, backup, change } = world
-  const byGroup = groupBy(all, ({ group }) => group)
-  const stopping = createSharedSignal(signal, world.interruptSignal)
-  for (let wrong = [...byGroup.keys()], since = 0; wrong.length > 0 || clock.monotonic() - since < settle; ) {
-    await forEachConcurrently(wrong, 8, (group) =>
-      change.restore.commitOffsets(group, byGroup.get(group) ?? [], stopping),
+  const byGroup = groupBy(positions, ({ group }) => group)
+  const stopSignal = createSharedSignal(signal, world.interruptSignal)
+  for (
+    let groupsToCommit = [...byGroup.keys()], lastCommitAt = 0;
+    groupsToCommit.length > 0 || clock.monotonic() - lastCommitAt < settle;
+  ) {
+    await forEachConcurrently(groupsToCommit, 8, (group) =>
+      change.restore.commitOffsets(group, byGroup.get(group) ?? [], stopSignal),
     )
-    if (wrong.length > 0) since = clock.monotonic()
+    if (groupsToCommit.length > 0) lastCommitAt = clock.monotonic()
     if (settle > 0) {
-      const measure = { done: Math.floor((clock.monotonic() - since) / 1000), total: settle / 1000, unit: 'seconds' }
+      const measure = {
+        done: Math.floor((clock.monotonic() - lastCommitAt) / 1000),
+        total: settle / 1000,
+        unit: 'seconds',
+      }
       world.reportProgress({ detail: 'watching that no task of the mirror overwrites them', measure })
-      await clock.sleep(seconds(1), stopping)
+      await clock.sleep(seconds(1), stopSignal)
     }
-    const read = new Map(
+
+    const committed = new Map(
       (await backup.groupOffsets([...byGroup.keys()], signal)).map((each) => [each.group, each.offsets]),
     )
-    wrong = [...byGroup].flatMap(([group, rows]) => {
-      const offsets = new PartitionMap((read.get(group) ?? []).map((row) => [row, row.offset]))
+    groupsToCommit = [...byGroup].flatMap(([group, rows]) => {
+      const offsets = new PartitionMap((committed.get(group) ?? []).map((row) => [row, row.offset]))
       return rows.every((row) => offsets.get(row) === row.offset) ? [] : [group]
     })
   }
@@ -231,8 +258,9 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decisio
     resolve: resolveOnPair<SetGroupsTarget>(async (now, world) => {
       const groups = unique(found.value().positions.map(({ group }) => group))
       if (groups.length === 0) return { nothing: 'kdr knows of no group' }
-      const listed = groups.filter((group) => hasMembers(now, group))
-      const running = move.kind === 'failback' && listed.length > 0 ? await waitForStaleMembers(world, listed) : listed
+      const withMembers = groups.filter((group) => hasMembers(now, group))
+      const running =
+        move.kind === 'failback' && withMembers.length > 0 ? await waitForStaleMembers(world, withMembers) : withMembers
       return { target: { running, settle: computeSettleTime(move, now) } }
     }),
     preview: (target, commands) => {

@@ -2,9 +2,14 @@
 // copying the standby's records back to it. During that time only ACLs can keep producers out, and those do not stop
 // super users. Such records are not on the standby, and the groups continue after them, so they may never be read.
 //
-// The "switch" is the moment at which the target becomes the active cluster. The pair's record is the state of the
-// move, which kdr stores in a topic on both clusters. The "cut" is the point at which the mirror was stopped for the
-// move.
+// This file uses these terms:
+// - In a failback, the clients move from the standby (the `source`) to the primary (the `target`). So the reverse
+//   mirror is the `incoming` one. The "switch" is the moment at which the primary becomes the active cluster again.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Until the switch, it has
+//   the "cut" of the failover: for each partition, the standby's `end` offset and the primary's last `copied` offset at
+//   that time.
+// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
+//   "replays" them, which means that it appends them to the standby.
 
 import { maxOffset } from '../../backup/offsets.ts'
 import { compact } from '../../collections.ts'
@@ -42,19 +47,25 @@ export const listCopiedBack = (
 ): readonly CopiedBackRange[] => {
   const { cut, stranded, replay, unplanned } = getPairRecord(now)
   const cuts = new PartitionMap(cut.map((row) => [row, row]))
-  const returned = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
-  const replayed = new PartitionMap(replay.map((row) => [row, BigInt(row.records)]))
+  const primaryPartitions = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
+  const replayedCounts = new PartitionMap(replay.map((row) => [row, BigInt(row.records)]))
 
   // Leave out the schemas topic, because a Schema Registry writes to it whenever it starts.
   const moved = new Set(listMovedTopics(now).filter((topic) => topic !== move.target.schemasTopic))
   return ends.flatMap(({ topic, partition, end: to }) => {
     const at = { topic, partition }
-    const from = returned.get(at)?.end ?? (unplanned ? 0n : (cuts.get(at)?.copied ?? -1n) + 1n)
-    const seed = from === 0n ? 0n : (returned.get(at)?.lacksFrom ?? cuts.get(at)?.end ?? 0n)
-    const end = findEndOffset(getPair(now).source, at)
-    if (!moved.has(topic) || end === null || to <= from) return []
-    const isEqual = to - from === end - seed - (replayed.get(at) ?? 0n)
-    return isEqual && to - from > MAX_READ_IF_EQUAL ? [] : [{ ...at, from, to, seed }]
+    // The reverse mirror began to write where the primary's log ended. After an unplanned failover, the search for
+    // stranded records has found that offset. After a planned one, it follows the last copied offset.
+    const from = primaryPartitions.get(at)?.end ?? (unplanned ? 0n : (cuts.get(at)?.copied ?? -1n) + 1n)
+    // `seed` is the standby's offset at which the mirror began to read: the cut, or earlier if the primary had lost
+    // records.
+    const seed = from === 0n ? 0n : (primaryPartitions.get(at)?.lacksFrom ?? cuts.get(at)?.end ?? 0n)
+    const standbyEnd = findEndOffset(getPair(now).source, at)
+    if (!moved.has(topic) || standbyEnd === null || to <= from) return []
+
+    // The replayed records are subtracted, because the reverse mirror does not copy them.
+    const hasGrownEqually = to - from === standbyEnd - seed - (replayedCounts.get(at) ?? 0n)
+    return hasGrownEqually && to - from > MAX_READ_IF_EQUAL ? [] : [{ ...at, from, to, seed }]
   })
 }
 
@@ -65,16 +76,20 @@ export interface LateWrites extends UnmirroredRecords {
   readonly trimmed: readonly string[]
 }
 
+/** Finds the records in these ranges of the primary that are not copies of the standby's records. */
 const compareCopiedBack = async (
   { incoming: { source: standby, target: primary } }: PairMove,
   ranges: readonly CopiedBackRange[],
   signal: AbortSignal,
 ): Promise<LateWrites> => {
+  // The link names the log that is searched as its source, and the log with the originals as its target.
   const link = { source: primary.ports, target: standby.ports }
   const logs = await describeMirrorLogs(primary.ports, ranges, signal)
   const originals = await describeMirrorLogs(standby.ports, ranges, signal)
   const startAt = (log: MirrorLog, offset: bigint) => ({ ...log, start: clampOffset(offset, log) })
+  // Retention may have deleted the first originals on the standby. Their copies are skipped, or they would look late.
   const countDeleted = (range: CopiedBackRange) => maxOffset(0n, requireMirrorLog(originals, range).start - range.seed)
+
   const found = await mapConcurrently(ranges, 4, async (range) => {
     const { from, to, seed, ...at } = range
     const log = { ...startAt(requireMirrorLog(logs, at), from + countDeleted(range)), end: to }
@@ -83,15 +98,16 @@ const compareCopiedBack = async (
     if (first === undefined) return null
     return { ...at, end: to, ranges: [{ from: first, to }], count: offsets.length, lacksFrom: null }
   })
+
   const partitions = compact(found)
-  const late = partitions.map(
+  const descriptions = partitions.map(
     (row) => `${plural(row.count, 'record')} of ${formatPartition(row)} from offset ${row.ranges[0]?.from} on`,
   )
   const problem =
-    `producers have written to ${primary.cluster} beside the reverse mirror: ${joinTruncated(late, 20)}. ` +
+    `producers have written to ${primary.cluster} beside the reverse mirror: ${joinTruncated(descriptions, 20)}. ` +
     `${standby.cluster} lacks them, and groups may have SKIPPED them`
   const trimmed = ranges.filter((range) => countDeleted(range) > 0n).map(formatPartition)
-  return { partitions, trimmed, exact: true, problem: late.length === 0 ? null : problem }
+  return { partitions, trimmed, exact: true, problem: descriptions.length === 0 ? null : problem }
 }
 
 /**

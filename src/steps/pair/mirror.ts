@@ -5,9 +5,20 @@
 // and kdr also pauses its connectors in its config topic. It then copies nothing even if a reboot, a second instance,
 // or the MirrorMaker of the other direction starts it.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The pair's record is
-// the state of the move, which kdr stores in a topic on both clusters. The "cut" is the point at which the mirror was
-// stopped for the move.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
+//   the primary in a failover, and the standby in a failback.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
+//   `which` selects one of them. A mirror's `direction` has its own `source` and `target`: the clusters that it reads
+//   and writes.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both.
+// - The record's "cut" has, for each partition, the `end` offset on the active cluster and the last `copied` offset on
+//   the other one, from the moment when the last move had stopped the mirror.
+// - The record's `stranded` describes the primary's partitions as they came back after an unplanned failover. Their
+//   `lacksFrom` is the standby's offset from which the primary has lost records.
+// - The "write block" keeps applications from writing to a cluster. Messages call it the fence.
 import { compact } from '../../collections.ts'
 import { act, type Guard, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'
@@ -70,6 +81,7 @@ const UNPLANNED_GRACE_MS: Millis = seconds(3)
 
 const nameDirection = ({ source, target }: MirrorDirection): string => `from ${source.cluster} to ${target.cluster}`
 
+/** Returns the cluster on whose platform the mirror runs. */
 const findPlaceSide = ({ source, target }: MirrorDirection, { cluster }: NonNullable<MirrorTarget['place']>) =>
   cluster === target.cluster ? target : source
 
@@ -80,6 +92,10 @@ const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorTarget,
   return control.connectors.map((name) => `curl -X PUT ${shellQuote(toUrl(name))}`)
 }
 
+/**
+ * Returns a step's answer if kdr cannot find the mirror. If kdr has seen the mirror before, it may only be busy, and
+ * the answer is `unknown`. Otherwise the configuration is probably wrong.
+ */
 const explainUnseenMirror = ({ settings }: PairMove, { detail, wasSeen }: MirrorView): StepResolution<never> =>
   wasSeen ? { unknown: detail } : { blocked: detail, hint: `check pairs.${settings.name}.mirror` }
 
@@ -109,6 +125,7 @@ const storeTargetState = async (
   await appendByKey(world, direction.target, topic, records, signal)
 }
 
+/** Starts or stops the mirror: its connectors on Kafka Connect, or else its stored state and its processes. */
 const setMirrorRunning = async (
   world: WriteWorld,
   direction: MirrorDirection,
@@ -131,10 +148,13 @@ const setMirrorRunning = async (
   if (typeof found === 'string') throw new Error(`kdr cannot find ${control.name}: ${found}`)
 
   const { platform } = getWriter(world, found.side)
+  // On Docker and Kubernetes, the mirror is an application, which kdr stops with `hold` and starts with `release`.
   const { application } = found
   if (application !== null && !run && application.replicas > 0) await platform.builder?.hold(application, signal, grace)
   if (application !== null && run)
     await platform.builder?.release(application, Math.max(1, application.savedReplicas ?? application.replicas), signal)
+
+  // On plain hosts, it is one or more services. A service without a `uid` has no process.
   for (const { name, uid } of found.nodes) {
     const node = { name, uid: valueOr(uid, null) }
     if (run && node.uid === null) await platform.start(node, signal)
@@ -198,6 +218,8 @@ export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReas
     expect: (now) => projectMirror(now, which, { state: 'stopped', isPaused: true }),
     done: (now, { place }) => {
       const { state, detail, isPaused } = getPair(now)[which]
+      // kdr cannot see this mirror run. A stored pause then counts as stopped, and so does the operator's confirmation,
+      // unless the stored state contradicts it.
       const isConfirmed = state === 'unknown' && (place === null ? isPaused !== false : isPaused === true)
       if (state === 'stopped' || isConfirmed || findReasonToRun?.(now)) return { state: 'done', detail }
       return { state: 'not-started', detail }
@@ -208,12 +230,15 @@ export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReas
 // The functions below compute and write the seeds. A seed is the last offset of a partition that the mirror need not
 // copy. Without seeds, a reversed mirror would copy every record back to where it came from.
 
-/** Returns each partition with the first offset that the mirror must copy. */
+/**
+ * Returns each partition with the first offset that the mirror must copy. That is the cut, or an earlier offset if the
+ * primary has lost records, or 0 if the copy is empty.
+ */
 const listFirstOffsets = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRecord) => {
   const pair = getPair(now)
   const { origin, destination } = getMirrorSides(now, which)
-  const ends = new PartitionMap(cut.map((row) => [row, row.end]))
-  const lacking = new PartitionMap(
+  const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
+  const firstLostOffsets = new PartitionMap(
     (which === 'incoming' ? (stranded?.partitions ?? []) : []).map((row) => [row, row.lacksFrom]),
   )
 
@@ -226,12 +251,13 @@ const listFirstOffsets = (now: Survey, which: MirrorSideName, { cut, stranded }:
         const copy = listTopicsOf(destination).get(topic)?.partitions[partition]
         // If the copy's offsets are unknown, as when it has no leader, do not treat it as empty.
         const isEmpty = copy === undefined || (copy.known && copy.value.end === 0n)
-        return { ...at, first: isEmpty ? 0n : (lacking.get(at) ?? ends.get(at) ?? 0n) }
+        return { ...at, first: isEmpty ? 0n : (firstLostOffsets.get(at) ?? cutEnds.get(at) ?? 0n) }
       },
     ),
   )
 }
 
+/** Returns the seeds in the form of Connect's offsets. A null offset makes the mirror copy from the start. */
 const listSeeds = (now: Survey, which: MirrorSideName, record: PairRecord): readonly ConnectorOffset[] =>
   listFirstOffsets(now, which, record).map(({ topic, partition, first }) => ({
     // MirrorMaker finds the key only with its fields in this order.
@@ -283,6 +309,7 @@ interface SeedMirrorSpec {
 export const explainNoOutgoingMirror = ({ kind, settings }: PairMove, now: Survey): Message | null => {
   const { policy, unplanned, seeded } = getPairRecord(now)
   if (kind === 'failback') return null
+  // After an unplanned failover, the primary's stranded records must be saved before a mirror writes there.
   if (kind === 'failover' || (unplanned && !seeded)) return advise`${kdrNext('failback', settings.name)} starts it`
   if (policy !== 'identity') return 'kdr reverses a mirror only under the identity policy'
   if (settings.reverse === null && settings.forward.kind === 'manual')
@@ -314,12 +341,15 @@ export const seedMirror = (
 
       const { place, control, settings } = pair[which]
       if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])
-      // If this dedicated mirror has never run, assume that it names its topics like the one from the primary to the
-      // standby.
-      const [primary, standby] = move.kind === 'failback' ? [move.outgoing, pair.source] : [move.incoming, now]
-      const usual = listTopicsOf(standby).has(nameOffsetsTopic(primary)) ? nameOffsetsTopic(direction) : null
-      const topic = settings === null ? usual : (settings.dedicated?.offsetsTopic ?? null)
-      const into = control === 'connect' ? (settings?.connectors[0] ?? null) : topic
+
+      // If this dedicated mirror has never run, assume that its offsets topic has MirrorMaker's default name, provided
+      // that the forward mirror (from the primary to the standby) uses the default name too.
+      const [forwardMirror, standby] = move.kind === 'failback' ? [move.outgoing, pair.source] : [move.incoming, now]
+      const defaultTopic = listTopicsOf(standby).has(nameOffsetsTopic(forwardMirror))
+        ? nameOffsetsTopic(direction)
+        : null
+      const offsetsTopic = settings === null ? defaultTopic : (settings.dedicated?.offsetsTopic ?? null)
+      const into = control === 'connect' ? (settings?.connectors[0] ?? null) : offsetsTopic
       if (control === 'connect' && into === null)
         return { blocked: `no MirrorSourceConnector copies ${nameDirection(direction)}`, hint: 'check its aliases' }
 
@@ -348,34 +378,43 @@ export const seedMirror = (
   })
 }
 
+/** Whether the mirror runs or, if kdr cannot see it, whether its stored state lets it run. */
 const isStarted = ({ state, isPaused }: MirrorView): boolean =>
   state === 'running' || (state === 'unknown' && isPaused === false)
 
+/** Whether this is the outgoing mirror of a move that is not finished. kdr must watch it even if it already runs. */
 const isJustSeeded = (now: Survey, which: MirrorSideName): boolean =>
   which === 'outgoing' && getPairRecord(now).movingTo === getPair(now).to.alias
 
 /**
- * Returns the partitions to watch when the mirror starts, each with the offset at which its copy ended before. `isLate`
- * means that a killed run has already started the mirror. The copies may have grown since, so their earlier ends are
- * taken from the offsets recorded at the cut.
+ * Returns the partitions to watch when the mirror starts, each with the offset at which its copy ended before (`base`).
+ * `isAlreadyStarted` means that a killed run has started the mirror. The copies may have grown since, so their earlier
+ * ends are taken from the pair's record.
  */
-const listWatchedPartitions = (move: PairMove, now: Survey, which: MirrorSideName, isLate: boolean) => {
+const listWatchedPartitions = (move: PairMove, now: Survey, which: MirrorSideName, isAlreadyStarted: boolean) => {
   const { mirror, destination } = getMirrorSides(now, which)
   const record = getPairRecord(now)
-  const returned = which === 'incoming' && move.kind === 'failback' ? (record.stranded?.partitions ?? []) : []
-  const seededAt = new PartitionMap([
+  const primaryPartitions = which === 'incoming' && move.kind === 'failback' ? (record.stranded?.partitions ?? []) : []
+  const recordedEnds = new PartitionMap([
     ...(record.unplanned ? [] : record.cut).map((row) => [row, (row.copied ?? -1n) + 1n] as const),
-    ...returned.map((row) => [row, row.end] as const),
+    ...primaryPartitions.map((row) => [row, row.end] as const),
   ])
 
   return listFirstOffsets(now, which, record).flatMap((row): SeededPartition[] => {
-    const name = toTargetTopic(mirror.route, row.topic)
-    const copy = listTopicsOf(destination).get(name)?.partitions[row.partition]
+    const copyTopic = toTargetTopic(mirror.route, row.topic)
+    const copy = listTopicsOf(destination).get(copyTopic)?.partitions[row.partition]
     // Leave out the schemas topic, because a Schema Registry writes to it whenever it starts.
     if (copy?.known === false || row.topic === move.target.schemasTopic) return []
-    const end = copy?.value.end ?? 0n
-    const before = name === row.topic ? seededAt.get(row) : undefined
-    return [{ ...row, first: before === 0n ? 0n : row.first, base: isLate ? before || end : end }]
+    const currentEnd = copy?.value.end ?? 0n
+    const recordedEnd = copyTopic === row.topic ? recordedEnds.get(row) : undefined
+    // A copy that was empty when the mirror was seeded gets the whole partition, from offset 0.
+    return [
+      {
+        ...row,
+        first: recordedEnd === 0n ? 0n : row.first,
+        base: isAlreadyStarted ? recordedEnd || currentEnd : currentEnd,
+      },
+    ]
   })
 }
 
@@ -390,6 +429,7 @@ const startAndWatch = async (
   target: MirrorTarget,
   signal: AbortSignal,
 ) => {
+  // A size limit of 0 would also reject the mirror's writes.
   if (move.settings.writeBlock.kind === 'size')
     await liftWriteBlock(world, move, which === 'incoming' ? 'target' : 'source', signal)
   const start = await world.survey(PAIR_ASPECTS)
@@ -398,12 +438,18 @@ const startAndWatch = async (
   const mirror = getPair(start)[which]
   const rows = listWatchedPartitions(move, start, which, isStarted(mirror) && isJustSeeded(start, which))
   if (mirror.state !== 'running') await setMirrorRunning(world, move[which], target, { run: true }, signal)
-  const seen = await watchMirror(world, move, which, { start, rows }, createSharedSignal(signal, world.interruptSignal))
-  if ('hasCopied' in seen) return seen.hasCopied
+  const outcome = await watchMirror(
+    world,
+    move,
+    which,
+    { start, rows },
+    createSharedSignal(signal, world.interruptSignal),
+  )
+  if ('hasCopied' in outcome) return outcome.hasCopied
 
   await setMirrorRunning(world, move[which], target, { run: false }, signal)
   throw new Error(
-    `${spellCommands(seen.problem, world.selection)}. ${target.place === null ? 'STOP THE MIRROR NOW' : 'kdr has stopped the mirror'}`,
+    `${spellCommands(outcome.problem, world.selection)}. ${target.place === null ? 'STOP THE MIRROR NOW' : 'kdr has stopped the mirror'}`,
   )
 }
 
@@ -423,12 +469,14 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
     resolve: resolveOnPair<MirrorTarget>(async (now, world) => {
       const mirror = getPair(now)[which]
       const { state, place, detail, isPaused, control } = mirror
-      const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
+      const reasonNotToStart = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
       const runs = which === 'outgoing' ? isStarted(mirror) : state === 'running'
-      if (reason !== null || (runs && !isJustSeeded(now, which))) return { nothing: reason ?? detail }
+      if (reasonNotToStart !== null || (runs && !isJustSeeded(now, which)))
+        return { nothing: reasonNotToStart ?? detail }
       // If the run cancels a move, do not wait for the other cluster: the clients must get their own cluster back
       // anyway.
       if (isCancelling(now) && !getPair(now).source.contents.known) return { nothing: detail }
+      // In a planned failover, assume that an incoming mirror which kdr cannot see runs as usual, unless it is paused.
       if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
         return { nothing: detail }
       if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])

@@ -2,8 +2,18 @@
 // For an unplanned failover, `forecastLoss` finds what the standby lacks, and `acceptFailoverLoss` asks the operator to
 // accept that.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The "switch" is the
-// moment at which the target becomes the active cluster.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster (`from`) to the "target"
+//   (`to`). The source is the primary in a failover, and the standby in a failback.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
+//   Under the `identity` policy, a copy has the same name as its original.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
+//   moment at which that record names the target as the active cluster. Its `movingTo` is set while a move is
+//   unfinished, and `seeded` once kdr has set the offsets from which the mirror starts to copy away from the active
+//   cluster.
+// - A "bookmark" is the position of a consumer group, which `kdr protect` saves for a failover.
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -51,7 +61,8 @@ export interface MovePlan {
   readonly leftOut: readonly string[]
 }
 
-const explainSilence = (side: Survey, cluster: string, hint: Message): StepResolution<never> | null => {
+/** Returns a refusal if this cluster does not answer, and otherwise null. */
+const refuseIfNoAnswer = (side: Survey, cluster: string, hint: Message): StepResolution<never> | null => {
   if (side.contents.known) return null
   const why = `${cluster} does not answer: ${side.contents.why}`
   return { blocked: why, hint }
@@ -63,6 +74,7 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
   const { source, from, to, isPlanned, incoming } = getPair(now)
   const { movingTo, policy, seeded } = getPairRecord(now)
   if (hasSwitched(now)) {
+    // Refuse only if no move is unfinished. Otherwise this run has to finish or cancel that move.
     const hint = kind === 'failback' ? kdrOn(to.cluster, 'readiness') : kdr('failback', settings.name)
     return movingTo === null ? { blocked: `${to.cluster} is the active side already`, hint } : null
   }
@@ -75,15 +87,16 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
       hint: `keep ${from.cluster} as the primary, and fill ${to.cluster} from it as a new standby`,
     }
 
-  const lost =
+  const noAnswerHint =
     kind === 'failback' ? kdrOn(from.cluster, 'diagnose') : advise`if it is lost: ${kdr('failover', settings.name)}`
-  const silence = isPlanned ? explainSilence(source, from.cluster, lost) : null
-  if (silence !== null) return silence
+  const noAnswer = isPlanned ? refuseIfNoAnswer(source, from.cluster, noAnswerHint) : null
+  if (noAnswer !== null) return noAnswer
 
   const noAcls = settings.writeBlock.kind === 'acl' && isPlanned ? (explainNoAcls(source) ?? explainNoAcls(now)) : null
   if (noAcls !== null)
     return { blocked: `kdr cannot fence by ACLs: ${noAcls}`, hint: `change pairs.${settings.name}.fence` }
 
+  // Check the set-up of each mirror for what this run will do with it. Refuse here only for a certain problem.
   const unsupported = compact([
     isPlanned && findUnsupported(now, 'incoming', 'start'),
     kind === 'failback' && !seeded && findUnsupported(now, 'incoming', 'seed'),
@@ -98,20 +111,24 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
   }
 }
 
+/** Builds the step that refuses a move which is not possible, and otherwise decides what the run has to do. */
 export const checkPair = (move: PairMove): Decision<MovePlan> => {
   const [from, to] = [move.incoming.source.cluster, move.incoming.target.cluster]
   const resolve = resolveOnPair<MovePlan>((now) => {
     const { source, incoming } = getPair(now)
     const moved = new Set(listMovedTopics(now))
-    // In a failback, ignore the topics that the standby already had before the failover and that no mirror copies. They
-    // belong to the standby.
-    const own = new Set(move.kind === 'failback' ? getPairRecord(now).cut.map(({ topic }) => topic) : [])
+    // In a failback, ignore the topics that the standby already had at the failover (the record's `cut` lists them) and
+    // that no mirror copies. They belong to the standby.
+    const standbyTopics = new Set(move.kind === 'failback' ? getPairRecord(now).cut.map(({ topic }) => topic) : [])
     const leftOut = [...listTopicsOf(source).keys()].filter(
-      (topic) => !moved.has(topic) && !own.has(topic) && isTopicMirrored(incoming.route, null, topic),
+      // Without settings, `isTopicMirrored` applies MirrorMaker's default filter, which drops internal topics.
+      (topic) => !moved.has(topic) && !standbyTopics.has(topic) && isTopicMirrored(incoming.route, null, topic),
     )
-    const begun = isCancelling(now) ? 'cancel' : 'finish'
+    const taskAfterSwitch = isCancelling(now) ? 'cancel' : 'finish'
     return (
-      findObstacle(move, now) ?? { target: { task: hasSwitched(now) ? begun : 'move', topics: moved.size, leftOut } }
+      findObstacle(move, now) ?? {
+        target: { task: hasSwitched(now) ? taskAfterSwitch : 'move', topics: moved.size, leftOut },
+      }
     )
   })
   return decide<MovePlan>({
@@ -124,7 +141,7 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
     resolve: async (world) => {
       const now = await world.survey()
       const explain = (side: Survey, cluster: string) =>
-        explainSilence(side, cluster, advise`bring it back first: ${kdrOn(cluster, 'diagnose')}`)
+        refuseIfNoAnswer(side, cluster, advise`bring it back first: ${kdrOn(cluster, 'diagnose')}`)
       const needsSource = move.kind === 'failback' && !getPair(now).record.known
       return explain(now, to) ?? (needsSource ? explain(getPair(now).source, from) : null) ?? resolve(world)
     },
@@ -152,6 +169,7 @@ export interface LossForecast {
   readonly notes: readonly Message[]
 }
 
+/** Returns the newest timestamp in the mirrored topics on the target, or null if there is none. */
 const findNewestRecordTime = async (now: Survey, world: ReadWorld, signal: AbortSignal): Promise<Instant | null> => {
   const partitions = listTopicPartitions((await world.backup.topics(listMovedCopies(now), signal)).topics)
   const rows = await world.kafka.offsets({ kind: 'latest-time' }, partitions, signal)
@@ -164,10 +182,11 @@ const findNewestRecordTime = async (now: Survey, world: ReadWorld, signal: Abort
 }
 
 /**
- * How long the mirror must have copied nothing before the primary counts as down. The time is short if kdr goes by
- * heartbeats, which MirrorMaker sends each second by default. It is longer for records, because applications may pause.
+ * How long the mirror must have copied nothing before a primary that kdr cannot reach counts as down. The time is short
+ * if kdr goes by heartbeats, which MirrorMaker sends each second by default. It is longer for records, because
+ * applications may pause.
  */
-const SILENCE_MS = { heartbeat: seconds(3), record: seconds(15) } as const
+const MIN_MIRROR_IDLE_MS = { heartbeat: seconds(3), record: seconds(15) } as const
 
 /** Builds the step that estimates what an unplanned failover loses, and how much each group will read again. */
 export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader): Decision<LossForecast> =>
@@ -184,36 +203,51 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
       const signal = startReadDeadline(world)
       const by = incoming.heartbeat.known ? 'heartbeat' : 'record'
       const copiedAt = valueOr(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal))
-      const isUnseen = judgeWriteAccess(now, 'source') === 'unknown'
-      const noted = valueOr(await readSourceOffsets(world, incoming.route, signal), [])
-      const copies = [...listWatchedTopics(move, now, noted), toTargetTopic(incoming.route, 'heartbeats')]
-      const silence = now.takenAt - (copiedAt ?? 0)
-      if (isUnseen)
-        await world.clock.sleep(Math.max(SILENCE_MS.heartbeat, SILENCE_MS[by] - Math.max(0, silence)), signal)
-      const { metadata, origin, commits } = await readSettings(world)
-      const { positions, missing, notes } = await findGroupPositions(
-        toMirrorLink(move.incoming, incoming),
-        { commits },
-        signal,
-      )
-      const absent = (metadata?.topics ?? []).filter(
+
+      // If kdr cannot reach the primary, it may still work for its clients and for the mirror. To find that out, this
+      // step notes the end offsets of the mirrored topics from before the sleep. The guard of `acceptFailoverLoss`
+      // reads them again, and refuses if one has grown. The sleep gives a working mirror the time to copy something.
+      const isPrimaryUnreachable = judgeWriteAccess(now, 'source') === 'unknown'
+      const mirrorOffsets = valueOr(await readSourceOffsets(world, incoming.route, signal), [])
+      const watchedTopics = [
+        ...listWatchedTopics(move, now, mirrorOffsets),
+        toTargetTopic(incoming.route, 'heartbeats'),
+      ]
+      const mirrorIdleTime = now.takenAt - (copiedAt ?? 0)
+      if (isPrimaryUnreachable)
+        await world.clock.sleep(
+          Math.max(MIN_MIRROR_IDLE_MS.heartbeat, MIN_MIRROR_IDLE_MS[by] - Math.max(0, mirrorIdleTime)),
+          signal,
+        )
+
+      const { metadata, origin: settingsOrigin, commits } = await readSettings(world)
+      const {
+        positions,
+        missing: uncopiedPartitions,
+        notes,
+      } = await findGroupPositions(toMirrorLink(move.incoming, incoming), { commits }, signal)
+
+      const incompleteTopics = (metadata?.topics ?? []).filter(
         ({ name, partitions }) =>
           isTopicMirrored(incoming.route, null, name) &&
           (listTopicsOf(now).get(toTargetTopic(incoming.route, name))?.partitions.length ?? 0) < partitions,
       )
-      const lacking = unique([...absent.map(({ name }) => name), ...missing.map(formatPartition)])
+      const incompleteNames = unique([
+        ...incompleteTopics.map(({ name }) => name),
+        ...uncopiedPartitions.map(formatPartition),
+      ])
 
       return {
         target: {
           at: now.takenAt,
           copiedAt,
           by,
-          ends: isUnseen ? listEnds(now, copies) : [],
+          ends: isPrimaryUnreachable ? listEnds(now, watchedTopics) : [],
           groups: summarizeGroupPositions(positions),
           notes: compact([
             !source.contents.known && `${from.cluster} does not answer: ${source.contents.why}`,
-            lacking.length > 0 && `${to.cluster} lacks all or part of ${joinTruncated(lacking, 10)}`,
-            metadata === null && `kdr cannot bring the ACLs, quotas, settings and schemas: ${origin}`,
+            incompleteNames.length > 0 && `${to.cluster} lacks all or part of ${joinTruncated(incompleteNames, 10)}`,
+            metadata === null && `kdr cannot bring the ACLs, quotas, settings and schemas: ${settingsOrigin}`,
             incoming.settings?.readsCommitted === false &&
               'the mirror has copied aborted transactions as ordinary records',
             ...notes,
@@ -255,6 +289,7 @@ export const listRereadLines = (groups: readonly RereadForecast[]): readonly str
     groups.length > MAX_LISTED_GROUPS && `and ${groups.length - MAX_LISTED_GROUPS} more groups that read less again`,
   ])
 
+/** Builds the step in which the operator accepts that the records which the mirror has not copied are lost. */
 export const acceptFailoverLoss = (
   { incoming: { source, target } }: PairMove,
   forecast: Decision<LossForecast>,

@@ -6,6 +6,13 @@
 // 2. It writes the remaining records. In a compacted topic, it leaves out the keys that have a newer value.
 // 3. In a compacted topic, a producer may write a newer value for a key just before kdr replays the old one. kdr then
 //    writes the newer value again, so that compaction keeps it.
+//
+// This file uses these terms:
+// - In a failback, the clients move from the standby (the `source`) to the primary (the `target`). The reverse mirror
+//   copies in that direction too, and is therefore the `incoming` one.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Its `cut` has the
+//   standby's end offsets at the failover, and its `replay` the offsets at which the replay began and ended in each
+//   partition.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
@@ -56,12 +63,14 @@ class ReplayProgress {
   /** The keys whose newer value has been overwritten by a replayed record, and must be written again. */
   readonly overwritten = new Set<string>()
 
+  /** Takes the next record of the standby's log into account. A record without a replay header is a producer's. */
   add(record: DecodedRecord, strandedKeys: ReadonlySet<string>): void {
     const key = toKeyText(record)
     const mark = record.headers.find((header) => header.key.toString() === REPLAYED_HEADER)?.value?.toString()
     if (mark === undefined && strandedKeys.has(key)) this.newer.set(key, record)
     if (mark !== undefined) this.to = record.offset + 1n
     if (mark !== undefined && /^\d+$/.test(mark)) [this.last, this.records] = [BigInt(mark), this.records + 1]
+
     const newer = this.newer.get(key)
     if (newer === undefined) return
     if (newer.value?.toString('latin1') === record.value?.toString('latin1')) this.overwritten.delete(key)
@@ -70,11 +79,14 @@ class ReplayProgress {
 }
 
 interface PartitionReplay extends ReturnedPartition {
+  /** The standby's end offset at the failover. */
   readonly cut: bigint
+  /** The standby's end offset when the replay began. */
   readonly from: bigint
   readonly maxBytes: number
 }
 
+/** Replays the stranded records of one partition, by the three steps at the top of this file. */
 const replayPartition = async (
   world: WriteWorld,
   { incoming: { source: standby, target: primary } }: PairMove,
@@ -97,18 +109,20 @@ const replayPartition = async (
   }
 
   const { compacted } = await readLog()
-  const keys = new Set<string>()
-  if (compacted) for await (const records of readStranded()) for (const record of records) keys.add(toKeyText(record))
+  const strandedKeys = new Set<string>()
+  if (compacted)
+    for await (const records of readStranded()) for (const record of records) strandedKeys.add(toKeyText(record))
   const progress = new ReplayProgress()
-  let next = compacted ? minOffset(row.cut, row.from) : row.from
+  // In a compacted topic, read the standby from the failover on, to see every newer value of a stranded key.
+  let nextToRead = compacted ? minOffset(row.cut, row.from) : row.from
 
   /** Reads the standby's new records. An open transaction hides later records, so it first waits for that to end. */
   const catchUp = async () => {
     const { highWatermark: end, start } = await readLog()
     await poll(world.clock, readLog, { until: (log) => log.end >= end, every: seconds(0.5), signal })
-    for await (const records of readCommitted(standby.ports, at, maxOffset(next, start), end, signal))
-      for (const record of records) progress.add(record, keys)
-    next = end
+    for await (const records of readCommitted(standby.ports, at, maxOffset(nextToRead, start), end, signal))
+      for (const record of records) progress.add(record, strandedKeys)
+    nextToRead = end
   }
 
   await catchUp()
@@ -142,8 +156,9 @@ const isReplayFinished = (now: Survey): boolean => {
   return replay.length > 0 && replay.every(({ to }) => to !== null)
 }
 
+/** Replays every partition. It first stores where the replay begins, so that a resumed run reads on from there. */
 const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFindings, signal: AbortSignal) => {
-  const begin = (now: Survey) => {
+  const recordReplayStart = (now: Survey) => {
     if (getPairRecord(now).replay.length > 0) return null
     const toRow = ({ topic, partition }: ReturnedPartition) => {
       const from = findEndOffset(getPair(now).source, { topic, partition }) ?? 0n
@@ -152,10 +167,10 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
     return { replay: listReplayable(move, now, findings).map(toRow) }
   }
 
-  await updatePairRecord(world, move, begin, signal)
+  await updatePairRecord(world, move, recordReplayStart, signal)
   const now = await world.survey(PAIR_ASPECTS)
   const { cut, replay } = getPairRecord(now)
-  const [ends, starts] = [
+  const [cutEnds, replayStarts] = [
     new PartitionMap(cut.map((row) => [row, row.end])),
     new PartitionMap(replay.map((row) => [row, row.from])),
   ]
@@ -166,12 +181,16 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
     world.reportProgress({ detail: 'replaying', measure: { ...measure } })
   }
 
-  const stopping = createSharedSignal(signal, world.interruptSignal)
+  const stopSignal = createSharedSignal(signal, world.interruptSignal)
   const replayed = await mapConcurrently(listReplayable(move, now, findings), 4, (row) => {
     const overrides = listTopicsOf(getPair(now).source).get(row.topic)?.overrides
     const limit = Number(overrides && valueOr(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
-    const bounds = { cut: ends.get(row) ?? 0n, from: starts.get(row) ?? 0n, maxBytes: Math.min(limit, MAX_BATCH_BYTES) }
-    return replayPartition(world, move, { ...row, ...bounds }, onWritten, stopping)
+    const bounds = {
+      cut: cutEnds.get(row) ?? 0n,
+      from: replayStarts.get(row) ?? 0n,
+      maxBytes: Math.min(limit, MAX_BATCH_BYTES),
+    }
+    return replayPartition(world, move, { ...row, ...bounds }, onWritten, stopSignal)
   })
   await updatePairRecord(world, move, () => ({ replay: replayed }), signal)
 }

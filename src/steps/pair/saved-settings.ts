@@ -1,7 +1,8 @@
 // Reads the settings and the consumer groups of a lost source cluster from its backups, for a failover. Each topic
 // comes from the newest backup that has it.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target".
+// The source is the cluster that the clients leave. A "whole" backup has every topic, and a "partial" one only some. A
+// "complete" backup is one that has saved everything that it was meant to save.
 import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
 import type { BackupManifest, TopicBackup } from '../../backup/format/manifest.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
@@ -14,12 +15,16 @@ import { parseInstant } from '../../units.ts'
 
 const PARALLEL_ARCHIVES = 4
 
-/** Chooses the backups to read. Complete ones are preferred, as the last backups of a dying cluster may lack parts. */
+/**
+ * Chooses the backups to read, newest first: the newest whole one, and the partial ones after it. Complete backups are
+ * preferred, because the last backups of a dying cluster may lack parts.
+ */
 const chooseBackups = async ({ store }: OpenedStore, backups: readonly BackupManifest[], signal: AbortSignal) => {
   const complete = backups.filter(({ status }) => status === 'complete')
-  const best = await findNewestWholeBackup(store, complete, signal)
-  const { whole, partial } = best.whole === null ? await findNewestWholeBackup(store, backups, signal) : best
-  return { chosen: unique(compact([...best.partial, ...partial, whole])), hasWhole: whole !== null }
+  const amongComplete = await findNewestWholeBackup(store, complete, signal)
+  const { whole, partial } =
+    amongComplete.whole === null ? await findNewestWholeBackup(store, backups, signal) : amongComplete
+  return { chosen: unique(compact([...amongComplete.partial, ...partial, whole])), hasWhole: whole !== null }
 }
 
 /**
@@ -31,17 +36,18 @@ export const readBackedUpSettings = async (
   signal: AbortSignal,
 ) => {
   const { chosen, hasWhole } = await chooseBackups(opened, backups, signal)
-  const all = await mapConcurrently(chosen, PARALLEL_ARCHIVES, async ({ name, date }) => ({
+  const archives = await mapConcurrently(chosen, PARALLEL_ARCHIVES, async ({ name, date }) => ({
     at: parseInstant(date),
     metadata: await (await openArchive(opened.store, name, opened.keyring, signal)).metadata(signal),
   }))
-  const [newest] = all
+  const [newest] = archives
   if (newest === undefined) return null
 
   const topics = new Map<string, TopicBackup>()
   const groups: KnownCommits['groups'][number][] = []
-  for (const { at, metadata } of all) {
+  for (const { at, metadata } of archives) {
     for (const group of metadata.groups) {
+      // Take a topic's committed offsets only from the newest backup that has the topic.
       const offsets = group.offsets.filter(({ topic }) => !topics.has(topic))
       groups.push({ ...group, at, offsets: offsets.map((row) => ({ ...row, offset: BigInt(row.offset) })) })
     }
@@ -52,8 +58,8 @@ export const readBackedUpSettings = async (
   return {
     // Take the ACLs, quotas and users from the newest backup: even a backup of only some topics has all of them.
     metadata: { ...newest.metadata, topics: [...topics.values()] },
-    commits: { groups, at: Math.min(...all.map(({ at }) => at)) },
-    schemas: listExportedRecords((all.find(({ metadata }) => metadata.schemas != null) ?? newest).metadata),
+    commits: { groups, at: Math.min(...archives.map(({ at }) => at)) },
+    schemas: listExportedRecords((archives.find(({ metadata }) => metadata.schemas != null) ?? newest).metadata),
     origin: joinTruncated(chosen.map(({ name, date }) => `${name} of ${date}`)),
     incomplete: compact([
       ...chosen.map(({ name, status }) => status !== 'complete' && `${name} is incomplete`),

@@ -1,8 +1,8 @@
 // Gives the target's Schema Registry the schemas of the source during a failover or failback. They come from the source
 // or its backup, and from the mirror's copy of the schemas topic.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The "switch" is the
-// moment at which the target becomes the active cluster.
+// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The `incoming` mirror
+// (MirrorMaker 2) copies in that direction. The "switch" is the moment at which the target becomes the active cluster.
 
 import { onCode } from '../../errors.ts'
 import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
@@ -19,18 +19,18 @@ import type { SourceSettingsReader } from './settings.ts'
 /**
  * Returns `copy`, the steps that copy the schemas before the switch, and `check`, the step that checks them afterwards.
  */
-export const moveSchemas = (move: PairMove, read: SourceSettingsReader) => {
+export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) => {
   const topic = move.target.schemasTopic
   const load: SavedSchemasLoader = async (world, signal) => {
-    const copy = toTargetTopic(getPair(await surveyPair(world)).incoming.route, move.source.schemasTopic)
-    const mirrored = await readSchemaRecords(world, copy, signal).catch(onCode([], TOPIC_DENIED_CODE))
-    const { schemas } = await read(world)
+    const copyTopic = toTargetTopic(getPair(await surveyPair(world)).incoming.route, move.source.schemasTopic)
+    const mirrored = await readSchemaRecords(world, copyTopic, signal).catch(onCode([], TOPIC_DENIED_CODE))
+    const { schemas } = await readSettings(world)
     if (schemas.length + mirrored.length === 0) return null
-    if (copy !== topic) return { topic, records: joinSchemaRecords(schemas, mirrored) }
+    if (copyTopic !== topic) return { topic, records: joinSchemaRecords(schemas, mirrored) }
     // Here the mirror writes directly to the registry's own topic. Leave out the schema versions that have a tombstone
     // there, because they were deleted after the backup.
-    const last = new Map(mirrored.map((record) => [`${record.key}`, record.value]))
-    return { topic, records: schemas.filter(({ key }) => last.get(`${key}`) !== null) }
+    const lastValues = new Map(mirrored.map((record) => [`${record.key}`, record.value]))
+    return { topic, records: schemas.filter(({ key }) => lastValues.get(`${key}`) !== null) }
   }
 
   const { steps } = replaySchemas({
@@ -43,6 +43,7 @@ export const moveSchemas = (move: PairMove, read: SourceSettingsReader) => {
     load: async (world, signal) => {
       const now = await surveyPair(world)
       const { isPlanned, incoming } = getPair(now)
+      // In a planned move, the mirror has already copied every record of the source into the registry's own topic.
       const isDrained = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
       const saved = isDrained ? null : await load(world, signal)
       // If kdr may not read the registry's topic, skip the copy rather than delay the switch. The check after the

@@ -1,8 +1,14 @@
 // Gives the target what MirrorMaker leaves out: ACLs, quotas, SCRAM users, some topic settings, and schemas. They come
 // from the source if it answers, else from its newest backup. kdr only adds; it removes nothing that the target has.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". A bookmark is a
-// group's committed offset, saved with enough about its records to find the same place on the target.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The
+//   `incoming` mirror (MirrorMaker 2) copies in that direction.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - "Rights" are ACLs, quotas and SCRAM users.
+// - A "bookmark" is a group's committed offset, saved with enough about its records to find the same place on the
+//   target.
 
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
@@ -65,6 +71,7 @@ const toNoSettings = (origin: string): SourceSettings => ({
   incomplete: [],
 })
 
+/** Reads the settings from the source itself. */
 const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<SourceSettings> => {
   const { source } = move.incoming
   const incomplete: string[] = []
@@ -80,6 +87,8 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   const schemas = await readSchemaRecords(source.ports, move.source.schemasTopic, signal).catch(
     unlessAborted(signal, (error) => void incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)),
   )
+
+  // Only an unplanned failover needs the committed offsets: null asks for all groups, and an empty list for none.
   const groups = await source.ports.backup
     .groupOffsets(move.kind === 'failover' ? null : [], signal)
     .catch(
@@ -91,6 +100,7 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
 
   return {
     metadata,
+    // The time Infinity says that these offsets are current, and so newer than any bookmark or checkpoint.
     commits: { groups: groups ?? [], at: groups === undefined ? 0 : Number.POSITIVE_INFINITY },
     schemas: schemas ?? [],
     origin: source.cluster,
@@ -98,15 +108,20 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   }
 }
 
+/** Reads the settings from the source's backups. */
 const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSignal): Promise<SourceSettings> => {
   if (move.openBackups === null) return toNoSettings('no backup store is known; name one with --store')
   const { source, from } = getPair(now)
   const { store, keyring } = await move.openBackups()
-  const id = findClusterId(source) ?? getPairRecord(now).clusterIds[from.alias] ?? null
+  const sourceId = findClusterId(source) ?? getPairRecord(now).clusterIds[from.alias] ?? null
+  // A saved copy is one that kdr made of a single topic before it deleted that topic, and is of no use here. If the
+  // source's id is not known, consider the backups of every cluster but the target.
   const backups = (await scanBackupStore(store, signal)).backups.filter(
-    (one) => !isSavedCopy(one) && (id === null ? one.cluster_id !== findClusterId(now) : one.cluster_id === id),
+    (backup) =>
+      !isSavedCopy(backup) &&
+      (sourceId === null ? backup.cluster_id !== findClusterId(now) : backup.cluster_id === sourceId),
   )
-  if (unique(backups.map((one) => one.cluster_id)).length > 1)
+  if (unique(backups.map((backup) => backup.cluster_id)).length > 1)
     return toNoSettings(`${store.location} has backups of several clusters, and the id of ${from.cluster} is not known`)
 
   const saved = await readBackedUpSettings({ store, keyring }, backups, signal)
@@ -124,11 +139,13 @@ export const createSourceSettingsReader = (move: PairMove): SourceSettingsReader
     const now = await surveyPair(world)
     const { source, isPlanned } = getPair(now)
     if (isPlanned) return readLiveSettings(move, world.clock.deadline(minutes(5)))
-    const orNone = (work: (signal: AbortSignal) => Promise<SourceSettings>) =>
+
+    const readOrGiveUp = (work: (signal: AbortSignal) => Promise<SourceSettings>) =>
       callWithin(world.clock, minutes(1), work).catch((error: unknown) => toNoSettings(errorMessage(error)))
-    const live = source.contents.known ? await orNone((signal) => readLiveSettings(move, signal)) : null
+    // Prefer the source if it gives everything, then its backup, and then the part that the source has given.
+    const live = source.contents.known ? await readOrGiveUp((signal) => readLiveSettings(move, signal)) : null
     if (live !== null && live.metadata !== null && live.incomplete.length === 0) return live
-    const saved = await orNone((signal) => readSavedSettings(move, now, signal))
+    const saved = await readOrGiveUp((signal) => readSavedSettings(move, now, signal))
     return saved.metadata === null && live?.metadata ? live : saved
   }
   return async (world) => {
@@ -144,8 +161,9 @@ export const createSourceSettingsReader = (move: PairMove): SourceSettingsReader
 const selectAcls = (now: Survey, acls: readonly AclBinding[], topics: readonly string[]): readonly AclBinding[] => {
   const { settings, incoming } = getPair(now)
   const blockAcls = new Set(listWriteBlockAcls(settings.writeBlock, topics).map(toAclKey))
-  const own = acls.filter((acl) => !blockAcls.has(toAclKey(acl)))
-  const renamed = own
+  const applicationAcls = acls.filter((acl) => !blockAcls.has(toAclKey(acl)))
+  // Only the mirror writes to a renamed topic, so its ACLs allow reading but not writing.
+  const renamed = applicationAcls
     .filter(
       ({ resourceType, resourceName, operation }) =>
         resourceType === 'TOPIC' && resourceName !== '*' && operation !== 'WRITE',
@@ -155,7 +173,7 @@ const selectAcls = (now: Survey, acls: readonly AclBinding[], topics: readonly s
       resourceName: toTargetTopic(incoming.route, acl.resourceName),
       operation: acl.operation === 'ALL' && acl.permission === 'ALLOW' ? 'READ' : acl.operation,
     }))
-  return incoming.route.policy === 'identity' ? own : [...own, ...renamed]
+  return incoming.route.policy === 'identity' ? applicationAcls : [...applicationAcls, ...renamed]
 }
 
 /** Returns the steps that create the SCRAM users, ACLs and quotas which the target lacks. */
@@ -232,16 +250,17 @@ interface TopicSettingsTarget {
   readonly created: readonly NewTopic[]
 }
 
-const planTopicSettings = (now: Survey, saved: BackupMetadata['topics']): TopicSettingsTarget => {
+/** Returns the settings to change in the target's topics, and the topics to create there. */
+const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']): TopicSettingsTarget => {
   const moved = new Set(listMovedTopics(now))
   const existing = listTopicsOf(now)
   const { route } = getPair(now).incoming
-  const configsOf = new Map(saved.map(({ name, configs }) => [name, configs]))
+  const configsOf = new Map(sourceTopics.map(({ name, configs }) => [name, configs]))
   const plans = [...moved].flatMap((topic): TopicSettingsTarget[] => {
     const copy = existing.get(toTargetTopic(route, topic))
     if (copy === undefined) return []
     const { partitions, replicationFactor, overrides } = copy
-    const leftOut = Object.entries(configsOf.get(topic) ?? {}).flatMap(([key, value]) => {
+    const unmirroredSettings = Object.entries(configsOf.get(topic) ?? {}).flatMap(([key, value]) => {
       if (
         value === null ||
         !LEFT_OUT_CONFIG_PATTERN.test(key) ||
@@ -253,12 +272,19 @@ const planTopicSettings = (now: Survey, saved: BackupMetadata['topics']): TopicS
         { topic, key, value: key === 'min.insync.replicas' ? `${Math.min(Number(value), replicationFactor)}` : value },
       ]
     })
+
     const current = existing.get(topic)?.overrides
     if (current !== undefined)
-      return [{ changes: leftOut.filter(({ key, value }) => valueOr(current, null)?.get(key) !== value), created: [] }]
+      return [
+        {
+          changes: unmirroredSettings.filter(({ key, value }) => valueOr(current, null)?.get(key) !== value),
+          created: [],
+        },
+      ]
 
+    // The target has only the renamed copy. Create the topic with the original name, with the copy's settings.
     const copied = [...valueOr(overrides, [])].flatMap(([key, value]) => (value === null ? [] : [[key, value]]))
-    const configs = Object.fromEntries([...copied, ...leftOut.map(({ key, value }) => [key, value])])
+    const configs = Object.fromEntries([...copied, ...unmirroredSettings.map(({ key, value }) => [key, value])])
     return [{ changes: [], created: [{ name: topic, partitions: partitions.length, replicationFactor, configs }] }]
   })
 

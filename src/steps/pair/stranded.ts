@@ -1,8 +1,16 @@
 // The first part of a failback. It finds the "stranded" records, which the old primary has and the standby never got,
 // and saves them as an archive before anything else happens to either cluster.
 //
-// The pair's record is the state of the move, which kdr stores in a topic on both clusters. A guard is a safety check
-// that can refuse a step just before it acts.
+// This file uses these terms:
+// - In a failback, the clients move from the standby (the `source`) to the primary (the `target`). So the `incoming`
+//   mirror is the reverse mirror, which copies to the primary, and the `outgoing` mirror is the forward mirror.
+// - `now` is a survey (one reading of the state) of the primary. The `target` that a step's `resolve` returns is not a
+//   cluster, but the input or the result of that step.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Its "cut" is from the
+//   failover: for each partition, the standby's `end` offset, and the last offset of the primary that the forward
+//   mirror had `copied`.
+// - To "replay" the stranded records is to append them to the standby, which a later step does.
+// - A "guard" is a safety check that can refuse a step just before it acts.
 import { createHash } from 'node:crypto'
 import { maxOffset } from '../../backup/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
@@ -30,6 +38,7 @@ import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
 import { listUnstablePartitions, TRANSACTION_TIMEOUT_MS } from './transactions.ts'
 
+/** The highest offset in Kafka. An archive that starts a partition there has none of its records. */
 const MAX_OFFSET = 2n ** 63n - 1n
 const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
 
@@ -41,23 +50,26 @@ export const countStranded = ({ partitions }: UnmirroredRecords): number => sumB
 
 /**
  * For a partition in which the primary has lost records, returns the standby's offset from which to copy them back.
- * That is the first offset at or after the timestamp of the primary's newest record, or 0 if that timestamp cannot be
- * relied on.
+ * That is the first offset at or after the timestamp of the primary's newest record. If that timestamp does not show
+ * where the loss begins, it is 0, so that the whole partition is copied back.
  */
-const findFirstLacking = async (
-  { incoming: { source, target } }: PairMove,
+const findCopyBackStart = async (
+  { incoming: { source: standby, target: primary } }: PairMove,
   row: StrandedRecords,
   signal: AbortSignal,
 ) => {
+  // If the partition has stranded records, its newest record may be one of them, and so has no place on the standby.
   if (row.count > 0 || row.end === 0n) return 0n
-  const [newest] = await target.ports.kafka.offsets({ kind: 'latest-time' }, [row], signal)
+  const [newest] = await primary.ports.kafka.offsets({ kind: 'latest-time' }, [row], signal)
   if ((newest?.timestamp ?? 0) <= 0) return 0n
-  const [first] = await source.ports.kafka.offsets({ kind: 'since', time: newest?.timestamp ?? 0 }, [row], signal)
+  const [first] = await standby.ports.kafka.offsets({ kind: 'since', time: newest?.timestamp ?? 0 }, [row], signal)
+  // Kafka answers -1 if no record is that new.
   return maxOffset(first === undefined ? 0n : valueOr(first.offset, 0n), 0n)
 }
 
 /**
  * Counts, for each group, the stranded records that it has read on the old primary and would get again from a replay.
+ * `records` goes by the group's committed offsets. `atMost` counts every stranded record in the topics that it reads.
  */
 const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): StrandedFindings['readTwice'] =>
   [...listGroupsOf(now)].flatMap(([group, { offsets }]) => {
@@ -78,23 +90,26 @@ const listWritesUnderWay = async (world: ReadWorld, now: Survey): Promise<readon
 ]
 
 /**
- * Returns the partitions in which the mirror ran again after the failover, and copied stranded records to the standby.
- * kdr sees that from the mirror's stored offsets, which are then higher than at the failover.
+ * Returns the partitions in which the forward mirror ran again after the failover, and copied stranded records to the
+ * standby. kdr sees that from the mirror's stored offsets, which are then higher than the `copied` offsets of the cut.
  */
 const listCopiedAfterCut = async (
-  { outgoing }: PairMove,
+  { outgoing: forwardMirror }: PairMove,
   now: Survey,
   rows: readonly StrandedRecords[],
   signal: AbortSignal,
 ) => {
-  const noted = valueOr(await readSourceOffsets(outgoing.target.ports, getPair(now).outgoing.route, signal), [])
-  const reached = new PartitionMap(noted.map((row) => [row, row.offset]))
-  const before = new PartitionMap(getPairRecord(now).cut.map((row) => [row, row.copied]))
-  const hasMoved = (row: StrandedRecords) => {
-    const offset = reached.get(row) ?? -1n
-    return row.ranges.some(({ from }) => from <= offset) && offset > (before.get(row) ?? -1n)
+  const mirrorOffsets = valueOr(
+    await readSourceOffsets(forwardMirror.target.ports, getPair(now).outgoing.route, signal),
+    [],
+  )
+  const copiedByNow = new PartitionMap(mirrorOffsets.map((row) => [row, row.offset]))
+  const copiedAtCut = new PartitionMap(getPairRecord(now).cut.map((row) => [row, row.copied]))
+  const hasCopiedStranded = (row: StrandedRecords) => {
+    const offset = copiedByNow.get(row) ?? -1n
+    return row.ranges.some(({ from }) => from <= offset) && offset > (copiedAtCut.get(row) ?? -1n)
   }
-  return rows.filter(hasMoved).map(formatPartition)
+  return rows.filter(hasCopiedStranded).map(formatPartition)
 }
 
 export const describeCopiedAfterCut = ({ copiedAfterCut }: StrandedFindings): string | false =>
@@ -104,13 +119,13 @@ export const describeCopiedAfterCut = ({ copiedAfterCut }: StrandedFindings): st
 
 const describeFindings = (findings: StrandedFindings): string => {
   const rows = listStrandedPartitions(findings)
-  const lacking = findings.partitions.filter(({ lacksFrom }) => lacksFrom !== null).map(formatPartition)
+  const withLostRecords = findings.partitions.filter(({ lacksFrom }) => lacksFrom !== null).map(formatPartition)
   return compact([
     rows.length === 0
       ? 'no record is stranded'
       : `${findings.exact ? '' : 'at most '}${plural(countStranded(findings), 'stranded record')} in ${joinTruncated(rows.map(formatPartition))}`,
-    lacking.length > 0 &&
-      `records from before the failover are gone from ${joinTruncated(lacking)}, and are copied back too`,
+    withLostRecords.length > 0 &&
+      `records from before the failover are gone from ${joinTruncated(withLostRecords)}, and are copied back too`,
     describeCopiedAfterCut(findings),
   ]).join('; ')
 }
@@ -122,11 +137,11 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
     title: `Find the records that never reached ${move.incoming.source.cluster}`,
     why: 'Their producers got an acknowledgement, but no consumer on the standby has seen them.',
     budget: { expected: seconds(10), deadline: hours(2) },
-    resolve: resolveOnPair<StrandedFindings>(async (first, world) => {
-      const { seeded, stranded, cut } = getPairRecord(first)
+    resolve: resolveOnPair<StrandedFindings>(async (initial, world) => {
+      const { seeded, stranded, cut } = getPairRecord(initial)
       // Once the reverse mirror has its start offsets (`seeded`), it may have written to the primary, and a new search
       // would be wrong. Use the earlier findings from the pair's record instead.
-      if (seeded || hasSwitched(first))
+      if (seeded || hasSwitched(initial))
         return {
           target:
             stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice', 'copiedAfterCut']),
@@ -152,17 +167,18 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       }
       const topics = new Set(listPairTopics(now))
       const rows = await findStranded(toMirrorLink(move.outgoing, getPair(now).outgoing), query, signal)
-      const ours = rows.filter(({ topic }) => topics.has(topic))
-      const partitions = await mapConcurrently(ours, 8, async (row) => ({
+      const pairRows = rows.filter(({ topic }) => topics.has(topic))
+      const partitions = await mapConcurrently(pairRows, 8, async (row) => ({
         ...pick(row, ['topic', 'partition', 'end', 'ranges', 'count']),
-        lacksFrom: row.sourceLostRecords ? await findFirstLacking(move, row, signal) : null,
+        // The search follows the forward mirror, so the "source" in `sourceLostRecords` is the primary.
+        lacksFrom: row.sourceLostRecords ? await findCopyBackStart(move, row, signal) : null,
       }))
-      const copiedAfterCut = await listCopiedAfterCut(move, now, ours, signal)
+      const copiedAfterCut = await listCopiedAfterCut(move, now, pairRows, signal)
 
       return {
         target: {
           partitions,
-          exact: ours.every(({ exact }) => exact),
+          exact: pairRows.every(({ exact }) => exact),
           readTwice: countReadTwice(now, partitions),
           copiedAfterCut,
         },
@@ -238,6 +254,7 @@ interface ArchiveSpec {
   readonly isRecorded?: (now: Survey) => boolean
 }
 
+/** Builds the step that saves the records in an archive, unless a verified archive already has them. */
 const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Step =>
   perform<{ readonly chain: string }>({
     id: `save-${id}`,
@@ -266,6 +283,7 @@ const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpe
     summary: (name) => `saved as ${name}`,
   })
 
+/** Builds the step that reads the archive back, and refuses to go on if it is damaged or incomplete. */
 const verifyArchive = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Decision<SavedStranded> =>
   decide<SavedStranded>({
     id: `verify-${id}`,

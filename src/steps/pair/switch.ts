@@ -2,11 +2,21 @@
 // write block. `verifyMove` checks that the target serves and that only it takes writes. `finishMove` and `reportMove`
 // close the move, and list what is left for the operator.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The "switch" is the
-// moment at which the target becomes the active cluster. The pair's record is the state of the move, which kdr stores
-// in a topic on both clusters. The "cut" is the point at which the mirror was stopped for the move. "Stranded" records
-// are those that the mirror had not copied from the primary when it failed. A survey is one reading of the cluster's
-// state. The failover's write block keeps clients from writing to the cluster that is not active.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster (`from`) to the "target"
+//   (`to`). The source is the primary in a failover, and the standby in a failback.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back. A
+//   mirror is `seeded` once kdr has set the offsets from which it starts to copy.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
+//   moment at which that record names the target as the active cluster.
+// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
+// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
+//   `unfenced` means that the operator has accepted a source without one.
+// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
+//   "replays" them, which means that it appends them to the standby.
+// - "Late" records are those that a producer wrote to a cluster which should have had the write block.
 import { compact, sumBy, unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step, verify } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -104,6 +114,7 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
   const toSwitched = (now: Survey): Partial<PairRecord> | null => {
     if (hasSwitched(now)) return null
     const unplanned = move.kind === 'failover'
+    // A failback keeps what it has found out about stranded records, for its report. A failover clears it.
     const findings =
       move.kind === 'failback'
         ? { copiedBack: listCopiedBack(move, now, cut.value().partitions) }
@@ -114,6 +125,7 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
       active: alias,
       movingTo: alias,
       cut: cut.value().partitions,
+      // `seeded` now refers to the mirror that will copy away from the target.
       seeded: false,
       unplanned,
       unfenced,
@@ -178,8 +190,8 @@ const listLatePartitions = (now: Survey): readonly string[] => {
  * case as soon as one of them starts.
  */
 const isSourceBack = (now: Survey): boolean => {
-  const access = judgeWriteAccess(now, 'source')
-  if (access !== 'unknown' || getPairRecord(now).isSourceClosed) return access === 'open'
+  const sourceAccess = judgeWriteAccess(now, 'source')
+  if (sourceAccess !== 'unknown' || getPairRecord(now).isSourceClosed) return sourceAccess === 'open'
   return filterNodesByRole(getPair(now).source.members, 'broker').some(
     ({ state }) => isKnownAs(state, 'running') || isKnownAs(state, 'pending'),
   )
@@ -196,10 +208,11 @@ const explainSecondWriter = (now: Survey): Message | null => {
     : null
 }
 
+/** Lists the reasons why the target does not serve yet. A canary record is a test record that kdr has sent. */
 const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] => {
   const { incoming } = getPair(now)
   const unserved = listUnservedPartitions(now, listMovedCopies(now))
-  const absent = target.applications
+  const unready = target.applications
     .flatMap(({ name }) => valueOr(now.applications, []).filter((each) => isNamedBy(name, each)))
     .filter(({ ready, replicas }) => valueOr(ready, 0) < Math.max(1, replicas))
 
@@ -208,7 +221,7 @@ const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] 
     unserved.length > 0 && `${joinTruncated(unserved)} has no leader that answers`,
     incoming.state === 'running' && `the mirror runs again: ${incoming.detail}`,
     !(now.canary.known && now.canary.value.received > 0) && 'no canary record has come back',
-    absent.length > 0 && `${joinTruncatedNames(absent)} is not ready`,
+    unready.length > 0 && `${joinTruncatedNames(unready)} is not ready`,
   ])
 }
 
@@ -220,23 +233,26 @@ const countMovedPartitions = (now: Survey): number =>
  * A cancelled move counts as fully compared, because it has moved no group.
  */
 const judgeComparison = (now: Survey, { compared }: MoveCut, { leftOut }: MovePlan): Coverage => {
-  const all = 'the records that groups have still to read'
-  const read = new Set(
+  const subject = 'the records that groups have still to read'
+  const readTopics = new Set(
     [...listGroupsOf(getPair(now).source).values()].flatMap(({ offsets }) =>
       Array.from(offsets, ([{ topic }]) => topic),
     ),
   )
-  const absent = leftOut.filter((topic) => read.has(topic))
+  const unmirrored = leftOut.filter((topic) => readTopics.has(topic))
   const ambiguous = unique(compared.flatMap(({ topic, isAmbiguous }) => (isAmbiguous ? topic : [])))
-  const what = compact([
-    compared.length === 0 && `${all}, because an earlier run has made the cut`,
-    absent.length > 0 && `${joinTruncated(absent)}, which groups read and the mirror leaves out`,
+  const unchecked = compact([
+    compared.length === 0 && `${subject}, because an earlier run has made the cut`,
+    unmirrored.length > 0 && `${joinTruncated(unmirrored)}, which groups read and the mirror leaves out`,
     ambiguous.length > 0 &&
       `records with equal key and value in ${joinTruncated(ambiguous)}, whose copies have other timestamps`,
   ]).join('; ')
-  return what === '' || isCancelling(now) ? { extent: 'all', what: all } : { extent: 'nothing', what }
+  return unchecked === '' || isCancelling(now)
+    ? { extent: 'all', what: subject }
+    : { extent: 'nothing', what: unchecked }
 }
 
+/** Builds the step that waits until the target serves. It fails at once if the source takes writes too. */
 export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decision<MovePlan>): Step =>
   verify<null>({
     id: 'verify-move',
@@ -252,10 +268,10 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
       const problems = listMoveProblems(move, now)
       if (problems.length > 0) return { state: 'under-way', detail: problems.join('; ') }
       const detail = `${plural(countMovedPartitions(now), 'partition')} served`
-      const second = explainSecondWriter(now)
-      return second === null
+      const secondWriter = explainSecondWriter(now)
+      return secondWriter === null
         ? { state: 'done', detail }
-        : { state: 'under-way', detail, fatalReason: advise`BOTH CLUSTERS TAKE WRITES: ${second}` }
+        : { state: 'under-way', detail, fatalReason: advise`BOTH CLUSTERS TAKE WRITES: ${secondWriter}` }
     },
     ...(move.kind !== 'failover' && {
       loss: (now) => {
@@ -330,6 +346,7 @@ interface ReportInputs {
   readonly readSettings: SourceSettingsReader
 }
 
+/** Lists what the operator still has to do or to know after the move. */
 const listOpenItems = async (
   move: PairMove,
   now: Survey,
@@ -344,18 +361,23 @@ const listOpenItems = async (
     ])
 
   const settings = await readSettings(world)
-  const noMirror = explainNoOutgoingMirror(move, now)
+  const whyNoMirror = explainNoOutgoingMirror(move, now)
   const { stranded } = getPairRecord(now)
   const hasStrandedSchemas =
     stranded !== null && listStrandedPartitions(stranded).some(({ topic }) => topic === move.target.schemasTopic)
-  const lacking = stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
-  const writers = listUnblockedWriters(move.settings.writeBlock, settings.metadata?.acls ?? [], listMovedTopics(now))
-  const isDefault = incoming.route.policy === 'default'
+  const withLostRecords = stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
+  const unblockedWriters = listUnblockedWriters(
+    move.settings.writeBlock,
+    settings.metadata?.acls ?? [],
+    listMovedTopics(now),
+  )
+  const renamesTopics = incoming.route.policy === 'default'
+  // If the mirrors rename topics (the default policy), both may run at once, so the outgoing one may already copy.
   const copiesBack =
-    isDefault &&
+    renamesTopics &&
     outgoing.settings?.isPaused === false &&
     (outgoing.state === 'running' || hasMirrorWorkers(now, 'outgoing'))
-  const renamed = isDefault
+  const renamed = renamesTopics
     ? ['TOPIC']
     : listMovedTopics(now).filter((topic) => toTargetTopic(incoming.route, topic) !== topic)
   const lateArchive = lateSaved.valueOrNull()?.archive ?? null
@@ -370,12 +392,12 @@ const listOpenItems = async (
     hasStrandedSchemas &&
       `the stranded records of ${move.target.schemasTopic} are NOT REPLAYED, because ${from.cluster} may have given ` +
         `their ids to other schemas: compare those in ${stranded.archive} with both registries`,
-    writers.length > 0 &&
-      `${joinTruncated(writers)} can write to BOTH CLUSTERS: name every application in pairs.${move.settings.name}.fence`,
+    unblockedWriters.length > 0 &&
+      `${joinTruncated(unblockedWriters)} can write to BOTH CLUSTERS: name every application in pairs.${move.settings.name}.fence`,
     move.kind === 'failover' &&
       judgeWriteAccess(now, 'source') === 'down' &&
       `${from.cluster} is not fenced when it starts: keep clients away until ${nameCommand('failback')} runs`,
-    noMirror !== null && !copiesBack && advise`no mirror copies the new records of ${to.cluster}: ${noMirror}`,
+    whyNoMirror !== null && !copiesBack && advise`no mirror copies the new records of ${to.cluster}: ${whyNoMirror}`,
     ...renamed.map((topic) => `consumers must read both ${toTargetTopic(incoming.route, topic)} and ${topic}`),
     ...listOpenStateLines(now, summarizeGroupPositions(found.value().positions)),
     plan.value().leftOut.length > 0 &&
@@ -385,12 +407,13 @@ const listOpenItems = async (
     ...listUnrestoredUsers(settings.metadata ?? { scramUsers: [] }, now).map(
       ({ what, why }) => advise`${what}: ${why}`,
     ),
-    lacking.length > 0 &&
-      `${to.cluster} had lost records, and may now have some twice, in ${joinTruncated(lacking.map(formatPartition))}`,
+    withLostRecords.length > 0 &&
+      `${to.cluster} had lost records, and may now have some twice, in ${joinTruncated(withLostRecords.map(formatPartition))}`,
     ...found.value().notes,
   ])
 }
 
+/** Builds the step that collects the report of the move: the groups, the stranded records and the open items. */
 export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
   decide<PairReport>({
     id: PAIR_REPORT_STEP_ID,
@@ -400,27 +423,30 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
     resolve: resolveOnPair<PairReport>(async (now, world) => {
       const { from, to } = getPair(now)
       const { stranded, replay } = getPairRecord(now)
-      const found = move.kind === 'failback' && inputs.plan.value().task !== 'cancel' ? stranded : null
-      const twice = replay.length === 0 ? [] : (found?.readTwice ?? [])
+      const strandedFindings = move.kind === 'failback' && inputs.plan.value().task !== 'cancel' ? stranded : null
+      const readTwiceByGroup = replay.length === 0 ? [] : (strandedFindings?.readTwice ?? [])
+      // Add the replayed records that a group had already read on the primary to those that it reads again.
       const groups = summarizeGroupPositions(inputs.found.value().positions).map(
         ({ group, method, reread, rereadIfIdle }) => {
-          const { records: more = 0, atMost = 0 } = twice.find((each) => each.group === group) ?? {}
+          const { records: committedTwice = 0, atMost = 0 } =
+            readTwiceByGroup.find((each) => each.group === group) ?? {}
           return {
             name: group,
             method,
             reread: reread + atMost,
-            rereadIfIdle: rereadIfIdle === null ? null : rereadIfIdle + more,
+            rereadIfIdle: rereadIfIdle === null ? null : rereadIfIdle + committedTwice,
           }
         },
       )
+
       const replayed = sumBy(replay, ({ records }) => records)
-      const counts = found && {
-        records: countStranded(found),
-        exact: found.exact,
+      const counts = strandedFindings && {
+        records: countStranded(strandedFindings),
+        exact: strandedFindings.exact,
         replayed,
-        heldBack: Math.max(0, countStranded(found) - replayed),
-        readTwice: sumBy(twice, ({ records }) => records),
-        archive: found.archive,
+        heldBack: Math.max(0, countStranded(strandedFindings) - replayed),
+        readTwice: sumBy(readTwiceByGroup, ({ records }) => records),
+        archive: strandedFindings.archive,
       }
       const open = await listOpenItems(move, now, world, inputs)
       return { target: { kind: move.kind, from: from.cluster, to: to.cluster, groups, stranded: counts, open } }

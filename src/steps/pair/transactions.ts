@@ -17,7 +17,8 @@ import { isMoveProjected, resolveOnPair, startReadDeadline } from './context.ts'
 export const TRANSACTION_TIMEOUT_MS = minutes(16)
 
 /**
- * Returns the partitions that have an open transaction or cannot be read. The offsets of an unreadable one are null.
+ * Returns the partitions that have an open transaction or cannot be read. `end` is the last stable offset. The offsets
+ * of an unreadable partition are null.
  */
 export const listUnstablePartitions = async (world: ReadWorld, now: Survey) => {
   const signal = startReadDeadline(world)
@@ -40,14 +41,18 @@ export const verifyStableOffsets = (): Step =>
     isRoutine: () => true,
     why: 'A read_committed consumer gets no record behind a transaction that never ends.',
     budget: { expected: seconds(2), deadline: TRANSACTION_TIMEOUT_MS + minutes(4) },
-    resolve: resolveOnPair<null>(async (first, world) => {
-      if (isMoveProjected(first)) return { nothing: 'kdr checks this after the switch' }
-      let open = await listUnstablePartitions(world, first)
+    resolve: resolveOnPair<null>(async (initial, world) => {
+      // A dry run has only a prediction of the cluster, and no transactions to wait for.
+      if (isMoveProjected(initial)) return { nothing: 'kdr checks this after the switch' }
+
+      let open = await listUnstablePartitions(world, initial)
+      // A partition stays in `open` until its last stable offset reaches the high watermark that it had at first. The
+      // wait also ends early if every remaining transaction is known to hang.
       const isDecided = async ({ transactions }: Survey) => {
-        const goals = new Map(open.map(({ name, highWatermark }) => [name, highWatermark]))
-        open = (await listUnstablePartitions(world, first))
-          .map((row) => ({ ...row, highWatermark: goals.get(row.name) ?? row.highWatermark }))
-          .filter(({ name, end, highWatermark }) => goals.has(name) && (end ?? -1n) < (highWatermark ?? 0n))
+        const firstWatermarks = new Map(open.map(({ name, highWatermark }) => [name, highWatermark]))
+        open = (await listUnstablePartitions(world, initial))
+          .map((row) => ({ ...row, highWatermark: firstWatermarks.get(row.name) ?? row.highWatermark }))
+          .filter(({ name, end, highWatermark }) => firstWatermarks.has(name) && (end ?? -1n) < (highWatermark ?? 0n))
         const hanging = valueOr(transactions, []).filter(({ hangs }) => hangs === true)
         return open.every(({ name }) => hanging.some(({ partition }) => partition === name))
       }
@@ -63,7 +68,7 @@ export const verifyStableOffsets = (): Step =>
         })
       if (open.length === 0) return { target: null }
 
-      const { cluster } = getPair(first).to
+      const { cluster } = getPair(initial).to
       const hint = advise`${asNext(kdrOn(cluster, 'diagnose'))}, then ${kdr('runs', 'resume')}`
       if (open.every(({ end }) => end === null)) return { unknown: describe(), hint }
       return { blocked: `${cluster} is active, but read_committed consumers are stuck: ${describe()}`, hint }

@@ -2,9 +2,14 @@
 // kdr compares most of these records before it blocks writes, so that producers wait less, and the rest after the
 // mirror has stopped.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The "switch" is the
-// moment at which the target becomes the active cluster. A guard is a safety check that can refuse a step just before
-// it acts.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The
+//   `incoming` mirror (MirrorMaker 2) copies in that direction. A `log` is a partition on the source, and its `copy` is
+//   on the target.
+// - The "switch" is the moment at which the target becomes the active cluster.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Its `cut` has the
+//   source's end offsets at the previous move, so the records before them came from the other cluster.
+// - A "guard" is a safety check that can refuse a step just before it acts.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { type Decision, decide, type Guard } from '../../engine/step.ts'
@@ -52,8 +57,11 @@ const createFirstUnreadLookup = (source: Survey) => {
     topics: new Set(Array.from(offsets, ([{ topic }]) => topic)),
   }))
   return (at: TopicPartition, end: bigint): bigint => {
-    const all = groups.filter(({ topics }) => topics.has(at.topic)).map(({ offsets }) => offsets.get(at)?.offset ?? 0n)
-    return all.reduce((first, each) => minOffset(first, each > end ? 0n : each), end)
+    const committed = groups
+      .filter(({ topics }) => topics.has(at.topic))
+      .map(({ offsets }) => offsets.get(at)?.offset ?? 0n)
+    // An offset beyond the end of the log does not show what the group has read, so it counts as 0.
+    return committed.reduce((first, offset) => minOffset(first, offset > end ? 0n : offset), end)
   }
 }
 
@@ -73,37 +81,47 @@ export const compareUnread = async (
   const copies = await describeExistingLogs(target.ports, partitions.map(toCopy), signal)
   const link = { source: shareReads(source.ports), target: shareReads(target.ports) }
   const findFirstUnread = createFirstUnreadLookup(pair.source)
-  const compared = new PartitionMap(before.map((row) => [row, row]))
+  const earlierByPartition = new PartitionMap(before.map((row) => [row, row]))
   const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
 
-  // Skip the records that an earlier failover left only on the primary. The failback has either replayed them at other
-  // offsets, or left them out on purpose.
-  const settled = source.alias === pair.settings.primary.alias ? (stranded?.partitions ?? []) : []
-  const leftOut = new PartitionMap(settled.map((row) => [row, row.ranges]))
+  // Skip the "stranded" records, which an earlier failover left only on the primary. The failback has either appended
+  // them to the standby at other offsets, or left them out on purpose.
+  const strandedPartitions = source.alias === pair.settings.primary.alias ? (stranded?.partitions ?? []) : []
+  const leftOut = new PartitionMap(strandedPartitions.map((row) => [row, row.ranges]))
   const measure = { done: 0, total: partitions.length, unit: 'partitions' }
   const onRead = () => world.reportProgress({ detail: 'comparing', measure: { ...measure } })
 
   const compare = async (at: TopicPartition): Promise<UnreadComparison> => {
-    const [log, last] = [requireMirrorLog(logs, at), compared.get(at)]
+    const [log, earlier] = [requireMirrorLog(logs, at), earlierByPartition.get(at)]
     // Start at least 2 offsets before the end, which covers the last record and a transaction marker after it. Even if
-    // the groups have read everything, that shows whether the mirror copies this log unchanged.
-    const from = minOffset(findFirstUnread(at, log.highWatermark), last?.end ? last.from : log.end - 2n)
-    const next = last !== undefined && last.from <= from && last.to <= log.end ? maxOffset(from, last.to) : from
-    const query = { from: next, mirroredBefore: cutEnds.get(at) ?? 0n, leftOut: leftOut.get(at) ?? [], onRead }
+    // the groups have read everything, that shows whether the mirror copies this log unchanged. A repeated comparison
+    // keeps its earlier start.
+    const from = minOffset(findFirstUnread(at, log.highWatermark), earlier?.end ? earlier.from : log.end - 2n)
+    // Continue where the earlier comparison ended, if that one began early enough and the log has not shrunk.
+    const resumeFrom =
+      earlier !== undefined && earlier.from <= from && earlier.to <= log.end ? maxOffset(from, earlier.to) : from
+    const query = { from: resumeFrom, mirroredBefore: cutEnds.get(at) ?? 0n, leftOut: leftOut.get(at) ?? [], onRead }
     const found = await findUncopied(link, log, requireMirrorLog(copies, toCopy(at)), query, signal)
     const problem = found.missing === 0 ? null : `${plural(found.missing, 'record')} from offset ${found.to} on`
     measure.done += 1
-    return { ...at, from, end: log.end, ...found, isAmbiguous: found.isAmbiguous || !!last?.isAmbiguous, problem }
+    return { ...at, from, end: log.end, ...found, isAmbiguous: found.isAmbiguous || !!earlier?.isAmbiguous, problem }
   }
 
-  const unread = { from: 0n, to: 0n, end: 0n, isGap: false, isAmbiguous: false }
+  const emptyComparison = { from: 0n, to: 0n, end: 0n, isGap: false, isAmbiguous: false }
   return mapConcurrently(partitions, 4, (at) =>
     compare(at).catch(
-      onKdrError(signal, ({ message }) => ({ ...at, ...unread, ...compared.get(at), missing: null, problem: message })),
+      onKdrError(signal, ({ message }) => ({
+        ...at,
+        ...emptyComparison,
+        ...earlierByPartition.get(at),
+        missing: null,
+        problem: message,
+      })),
     ),
   )
 }
 
+/** Describes the partitions whose records are missing or could not be read. The text is empty if there are none. */
 export const describeLacking = (rows: readonly UnreadComparison[]): string =>
   joinTruncated(rows.flatMap((row) => (row.problem === null ? [] : `${formatPartition(row)}: ${row.problem}`)))
 
@@ -125,16 +143,18 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
     resolve: resolveOnPair<EarlyComparison>(async (now, world) => {
       if (hasSwitched(now) || isMoveProjected(now)) return { target: { partitions: [] } }
       let rows = await compareUnread(move, now, world, [])
-      const goals = new PartitionMap(rows.map((row) => [row, row.end]))
+      // Producers are still writing, so wait only for the records that each log had in the first round. A partition
+      // that could not be read counts as one record left.
+      const firstEnds = new PartitionMap(rows.map((row) => [row, row.end]))
       const countLeft = (row: UnreadComparison) =>
-        row.missing === null ? 1 : Math.max(0, Number((goals.get(row) ?? 0n) - row.to))
+        row.missing === null ? 1 : Math.max(0, Number((firstEnds.get(row) ?? 0n) - row.to))
 
       // Compare at least once more, to cover the records that arrived during the first round, which may have been long.
-      for (let since = world.clock.monotonic(); world.clock.monotonic() - since < COPY_TIMEOUT_MS; ) {
-        const left = sumBy(rows, countLeft)
+      for (let lastProgressAt = world.clock.monotonic(); world.clock.monotonic() - lastProgressAt < COPY_TIMEOUT_MS; ) {
+        const leftBefore = sumBy(rows, countLeft)
         rows = await compareUnread(move, now, world, rows)
         if (rows.every((row) => row.isGap || countLeft(row) === 0)) break
-        if (sumBy(rows, countLeft) < left) since = world.clock.monotonic()
+        if (sumBy(rows, countLeft) < leftBefore) lastProgressAt = world.clock.monotonic()
         await world.clock.sleep(seconds(1))
       }
 
@@ -143,8 +163,8 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
     }),
     summary: ({ partitions }) => {
       if (partitions.length === 0) return 'kdr compares them once the mirror has caught up'
-      const lacking = describeLacking(partitions)
-      return lacking === '' ? `${plural(partitions.length, 'partition')} complete` : `NOT COPIED: ${lacking}`
+      const problems = describeLacking(partitions)
+      return problems === '' ? `${plural(partitions.length, 'partition')} complete` : `NOT COPIED: ${problems}`
     },
   })
 

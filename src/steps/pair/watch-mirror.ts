@@ -2,8 +2,9 @@
 // offsets at which kdr told it to begin, and no others. If its target gets more records than that, it is copying old
 // records back to where they came from.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". A survey is one
-// reading of the cluster's state.
+// `which` selects one of the two mirrors (MirrorMaker 2) between the clusters. In this file, the "source" is the
+// cluster that this mirror reads, and the "target" is the one that it writes. A `log` is a partition on the source, and
+// its `copy` is on the target. A survey is one reading of the clusters' state.
 import { compact, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -31,8 +32,8 @@ export interface SeededPartition extends TopicPartition {
 
 /**
  * Measures the mirror's progress in each partition. In the result, `got` is the number of records that it has copied,
- * and `allowed` the most that it should have copied. `isBehind` is true until the copy has everything that the source
- * had in the survey `start`.
+ * and `allowed` the most that it should have copied. `due` is the number that were waiting in the survey `start`, and
+ * `isBehind` is true until the copy has all of those.
  */
 const measureCopies = async (
   link: MirrorLink,
@@ -59,21 +60,26 @@ const measureCopies = async (
       for await (const { length } of readCommitted(link.target, copy, clampOffset(row.base, copy), copy.end, signal))
         got += length
     }
-    const due = { ...log, start: clampOffset(row.first, log), end: clampOffset(findEndOffset(start, row) ?? 0n, log) }
+
+    const dueRange = {
+      ...log,
+      start: clampOffset(row.first, log),
+      end: clampOffset(findEndOffset(start, row) ?? 0n, log),
+    }
 
     // If the mirror changes timestamps or records, kdr cannot search the copy, so any progress counts.
-    const hasAll =
-      due.start >= due.end ||
+    const hasCaughtUp =
+      dueRange.start >= dueRange.end ||
       (copy !== undefined &&
         ((got > 0 && (copy.appendTime || link.settings?.transforms === true)) ||
-          (await hasLastRecord(link, due, () => copy, false, signal))))
+          (await hasLastRecord(link, dueRange, () => copy, false, signal))))
 
     return {
       name: formatPartition(row),
       got,
       allowed,
-      due: Math.max(0, Number(due.end - due.start)),
-      isBehind: !hasAll,
+      due: Math.max(0, Number(dueRange.end - dueRange.start)),
+      isBehind: !hasCaughtUp,
     }
   })
 }
@@ -97,46 +103,54 @@ export const watchMirror = async (
   signal: AbortSignal,
 ): Promise<{ readonly hasCopied: boolean } | { readonly problem: Message }> => {
   const { source, target } = move[which]
-  const before = getMirrorSides(start, which)
-  for (let last = { activity: '', since: 0 }; ; await world.clock.sleep(seconds(1), signal)) {
+  const atStart = getMirrorSides(start, which)
+  for (let lastChange = { activity: '', since: 0 }; ; await world.clock.sleep(seconds(1), signal)) {
     const now = await world.survey(PAIR_ASPECTS)
     const { mirror, opposite } = getMirrorSides(now, which)
     const refusal = refuseMirrorSettings(now, which)
+    // A dedicated MirrorMaker shows its settings only once it runs. Give up if they are certainly wrong, which is the
+    // case if the refusal cannot be forced.
     if (refusal?.force === null) return { problem: advise`${refusal.because}: ${refusal.instead}` }
 
     const mirrored = rows.filter(({ topic }) =>
-      isTopicMirrored(before.mirror.route, mirror.settings ?? opposite.settings, topic),
+      isTopicMirrored(atStart.mirror.route, mirror.settings ?? opposite.settings, topic),
     )
-    const link = toMirrorLink(move[which], { ...mirror, route: before.mirror.route })
-    const read = await measureCopies(link, mirrored, before.origin, signal).catch(
+    const link = toMirrorLink(move[which], { ...mirror, route: atStart.mirror.route })
+    const measuredOrError = await measureCopies(link, mirrored, atStart.origin, signal).catch(
       onKdrError(signal, ({ message }) => message),
     )
-    const all = typeof read === 'string' ? [] : read
-    const excess = all.flatMap(({ name, got, allowed }) => (got > allowed ? `${got - allowed} in ${name}` : []))
+    const measured = typeof measuredOrError === 'string' ? [] : measuredOrError
+
+    const excess = measured.flatMap(({ name, got, allowed }) => (got > allowed ? `${got - allowed} in ${name}` : []))
     if (excess.length > 0)
       return {
         problem: `${target.cluster} has got more records than ${source.cluster} had to copy: ${joinTruncated(excess)}`,
       }
 
-    const behind = all.filter(({ isBehind }) => isBehind)
-    const [lack] = compact([
-      typeof read === 'string' && read,
+    const behind = measured.filter(({ isBehind }) => isBehind)
+    const [obstacle] = compact([
+      typeof measuredOrError === 'string' && measuredOrError,
       mirror.control !== 'manual' && mirror.state !== 'running' && mirror.detail,
       behind.length > 0 && `${target.cluster} lacks new records of ${joinTruncated(behind.map(({ name }) => name))}`,
     ])
     const hasCopied =
-      all.some(({ got }) => got > 0) || valueOr(mirror.heartbeat, 0) > valueOr(before.mirror.heartbeat, 0)
+      measured.some(({ got }) => got > 0) || valueOr(mirror.heartbeat, 0) > valueOr(atStart.mirror.heartbeat, 0)
     const runs = mirror.control === 'connect' || (mirror.settings !== null && hasMirrorWorkers(now, which))
-    const sign = (hasCopied && 'copies') || (runs ? 'runs' : 'none')
-    const activity = lack === undefined ? sign : String(sumBy(behind, ({ got }) => got))
-    if (activity !== last.activity) last = { activity, since: getPair(now).endedAt }
-    const waited = getPair(now).endedAt - last.since
-    if (lack === undefined && waited >= WATCH_MS[sign]) return { hasCopied }
-    if (waited >= STALL_TIMEOUT_MS) return { problem: `no progress for ${formatDuration(STALL_TIMEOUT_MS)}: ${lack}` }
+    const evidence = (hasCopied && 'copies') || (runs ? 'runs' : 'none')
 
-    const done = sumBy(all, ({ got, due }) => Math.min(got, due))
-    const measure = { done, total: sumBy(all, ({ due }) => due), unit: 'records' }
-    const detail = lack ?? 'watching that it copies no record twice'
+    // The waiting time starts again whenever `activity` changes: when the mirror has copied more of what is due, or,
+    // once it has caught up, when there is other evidence that it runs.
+    const activity = obstacle === undefined ? evidence : String(sumBy(behind, ({ got }) => got))
+    if (activity !== lastChange.activity) lastChange = { activity, since: getPair(now).endedAt }
+    const waited = getPair(now).endedAt - lastChange.since
+    if (obstacle === undefined && waited >= WATCH_MS[evidence]) return { hasCopied }
+    if (waited >= STALL_TIMEOUT_MS)
+      return { problem: `no progress for ${formatDuration(STALL_TIMEOUT_MS)}: ${obstacle}` }
+
+    const done = sumBy(measured, ({ got, due }) => Math.min(got, due))
+    const measure = { done, total: sumBy(measured, ({ due }) => due), unit: 'records' }
+    const detail = obstacle ?? 'watching that it copies no record twice'
+    // Report only when something has changed.
     if (waited === 0) world.reportProgress({ detail, ...(behind.length > 0 && { measure }) })
   }
 }

@@ -7,9 +7,14 @@
 // In an unplanned failover, kdr can also keep the source's brokers stopped. If it can neither block nor stop the
 // source, the operator must accept that both clusters may take writes.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The "switch" is the
-// moment at which the target becomes the active cluster. The pair's record is the state of the move, which kdr stores
-// in a topic on both clusters.
+// This file uses these terms:
+// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
+//   the primary in a failover, and the standby in a failback. `move.incoming`, the mirror between them, has both
+//   clusters.
+// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
+//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
+// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
+//   moment at which that record names the target as the active cluster.
 import { pick, unique } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
@@ -64,6 +69,7 @@ const setSizeLimits = async (
   if (refused !== undefined) throw new Error(`cannot change ${SIZE_LIMIT_KEY} of ${refused.join(': ')}`)
 }
 
+/** Sets a write block of the kind `acl` or `size` on these topics of one cluster. */
 const blockWrites = async (
   world: WriteWorld,
   move: PairMove,
@@ -85,6 +91,7 @@ const blockWrites = async (
     return fencedTopics.length === before.length ? null : { fencedTopics }
   }
 
+  // Record the topics first, so that kdr can later remove their ACLs even if a topic has been deleted by then.
   await updatePairRecord(world, move, addTopics, signal)
   return writer.restore.createAcls(listWriteBlockAcls(writeBlock, topics), signal)
 }
@@ -111,6 +118,7 @@ export const liftWriteBlock = async (
   )
 }
 
+/** Predicts the survey of one cluster after its write block is set, for a dry run. */
 const projectWriteBlock = (side: Survey, writeBlock: WriteBlock, topics: readonly string[]): Survey => {
   const keys = listWriteBlockAcls(writeBlock, topics).map(toAclKey)
   if (writeBlock.kind !== 'size')
@@ -131,12 +139,12 @@ interface WriteBlockTarget {
 }
 
 const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: WriteBlockTarget): StepProgress => {
-  const unseen = explainUnseenWriteBlock(side, writeBlock)
-  if (unseen !== null) return { state: 'unknown', detail: unseen }
-  const open = topics.length - listWriteBlockedTopics(side, writeBlock, topics, 'every').length
-  return open === 0
+  const whyUnknown = explainUnseenWriteBlock(side, writeBlock)
+  if (whyUnknown !== null) return { state: 'unknown', detail: whyUnknown }
+  const unblockedCount = topics.length - listWriteBlockedTopics(side, writeBlock, topics, 'every').length
+  return unblockedCount === 0
     ? { state: 'done', detail: `${plural(topics.length, 'topic')} fenced` }
-    : { state: 'not-started', detail: `${plural(open, 'topic')} not fenced` }
+    : { state: 'not-started', detail: `${plural(unblockedCount, 'topic')} not fenced` }
 }
 
 const previewWriteBlock = (
@@ -199,11 +207,16 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
     guards,
     budget: SHORT_BUDGET,
     resolve: resolveOnPair<WriteBlockTarget>((now) => {
+      // A size limit of 0 also rejects the marker that ends a transaction. If kdr cannot read the producers, it assumes
+      // that there are transactions.
       const hangsTransactions = writeBlock.kind === 'size' && valueOr(getPair(now).transactional, null)?.length !== 0
+      // An unplanned failover skips a write block that it cannot set safely. Later steps then stop the brokers, or have
+      // the operator accept the risk.
       if (kind === 'failover' && (writeBlock.kind === 'stop' || hangsTransactions || !isSourceServing(now)))
         return { nothing: `kdr cannot fence ${source.cluster}` }
       const isBlocked = writeBlock.kind === 'stop' || judgeWriteAccess(now, 'source') === 'fenced'
       if (isBlocked && getPairRecord(now).isSourceClosed) return { nothing: 'it is fenced' }
+      // An ACL can name a topic that does not exist, but a size limit cannot.
       const existing = listMovedTopics(now).filter(
         (topic) => writeBlock.kind === 'acl' || listTopicsOf(getPair(now).source).has(topic),
       )
@@ -240,6 +253,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
   })
 }
 
+/** The StatefulSets to scale to 0, and the brokers to stop. */
 interface HoldTarget {
   readonly sets: readonly Pick<NodeWorkload, 'kind' | 'name' | 'version' | 'replicas'>[]
   readonly running: readonly { readonly name: string; readonly uid: string | null }[]
@@ -277,9 +291,13 @@ export const holdBrokersDown = (cluster: string): Step =>
       const now = await world.survey()
       if (!now.members.known) return { nothing: `its platform does not answer: ${now.members.why}` }
       const brokers = listBrokers(now).filter(canHold)
-      const all = brokers.flatMap((node) => getNodeStatefulSet(node) ?? []).filter(({ replicas }) => replicas > 0)
+      const setOfEachBroker = brokers
+        .flatMap((node) => getNodeStatefulSet(node) ?? [])
+        .filter(({ replicas }) => replicas > 0)
       const sets = [
-        ...new Map(all.map((set) => [set.name, pick(set, ['kind', 'name', 'version', 'replicas'])])).values(),
+        ...new Map(
+          setOfEachBroker.map((set) => [set.name, pick(set, ['kind', 'name', 'version', 'replicas'])]),
+        ).values(),
       ]
       const running = brokers
         .filter((node) => ![null, 'stopped'].includes(getNodeState(node)))
@@ -313,14 +331,14 @@ export const holdBrokersDown = (cluster: string): Step =>
     // A broker whose state cannot be read counts as done here. The next step then asks the operator to accept that the
     // source may take writes.
     done: (now, { sets, running }) => {
-      const isLeft = (node: ClusterNode) =>
+      const isStillUp = (node: ClusterNode) =>
         (sets.some(({ name }) => name === getNodeStatefulSet(node)?.name) &&
           getNodeStatefulSet(node)?.replicas !== 0) ||
         (running.some(({ name }) => name === node.name) && ![null, 'stopped'].includes(getNodeState(node)))
-      const left = listBrokers(now).filter(isLeft)
-      return left.length === 0
+      const stillUp = listBrokers(now).filter(isStillUp)
+      return stillUp.length === 0
         ? { state: 'done', detail: 'no broker is seen to run' }
-        : { state: 'not-started', detail: `${joinTruncatedNames(left)} is not held down` }
+        : { state: 'not-started', detail: `${joinTruncatedNames(stillUp)} is not held down` }
     },
   })
 

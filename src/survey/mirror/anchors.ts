@@ -55,7 +55,7 @@ const toWholeSecond = (time: Instant): Instant => Math.floor(time / 1000) * 1000
 const toFingerprint = ({ timestamp, hash }: Pick<RecordMark, 'timestamp' | 'hash'>): string => `${timestamp} ${hash}`
 
 interface AnchorOptions {
-  /** Counts all earlier records that equal the last ones, even if those differ from each other. */
+  /** Reads back further, so that `nth` counts all equal records even if the marks differ from each other. */
   readonly thorough?: boolean
   /** Includes the records that kdr has replayed in a failback. */
   readonly withReplayed?: boolean
@@ -71,6 +71,8 @@ export const readAnchor = async (
 ): Promise<LogAnchor | null> => {
   const select = (records: readonly DecodedRecord[]) =>
     withReplayed ? records : records.filter((record) => !isReplayedRecord(record))
+  // Reading back has to find the records that equal a mark, and these have the mark's timestamp. A quick anchor stops
+  // at an older record, or at once if the marks all differ. A thorough one goes back to the first record of that time.
   const isEnough = async (read: readonly DecodedRecord[]): Promise<boolean> => {
     const selected = select(read)
     if (selected.length >= LOOKBACK_RECORDS[thorough ? 'thorough' : 'quick']) return true
@@ -84,14 +86,14 @@ export const readAnchor = async (
 
   const records = select(await readRecordsBefore(side, log, offset, isEnough, signal))
   const firstMarked = records.length - MARKS_PER_ANCHOR
-  const times = new Set(records.slice(-MARKS_PER_ANCHOR).map(({ timestamp }) => timestamp))
+  const markTimes = new Set(records.slice(-MARKS_PER_ANCHOR).map(({ timestamp }) => timestamp))
   const counts = new Map<string, number>()
   const marks: RecordMark[] = []
   let latest = Number.NEGATIVE_INFINITY
 
   for (const [index, record] of records.entries()) {
     latest = Math.max(latest, Number(record.timestamp))
-    if (!times.has(record.timestamp)) continue
+    if (!markTimes.has(record.timestamp)) continue
     const mark = { timestamp: Number(record.timestamp), hash: hashKeyAndValue(record) }
     const nth = (counts.get(toFingerprint(mark)) ?? 0) + 1
     counts.set(toFingerprint(mark), nth)
@@ -147,7 +149,7 @@ interface ScannedRecord {
 
 /**
  * Reads a log from `from` on. Returns the records that equal each mark (`copies`), and the records whose timestamp is
- * higher than that of every record before them (`peaks`).
+ * higher than that of every record before them (`peaks`). `isComplete` is false if the search has given up early.
  */
 const scanForMarks = async (
   side: MirrorSide,
@@ -160,24 +162,28 @@ const scanForMarks = async (
   const toKey = (mark: Pick<RecordMark, 'timestamp' | 'hash'>) => (ignoreTime ? mark.hash : toFingerprint(mark))
   const times = new Set(marks.map(({ timestamp }) => timestamp))
   const keys = new Set(marks.map(toKey))
-  const last = marks.at(-1) as RecordMark
-  const equal = new Map<string, ScannedRecord[]>()
+  const lastMark = marks.at(-1) as RecordMark
+  const equalRecords = new Map<string, ScannedRecord[]>()
   const peaks: ScannedRecord[] = []
-  const finish = (isComplete: boolean) => ({ peaks, isComplete, copies: marks.map((mark) => equal.get(toKey(mark))) })
+  const finish = (isComplete: boolean) => ({
+    peaks,
+    isComplete,
+    copies: marks.map((mark) => equalRecords.get(toKey(mark))),
+  })
   const to = clampOffset(from + MAX_SEARCHED_OFFSETS, log)
-  let [index, later] = [0, 0]
+  let [index, laterInARow] = [0, 0]
 
   for await (const records of readCommitted(side, log, from, to, signal, ignoreTime ? undefined : Math.min(...times)))
     for (const record of records) {
       if (!withReplayed && isReplayedRecord(record)) continue
-      const seen = { offset: record.offset, timestamp: Number(record.timestamp), index: index++ }
-      if (seen.timestamp > (peaks.at(-1)?.timestamp ?? Number.NEGATIVE_INFINITY)) peaks.push(seen)
-      later = !ignoreTime && seen.timestamp > latest + CLOCK_SLACK_MS ? later + 1 : 0
-      if (later > MAX_LATER_RECORDS) return finish(false)
-      if (!ignoreTime && !times.has(seen.timestamp)) continue
-      const key = toKey({ timestamp: seen.timestamp, hash: hashKeyAndValue(record) })
-      if (keys.has(key)) pushToGroup(equal, key, seen)
-      if (key === toKey(last) && equal.get(key)?.length === last.nth) return finish(true)
+      const scanned = { offset: record.offset, timestamp: Number(record.timestamp), index: index++ }
+      if (scanned.timestamp > (peaks.at(-1)?.timestamp ?? Number.NEGATIVE_INFINITY)) peaks.push(scanned)
+      laterInARow = !ignoreTime && scanned.timestamp > latest + CLOCK_SLACK_MS ? laterInARow + 1 : 0
+      if (laterInARow > MAX_LATER_RECORDS) return finish(false)
+      if (!ignoreTime && !times.has(scanned.timestamp)) continue
+      const key = toKey({ timestamp: scanned.timestamp, hash: hashKeyAndValue(record) })
+      if (keys.has(key)) pushToGroup(equalRecords, key, scanned)
+      if (key === toKey(lastMark) && equalRecords.get(key)?.length === lastMark.nth) return finish(true)
     }
   return finish(to === log.end)
 }
@@ -211,26 +217,33 @@ export const locateAnchor = async (
     options.from ??
     (await findOffsetSince(side, log, toWholeSecond(earliest) - (ignoreTime ? CLOCK_SLACK_MS : 0), signal))
   const scan = await scanForMarks(side, log, from, anchor, { ignoreTime, withReplayed }, signal)
-  const found = marks.flatMap((mark, at) => {
+
+  // Match each mark with its `nth` copy, or with its last copy if the log has fewer.
+  const matches = marks.flatMap((mark, at) => {
     const copy = scan.copies[at]?.slice(0, mark.nth).at(-1)
     return copy === undefined ? [] : [{ ...copy, mark, isCounted: (scan.copies[at]?.length ?? 0) >= mark.nth }]
   })
-  const [first] = found
-  if (first === undefined) return scan.isComplete ? 'absent' : 'unsure'
+  const [firstMatch] = matches
+  if (firstMatch === undefined) return scan.isComplete ? 'absent' : 'unsure'
 
-  const best = found.reduce((a, b) => (b.offset >= a.offset ? b : a))
-  const isWhole =
-    found.length === marks.length &&
-    found.every(({ index, mark }, at) => mark.nth === 1 && index === first.index + at) &&
-    (marks.length === MARKS_PER_ANCHOR || first.offset === 0n)
+  const lastMatch = matches.reduce((a, b) => (b.offset >= a.offset ? b : a))
+  // The match is unambiguous if all marks were found in a row, each of them is unique, and they are a full anchor or
+  // the first records of the log.
+  const isUnambiguous =
+    matches.length === marks.length &&
+    matches.every(({ index, mark }, at) => mark.nth === 1 && index === firstMatch.index + at) &&
+    (marks.length === MARKS_PER_ANCHOR || firstMatch.offset === 0n)
   const mayLackFirstCopy = log.compacted || (log.start > 0n && from <= log.start)
-  if (ignoreTime && (mayLackFirstCopy || (!isWhole && from > 0n))) return 'unsure'
+  if (ignoreTime && (mayLackFirstCopy || (!isUnambiguous && from > 0n))) return 'unsure'
 
-  const isDoubted = ({ timestamp }: ScannedRecord) =>
-    timestamp > anchor.latest || (!isWhole && timestamp >= best.timestamp)
-  const doubted = mayLackFirstCopy ? scan.peaks.find(isDoubted)?.offset : undefined
-  const offset = doubted !== undefined && doubted <= best.offset ? doubted : best.offset + 1n
-  const hasLast = found.at(-1)?.mark === marks.at(-1) && found.at(-1)?.isCounted === true
-  const unmatched = best.mark === marks.at(-1) ? 0 : best.mark.back - 1
-  return { offset, early: unmatched + Number(best.offset + 1n - offset), hasLast }
+  // If the first copy may be gone, the match may be a later, equal record. Then go back to the first record whose
+  // timestamp shows that it may come after the place.
+  const mayFollowPlace = ({ timestamp }: ScannedRecord) =>
+    timestamp > anchor.latest || (!isUnambiguous && timestamp >= lastMatch.timestamp)
+  const safeOffset = mayLackFirstCopy ? scan.peaks.find(mayFollowPlace)?.offset : undefined
+  const offset = safeOffset !== undefined && safeOffset <= lastMatch.offset ? safeOffset : lastMatch.offset + 1n
+
+  const hasLast = matches.at(-1)?.mark === marks.at(-1) && matches.at(-1)?.isCounted === true
+  const unmatched = lastMatch.mark === marks.at(-1) ? 0 : lastMatch.mark.back - 1
+  return { offset, early: unmatched + Number(lastMatch.offset + 1n - offset), hasLast }
 }

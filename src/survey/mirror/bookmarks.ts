@@ -61,7 +61,7 @@ export interface BookmarkRound {
 
 /** Reads the positions of all groups, without anchors, and describes the logs of the mirrored partitions among them. */
 export const readSourcePositions = async ({ source, route, settings, clock }: MirrorLink, signal: AbortSignal) => {
-  const at = clock.now()
+  const readAt = clock.now()
   const commits = (await source.backup.groupOffsets(null, signal)).flatMap(({ group, offsets }) =>
     offsets.filter(({ offset }) => offset >= 0n).map((row) => ({ ...row, group })),
   )
@@ -73,26 +73,29 @@ export const readSourcePositions = async ({ source, route, settings, clock }: Mi
   const mirrored = new Set(
     names.filter((name) => isTopicMirrored(route, settings, name) || toOriginalTopic(route, name) !== null),
   )
-  const rows = [...groupBy(commits, formatPartition).values()].flatMap((same) =>
-    same[0] !== undefined && ids.has(same[0].topic) ? { topic: same[0].topic, partition: same[0].partition, same } : [],
+  const rows = [...groupBy(commits, formatPartition).values()].flatMap((partitionCommits) =>
+    partitionCommits[0] !== undefined && ids.has(partitionCommits[0].topic)
+      ? { topic: partitionCommits[0].topic, partition: partitionCommits[0].partition, same: partitionCommits }
+      : [],
   )
   const logs = await describeMirrorLogs(
     source,
     rows.filter(({ topic }) => mirrored.has(topic)),
     signal,
   )
-  const partitions = rows.map(({ same, ...place }): PartitionBookmarks => {
+  const partitions = rows.map(({ same: partitionCommits, ...place }): PartitionBookmarks => {
     const described = logs.get(place)
     const log = described?.known ? described.value : null
     // If a group's offset is beyond the end of the log, kdr cannot tell what it has read, and bookmarks the start.
-    const groups = same.map(({ group, offset, metadata }) => ({
+    const groups = partitionCommits.map(({ group, offset, metadata }) => ({
       group,
       offset: log !== null && offset > log.highWatermark ? 0n : offset,
       metadata,
     }))
+    // A log whose settings are not known counts as compacted, which makes the search for its anchors more careful.
     return { ...place, topicId: ids.get(place.topic) ?? null, compacted: log?.compacted ?? true, groups, anchors: [] }
   })
-  return { at, partitions, logs }
+  return { at: readAt, partitions, logs }
 }
 
 /** The most offsets that `countBackFromEnd` compares, since it keeps the records of both logs in memory. */
@@ -117,10 +120,10 @@ const countBackFromEnd = async (
   const unread = await readRecordsBefore(link.source, { ...log, start }, log.end, () => false, signal)
   if (unread.length === 0) return copy.end
   const tail = await readRecordsBefore(link.target, copy, copy.end, ({ length }) => length >= unread.length, signal)
-  const [here, there] = [unread, tail.slice(-unread.length)].map((records) =>
+  const [unreadFingerprints, tailFingerprints] = [unread, tail.slice(-unread.length)].map((records) =>
     records.map((record) => toRecordFingerprint(record, copy.appendTime)).join(),
   )
-  return here === there ? (tail.at(-unread.length)?.offset ?? null) : null
+  return unreadFingerprints === tailFingerprints ? (tail.at(-unread.length)?.offset ?? null) : null
 }
 
 /** Takes exact bookmarks of every group, for a planned failover. Throws if it cannot read a partition. */
@@ -132,21 +135,25 @@ export const takeBookmarks = async (link: MirrorLink, signal: AbortSignal): Prom
   const { at, partitions, logs } = await readSourcePositions(link, signal)
   const rows = partitions.map((row) => ({ ...row, anchors: [] as LogAnchor[] }))
   const mirrored = rows.filter((row) => logs.get(row) !== undefined)
-  const wanted = mirrored.flatMap((row) =>
+  const distinctOffsets = mirrored.flatMap((row) =>
     [...new Set(row.groups.map(({ offset }) => offset))].map((offset) => ({ row, offset })),
   )
-  const shared = shareReads(source)
+  const cachedSource = shareReads(source)
   const ends: BookmarkRound['ends'][number][] = []
-  await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ row, offset }) => {
+
+  await forEachConcurrently(distinctOffsets, MIRROR_READ_CONCURRENCY, async ({ row, offset }) => {
     const [{ topic, partition }, log] = [row, requireMirrorLog(logs, row)]
-    const anchor = await readAnchor(shared, log, offset, { thorough: true }, signal)
+    const anchor = await readAnchor(cachedSource, log, offset, { thorough: true }, signal)
     if (anchor !== null) row.anchors.push(anchor)
     const copy = copyLogs.get({ topic: toTargetTopic(route, topic), partition })
     if (copy?.known !== true || offset === 0n) return
-    const isPurged = log.start > 0n && offset - log.start < NEAR_START_OFFSETS
-    if (offset < log.end - 1n && !isPurged && !copy.value.appendTime) return
-    const found = await countBackFromEnd(link, log, copy.value, offset, signal)
-    if (found !== null) ends.push({ topic, partition, source: offset, target: found })
+
+    // Also count back from the ends where an anchor may not be exact: if the group has read to the end, if the records
+    // before its offset may be deleted, or if the copy has other timestamps.
+    const isNearDeletedRecords = log.start > 0n && offset - log.start < NEAR_START_OFFSETS
+    if (offset < log.end - 1n && !isNearDeletedRecords && !copy.value.appendTime) return
+    const targetOffset = await countBackFromEnd(link, log, copy.value, offset, signal)
+    if (targetOffset !== null) ends.push({ topic, partition, source: offset, target: targetOffset })
   })
   return { at, partitions: rows, ends }
 }
@@ -253,15 +260,15 @@ const foldBookmarkParts = (parts: readonly DecodedBookmarkPart[]): BookmarkHisto
   for (const series of groupBy(parts, (part) => part.series).values()) {
     const rounds = groupBy(series, ({ round }) => round)
     const state = new PartitionMap<PartitionBookmarks>()
-    let last: BookmarkRoundLabel | null = null
+    let lastComplete: BookmarkRoundLabel | null = null
     for (let round = 0; ; round += 1) {
-      const found = rounds.get(round) ?? []
-      if (found[0] === undefined || new Set(found.map(({ part }) => part)).size < found[0].parts) break
-      for (const row of found.flatMap(({ rows }) => rows)) state.set(row, row)
-      last = found[0]
+      const roundParts = rounds.get(round) ?? []
+      if (roundParts[0] === undefined || new Set(roundParts.map(({ part }) => part)).size < roundParts[0].parts) break
+      for (const row of roundParts.flatMap(({ rows }) => rows)) state.set(row, row)
+      lastComplete = roundParts[0]
     }
-    if (last !== null && last.at >= (newest?.at ?? 0))
-      newest = { at: last.at, problem: last.problem, partitions: [...state.values()] }
+    if (lastComplete !== null && lastComplete.at >= (newest?.at ?? 0))
+      newest = { at: lastComplete.at, problem: lastComplete.problem, partitions: [...state.values()] }
   }
   return newest && { ...newest, ends: [], earlier: parts.flatMap(({ rows }) => rows) }
 }

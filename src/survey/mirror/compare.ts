@@ -47,8 +47,8 @@ export const describeExistingLogs = async (
 }
 
 /**
- * Whether the copy has the last record of the log. If the copy ends with equal keys and values but timestamps cannot be
- * compared, the answer is uncertain. Then this returns the anchor of those records, for further checks.
+ * Returns whether the copy has the last record of the log. If the copy ends with equal keys and values but timestamps
+ * cannot be compared, the answer is uncertain. Then this returns the anchor of those records, for further checks.
  */
 const compareLastRecords = async (
   { source, target }: Pick<MirrorLink, 'source' | 'target'>,
@@ -97,18 +97,18 @@ export const findUndrained = async (
   const logs = await describeMirrorLogs(source, partitions, signal)
   const copies = await describeExistingLogs(target, partitions.map(toCopy), signal)
   const shared = { source: shareReads(source), target: shareReads(target) }
-  const bounds = new PartitionMap(leftOut.map((row) => [row, row.offset]))
-  let progress: Promise<PartitionMap<bigint>> | undefined
+  const leftOutEnds = new PartitionMap(leftOut.map((row) => [row, row.offset]))
+  let mirrorOffsets: Promise<PartitionMap<bigint>> | undefined
 
   /**
    * Returns why the partition is not fully copied, or null if it is, for a copy that ends with equal records. These may
    * be earlier records with the same content, so the offsets that the mirror has stored decide.
    */
   const explainEqualEnd = async (log: MirrorLog, anchor: LogAnchor): Promise<string | null> => {
-    progress ??= readSourceOffsets(target, route, signal).then(
+    mirrorOffsets ??= readSourceOffsets(target, route, signal).then(
       (rows) => new PartitionMap(valueOr(rows, []).map((row) => [row, row.offset])),
     )
-    const copied = (await progress).get(log)
+    const copied = (await mirrorOffsets).get(log)
     const last = anchor.offset - BigInt(anchor.marks.at(-1)?.back ?? 1)
     // A stored offset beyond the end of the log belongs to an earlier topic with this name, and is ignored.
     if (copied !== undefined && copied < log.highWatermark)
@@ -121,11 +121,12 @@ export const findUndrained = async (
   const explain = async (at: TopicPartition): Promise<string | null> => {
     const log = requireMirrorLog(logs, at)
     if (log.end < log.highWatermark) return 'a transaction is open'
-    if (log.end === bounds.get(at) && requireMirrorLog(copies, toCopy(at)).end > 0n) return null
+    // The log has no record after those that are left out. An empty copy is the exception: it gets the whole log.
+    if (log.end === leftOutEnds.get(at) && requireMirrorLog(copies, toCopy(at)).end > 0n) return null
     const readCopy = () => requireMirrorLog(copies, toCopy(at))
-    const found = await compareLastRecords(shared, log, readCopy, !ignoreReplayed, signal)
-    if (typeof found !== 'boolean') return explainEqualEnd(log, found)
-    return found ? null : 'its last record is not on the other cluster'
+    const verdict = await compareLastRecords(shared, log, readCopy, !ignoreReplayed, signal)
+    if (typeof verdict !== 'boolean') return explainEqualEnd(log, verdict)
+    return verdict ? null : 'its last record is not on the other cluster'
   }
 
   const behind = await mapConcurrently(partitions, MIRROR_READ_CONCURRENCY, async (at) => {
@@ -153,11 +154,13 @@ const MAX_UNMATCHED = 300_000
 
 /** Pairs each record of a log with an equal one of its copy, in whichever order they are read. */
 class RecordMatcher {
+  /** The records of the log that have no partner in the copy so far. */
   readonly missing = new Set<UnmatchedRecord>()
   /** How many records of the copy have each fingerprint, without a partner. */
   readonly surplus = new Map<string, number>()
   read = 0
   lastMatched = -1n
+  /** True once `surplus` has been cut down to save memory, so that a `missing` record may have had a partner. */
   hasForgotten = false
   readonly #byFingerprint = new Map<string, UnmatchedRecord[]>()
   readonly #byKey = new Map<string, UnmatchedRecord[]>()
@@ -242,18 +245,20 @@ export const findMissingRecords = async (
 ): Promise<MissingRecords> => {
   const compacted = [log, copy].some((each) => each.compacted && each.hasSettings)
   const matcher = new RecordMatcher({ ignoreTime, compacted })
-  const open = (side: MirrorSide, at: MirrorLog) => ({
-    lists: readCommitted(side, at, at.start, at.end, signal),
+  const open = (side: MirrorSide, range: MirrorLog) => ({
+    lists: readCommitted(side, range, range.start, range.end, signal),
     time: 0,
-    next: at.start,
+    next: range.start,
     isDone: false,
   })
 
   const [originals, copies] = [open(source, log), open(target, copy)]
   const isWaiting = () => !copies.isDone && matcher.missing.size > 0
   while (matcher.missing.size <= MAX_UNMATCHED && (!originals.isDone || isWaiting())) {
+    // `lead` is positive if the log is ahead of the copy: by time, or else by the number of unpaired records.
     const lead = (ignoreTime ? 0 : originals.time - copies.time) || matcher.missing.size - matcher.surplus.size
     const reader = originals.isDone || (isWaiting() && lead > 0) ? copies : originals
+
     const { value: records = [] } = (await reader.lists.next()) as { value?: DecodedRecord[] }
     const [first, last] = [records[0], records.at(-1)]
     reader.isDone = first === undefined || last === undefined
@@ -266,15 +271,15 @@ export const findMissingRecords = async (
   }
 
   // Compaction also removes a tombstone itself, with its key, at different times on the two clusters.
-  const cleaned = [...matcher.missing].filter(
+  const compactedTombstones = [...matcher.missing].filter(
     (each) => compacted && each.isTombstone && each.offset < matcher.lastMatched,
   )
-  const deletedAt = new Map(cleaned.map(({ key, offset }) => [key, offset]))
-  const isCleaned = ({ key, offset }: UnmatchedRecord) => offset <= (deletedAt.get(key) ?? -1n)
+  const deletedAt = new Map(compactedTombstones.map(({ key, offset }) => [key, offset]))
+  const isCompactedAway = ({ key, offset }: UnmatchedRecord) => offset <= (deletedAt.get(key) ?? -1n)
 
   return {
     read: matcher.read,
-    records: [...matcher.missing].filter((record) => !isCleaned(record)),
+    records: [...matcher.missing].filter((record) => !isCompactedAway(record)),
     stoppedAt: originals.isDone ? null : originals.next,
     lastMatched: matcher.lastMatched,
     isSure: !matcher.hasForgotten && !isWaiting(),
@@ -282,8 +287,8 @@ export const findMissingRecords = async (
 }
 
 /**
- * Returns those of the records that the original does not have at all, even in an aborted transaction. A mirror may
- * copy a record twice, and may copy aborted records, so a record without a partner may still be a copy.
+ * Returns those of the records that the log `original` does not have at all, even in an aborted transaction. A mirror
+ * may copy a record twice, and may copy aborted records, so a record without a partner may still be a copy.
  */
 const dropSecondCopies = async (
   side: MirrorSide,
@@ -293,13 +298,14 @@ const dropSecondCopies = async (
   signal: AbortSignal,
 ) => {
   const absent = new Set(records.map(({ fingerprint }) => fingerprint))
+  // Hide the list of aborted transactions, so that `readCommitted` returns their records too.
   const fetchRaw: typeof side.backup.fetchRaw = async (...args) => ({
     ...(await side.backup.fetchRaw(...args)),
     aborted: [],
   })
-  const raw = { ...side, backup: { ...side.backup, fetchRaw } }
+  const sideWithAborted = { ...side, backup: { ...side.backup, fetchRaw } }
   if (absent.size > 0)
-    for await (const list of readCommitted(raw, original, original.start, original.end, signal))
+    for await (const list of readCommitted(sideWithAborted, original, original.start, original.end, signal))
       for (const record of list) absent.delete(toRecordFingerprint(record, ignoreTime))
   return records.filter(({ fingerprint }) => absent.has(fingerprint))
 }
@@ -314,13 +320,14 @@ interface UncopiedQuery {
 }
 
 /**
- * Counts the committed records at or after the offset `from` that the copy (`whole`) lacks. In the result, `to` is the
- * offset of the first such record, or else the end of the log.
+ * Counts the committed records at or after the offset `from` that the copy lacks. In the result, `to` is the offset of
+ * the first such record, or else the end of the log. `isGap` means that the copy has later records, and `isAmbiguous`
+ * that kdr had to compare without timestamps.
  */
 export const findUncopied = async (
   link: Pick<MirrorLink, 'source' | 'target'>,
   log: MirrorLog,
-  whole: MirrorLog,
+  fullCopy: MirrorLog,
   { from, mirroredBefore, leftOut, onRead }: UncopiedQuery,
   signal: AbortSignal,
 ) => {
@@ -329,27 +336,34 @@ export const findUncopied = async (
   if (first === undefined) return { to: log.end, missing: 0, isGap: false, isAmbiguous: false }
 
   const time = Number(first.timestamp)
-  const isMirrored = first.offset < mirroredBefore
-  const ignoreTime = whole.appendTime || time < 0 || (isMirrored && log.appendTime)
+  const cameFromOtherCluster = first.offset < mirroredBefore
+  const ignoreTime = fullCopy.appendTime || time < 0 || (cameFromOtherCluster && log.appendTime)
 
   // Read both logs from the same timestamp on. Otherwise the copy of an equal record before `from` could be taken for
   // the copy of a later one.
   const since = await findOffsetSince(link.source, log, time, signal)
   const start = ignoreTime || first.offset - since > MAX_UNMATCHED / 2 ? first.offset : since
-  const slack = isMirrored ? time : CLOCK_SLACK_MS
-  const copy = { ...whole, start: await findOffsetSince(link.target, whole, time - (ignoreTime ? slack : 0), signal) }
+  // If the timestamps differ, start the copy a little earlier. If the record came from the other cluster, its original
+  // can be of any age, so a slack of `time` makes the search start at the beginning.
+  const slack = cameFromOtherCluster ? time : CLOCK_SLACK_MS
+  const copy = {
+    ...fullCopy,
+    start: await findOffsetSince(link.target, fullCopy, time - (ignoreTime ? slack : 0), signal),
+  }
   const found = await findMissingRecords(link, { ...log, start }, copy, { ignoreTime, onRead }, signal)
-  const due = found.records.filter(
+
+  const unpaired = found.records.filter(
     ({ offset, isReplayed }) =>
-      offset >= from && !isReplayed && !leftOut.some((at) => at.from <= offset && offset < at.to),
+      offset >= from && !isReplayed && !leftOut.some((range) => range.from <= offset && offset < range.to),
   )
-  const mirrored = due.filter(({ offset }) => offset < mirroredBefore)
-  const lacking = [
-    ...(await dropSecondCopies(link.target, copy, mirrored, ignoreTime, signal)),
-    ...due.slice(mirrored.length),
+  // A record that came from the other cluster may be a second copy of one original there, and is then not missing.
+  const fromOtherCluster = unpaired.filter(({ offset }) => offset < mirroredBefore)
+  const uncopied = [
+    ...(await dropSecondCopies(link.target, copy, fromOtherCluster, ignoreTime, signal)),
+    ...unpaired.slice(fromOtherCluster.length),
   ]
-  const to = lacking[0]?.offset ?? found.stoppedAt ?? log.end
-  const missing = lacking.length + Number(log.end - (found.stoppedAt ?? log.end))
+  const to = uncopied[0]?.offset ?? found.stoppedAt ?? log.end
+  const missing = uncopied.length + Number(log.end - (found.stoppedAt ?? log.end))
   return { to, missing, isGap: !ignoreTime && to < found.lastMatched, isAmbiguous: ignoreTime }
 }
 

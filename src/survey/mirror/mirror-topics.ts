@@ -52,6 +52,7 @@ const readLatestByKey = async (
         const record = { key: Buffer.from(key), value: value && Buffer.from(value), at: Number(timestamp) }
         const before = latest.get(name)
         if (before !== undefined) onReplaced?.(before, record)
+        // Delete the key first, so that it moves to the end of the map's order.
         latest.delete(name)
         latest.set(name, record)
       }
@@ -90,6 +91,7 @@ const readShortString = (bytes: Buffer, at: number): readonly [string, number] =
   return [bytes.toString('utf8', at + 2, end), end]
 }
 
+/** Returns the time in a heartbeat, whose value is a two-byte version 0 and an eight-byte timestamp. */
 const decodeHeartbeat = ({ value }: DecodedRecord): Instant | null =>
   value?.length === 10 && value.readInt16BE(0) === 0 ? Number(value.readBigInt64BE(2)) : null
 
@@ -125,6 +127,10 @@ export interface MirrorCheckpoint extends MirrorOffset {
   readonly rewoundAt: Instant | null
 }
 
+/**
+ * Decodes a checkpoint. Its key has the group, topic and partition. Its value has a two-byte version 0, the offsets on
+ * the source and on the target, and the group's metadata.
+ */
 const decodeCheckpoint = ({ key, value, at }: KeyedRecord): Omit<MirrorCheckpoint, 'rewoundAt'> | null => {
   if (value?.readInt16BE(0) !== 0) return null
   const [group, afterGroup] = readShortString(key, 0)
@@ -182,10 +188,20 @@ export const readSourceOffsets = (
     const topics = selectStorageTopics((await target.backup.topics(null, signal)).topics, 'offset', source)
     const records = (await readLatestByKey(target, topics, signal)).sort((a, b) => a.at - b.at)
     const offsets = decodeEach(records, ({ key, value }): MirrorOffset | null => {
-      const place = parseJsonObject(key)?.[1]
+      // The key is `[connector, { cluster, topic, partition }]`. kdr expects an empty alias if the separator is empty.
+      const sourcePartition = parseJsonObject(key)?.[1]
       const offset = parseJsonObject(value)?.['offset']
-      if (!isPlainObject(place) || place['cluster'] !== (separator && source) || !Number.isInteger(offset)) return null
-      return { topic: String(place['topic']), partition: Number(place['partition']), offset: BigInt(offset as number) }
+      if (
+        !isPlainObject(sourcePartition) ||
+        sourcePartition['cluster'] !== (separator && source) ||
+        !Number.isInteger(offset)
+      )
+        return null
+      return {
+        topic: String(sourcePartition['topic']),
+        partition: Number(sourcePartition['partition']),
+        offset: BigInt(offset as number),
+      }
     })
     return offsets.length === 0
       ? unknown(`kdr has found no stored offsets of the mirror from ${source}`, 'Fetch')
@@ -234,6 +250,7 @@ export const discoverMirror = async (side: MirrorSide, topics: readonly TopicMet
   })
 
   for (const name of names) {
+    // A topic such as `a.heartbeats` may belong to an application. Its prefix is an alias only if it has heartbeats.
     const [, source, separator] = /^(.+?)([._-]+)heartbeats$/.exec(name) ?? []
     if (source === undefined || separator === undefined || aliases.includes(source)) continue
     const route = { source, target: '', policy: 'default', separator } as const
@@ -259,10 +276,12 @@ type MirrorRouteQuery = Pick<MirrorRoute, 'source' | 'target'> & {
 
 /** Guesses the separator and the policy from the names of the topics, unless they are given. */
 const guessRoute = (names: readonly string[], { source, target, ...given }: MirrorRouteQuery): MirrorRoute => {
-  const rests = names.filter((name) => name.startsWith(source)).map((name) => name.slice(source.length))
-  const separators = rests.flatMap((rest) => /^([._-]+)heartbeats$/.exec(rest)?.[1] ?? [])
+  const namesAfterAlias = names.filter((name) => name.startsWith(source)).map((name) => name.slice(source.length))
+  const separators = namesAfterAlias.flatMap((afterAlias) => /^([._-]+)heartbeats$/.exec(afterAlias)?.[1] ?? [])
   const separator = given.separator ?? separators[0] ?? '.'
-  const hasPrefixes = rests.some((rest) => rest.startsWith(separator) && !/heartbeats$|internal$/.test(rest))
+  const hasPrefixes = namesAfterAlias.some(
+    (afterAlias) => afterAlias.startsWith(separator) && !/heartbeats$|internal$/.test(afterAlias),
+  )
   return { source, target, separator, policy: given.policy ?? (hasPrefixes ? 'default' : 'identity') }
 }
 
@@ -311,8 +330,12 @@ export const readStoredSettings = async (
 ) => {
   const { route, settings } = await readMirrorRoute(target, query, signal)
   if (settings.known && settings.value.enabled) return { route, settings: settings.value, isWorkerOnTarget: true }
-  const other = source && valueOr((await readMirrorRoute(source, query, signal)).settings, null)
+  const settingsOnSource = source && valueOr((await readMirrorRoute(source, query, signal)).settings, null)
   // A mirror without a source alias cannot be told from that of the other direction, so it does not count.
-  const isOurs = other?.enabled === true && other.hasAlias
-  return { route, settings: isOurs ? other : null, isWorkerOnTarget: isOurs ? false : null }
+  const isThisDirection = settingsOnSource?.enabled === true && settingsOnSource.hasAlias
+  return {
+    route,
+    settings: isThisDirection ? settingsOnSource : null,
+    isWorkerOnTarget: isThisDirection ? false : null,
+  }
 }

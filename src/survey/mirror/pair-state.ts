@@ -1,8 +1,9 @@
 // Reads the state of a pair of mirrored clusters, for `kdr protect`, `kdr readiness` and `kdr diagnose`: which cluster
 // is active, how far the mirror lags, and what the other cluster would lack in a failover.
 //
-// The pair's "record" is the state that kdr keeps on both clusters about failovers. A "bookmark" is the position of a
-// consumer group that `kdr protect` has saved on the mirror's target.
+// In this file, the "source" is the active cluster, which the mirror (MirrorMaker 2) reads, and the "target" is the
+// other one. The pair's "record" is the state that kdr keeps on both clusters about failovers. A "bookmark" is the
+// position of a consumer group that `kdr protect` has saved on the target.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
@@ -63,7 +64,7 @@ export const readActiveSide = async (pair: PairPorts, timeout: Millis, signal: A
   return { record, direction: getMirrorDirection(pair, record?.active ?? primary.alias), unread }
 }
 
-/** Whether a failover has happened and no mirror runs yet, because no failback has set its start offsets. */
+/** Whether an unplanned failover has happened and no mirror runs yet, because no failback has set its start offsets. */
 export const awaitsFailback = (record: PairRecord | null): boolean => record?.unplanned === true && !record.seeded
 
 /** Reads the route and settings of one direction. Throws if the target does not answer. */
@@ -124,18 +125,27 @@ export const glanceAtPair = async (
   timeout: Millis,
   signal: AbortSignal,
 ): Promise<MirrorGlance & { readonly link: Known<MirrorLink> }> => {
-  const usual = getMirrorDirection(pair, pair.primary.alias)
+  // The primary is usually active, so read its direction while the record is still being read.
+  const forwardDirection = getMirrorDirection(pair, pair.primary.alias)
   const [{ record, direction }, forward] = await Promise.all([
     readActiveSide(pair, timeout, signal),
-    glanceAtDirection(pair, usual, timeout, signal),
+    glanceAtDirection(pair, forwardDirection, timeout, signal),
   ])
-  const seen = direction.source === usual.source ? forward : await glanceAtDirection(pair, direction, timeout, signal)
-  return { pair: pair.settings, source: direction.source.cluster, target: direction.target.cluster, record, ...seen }
+  const activeGlance =
+    direction.source === forwardDirection.source ? forward : await glanceAtDirection(pair, direction, timeout, signal)
+  return {
+    pair: pair.settings,
+    source: direction.source.cluster,
+    target: direction.target.cluster,
+    record,
+    ...activeGlance,
+  }
 }
 
 /** Returns the largest lag at which the mirror counts as working: the pair's RPO, but at most 30 s. */
 export const getMirrorLagLimit = ({ objectives }: PairSettings): Millis => Math.min(objectives.rpo, seconds(30))
 
+/** Returns the largest age at which bookmarks count as fresh: three intervals between saves, but at least 30 s. */
 export const getBookmarkAgeLimit = ({ bookmarks }: PairSettings): Millis => Math.max(seconds(30), 3 * bookmarks.every)
 
 /** The most partitions whose records kdr compares. In a larger cluster it takes an evenly spread sample. */
@@ -152,11 +162,12 @@ const findStalledPartitions = async (
   signal: AbortSignal,
 ) => {
   const { source, target, route, settings, clock } = link
-  const step = Math.ceil(partitions.length / MAX_SAMPLED_PARTITIONS)
-  let behind = settings?.transforms === true ? [] : partitions.filter((_, at) => at % step === 0)
+  const sampleEvery = Math.ceil(partitions.length / MAX_SAMPLED_PARTITIONS)
+  // The records of a mirror with transforms cannot be compared, because it may change or drop them.
+  let behind = settings?.transforms === true ? [] : partitions.filter((_, at) => at % sampleEvery === 0)
   const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
   const logs = await describeMirrorLogs(source, behind, signal)
-  const before = clock.now() - limit
+  const dueTime = clock.now() - limit
   const compared = new Set<TopicPartition>()
 
   const compare = async () => {
@@ -166,8 +177,8 @@ const findStalledPartitions = async (
       // Skip a copy in which the record could not be found anyway: compaction or retention may have removed it, or the
       // brokers have replaced its timestamp.
       const isHidden = copy.appendTime || (copy.start > 0n && copy.start === copy.end)
-      const end = await findOffsetSince(source, log, before, signal)
-      if (isHidden || (copy.compacted && (await findOffsetSince(target, copy, before, signal)) < copy.end)) return null
+      const end = await findOffsetSince(source, log, dueTime, signal)
+      if (isHidden || (copy.compacted && (await findOffsetSince(target, copy, dueTime, signal)) < copy.end)) return null
       if (end > log.start) compared.add(at)
       return (await hasLastRecord(link, { ...log, end }, () => copy, false, signal)) ? null : at
     })
@@ -176,13 +187,13 @@ const findStalledPartitions = async (
   }
 
   // Compare a second time, because a record with an old timestamp may only just have been written.
-  const last = await poll(clock, compare, {
+  const stillBehind = await poll(clock, compare, {
     until: ({ length }) => length === 0,
     every: seconds(2),
     attempts: 2,
     signal,
   })
-  return { stalled: last.map(formatPartition), compared: compared.size }
+  return { stalled: stillBehind.map(formatPartition), compared: compared.size }
 }
 
 /** Lists those of these topics that have a transactional producer. A leader remembers a producer for a day. */
@@ -196,6 +207,7 @@ export const readTransactionalTopics = async (
   const rows = await kafka.producers(listTopicPartitions(topics.filter(({ name }) => names.includes(name))), signal)
   const transactional = rows.filter(({ producers }) => {
     if (!producers.known) throw new Error(producers.why)
+    // A producer has a coordinator epoch of 0 or more once a transaction marker has been written for it.
     return producers.value.some(({ openSince, coordinatorEpoch = -1 }) => openSince !== null || coordinatorEpoch >= 0)
   })
   return unique(transactional.map(({ topic }) => topic))
@@ -204,12 +216,15 @@ export const readTransactionalTopics = async (
 /** Finds the topics that the target lacks, and the partitions whose copy has stalled. */
 const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSignal) => {
   const { source, target, route, settings } = link
-  const [here, there] = await Promise.all([source.backup.topics(null, signal), target.backup.topics(null, signal)])
-  if (!here.complete.known) throw new Error(`kdr may not see every topic: ${here.complete.why}`)
+  const [onSource, onTarget] = await Promise.all([
+    source.backup.topics(null, signal),
+    target.backup.topics(null, signal),
+  ])
+  if (!onSource.complete.known) throw new Error(`kdr may not see every topic: ${onSource.complete.why}`)
 
-  const { workerTopics } = await discoverMirror(source, here.topics, signal)
-  const counts = new Map(there.topics.map(({ name, partitions }) => [name, partitions.length]))
-  const topics = here.topics.filter(
+  const { workerTopics } = await discoverMirror(source, onSource.topics, signal)
+  const counts = new Map(onTarget.topics.map(({ name, partitions }) => [name, partitions.length]))
+  const topics = onSource.topics.filter(
     ({ name }) =>
       !name.startsWith('__') &&
       !workerTopics.has(name) &&
@@ -226,7 +241,7 @@ const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSigna
     copied: copied.map(({ name }) => name),
     missing: topics.filter((topic) => !isCopied(topic)).map(({ name }) => name),
     ...(await findStalledPartitions(link, listTopicPartitions(copied), limit, signal)),
-    hasTransactions: here.topics.some(({ name }) => name === '__transaction_state'),
+    hasTransactions: onSource.topics.some(({ name }) => name === '__transaction_state'),
   }
 }
 
@@ -257,25 +272,29 @@ const readGroupGaps = async (link: MirrorLink, bookmarks: Known<BookmarkHistory>
 const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: MirrorLink, signal: AbortSignal) => {
   const read = ({ ports: { backup } }: typeof source) =>
     Promise.all([backup.acls(signal), backup.quotas(signal), backup.scramUsers(signal)])
-  const [[acls, quotas, users], [theirAcls, theirQuotas, theirUsers]] = await Promise.all([read(source), read(target)])
+  const [[acls, quotas, users], [targetAcls, targetQuotas, targetUsers]] = await Promise.all([
+    read(source),
+    read(target),
+  ])
 
-  const compare = <T>(
-    here: Known<readonly T[]>,
-    there: Known<readonly T[]>,
+  const listMissing = <T>(
+    onSource: Known<readonly T[]>,
+    onTarget: Known<readonly T[]>,
     toKeys: (item: T) => readonly string[],
   ) => {
-    if (!here.known) throw new Error(`${source.cluster}: ${here.why}`)
-    if (!there.known) throw new Error(`${target.cluster}: ${there.why}`)
-    const keys = new Set(there.value.flatMap(toKeys))
-    return here.value.filter((item) => !toKeys(item).every((key) => keys.has(key)))
+    if (!onSource.known) throw new Error(`${source.cluster}: ${onSource.why}`)
+    if (!onTarget.known) throw new Error(`${target.cluster}: ${onTarget.why}`)
+    const keys = new Set(onTarget.value.flatMap(toKeys))
+    return onSource.value.filter((item) => !toKeys(item).every((key) => keys.has(key)))
   }
 
   // Under the default policy, MirrorMaker gives the readers of a topic their ACLs for its copy.
-  const theirKeys = new Set(valueOr(theirAcls, []).map(toAclKey))
+  const targetAclKeys = new Set(valueOr(targetAcls, []).map(toAclKey))
   const hasCopy = (acl: AclBinding) =>
     acl.operation !== 'WRITE' &&
-    theirKeys.has(toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }))
-  const missing = omitFenceAcls(compare(acls, theirAcls, (acl) => [toAclKey(acl)])).filter(
+    targetAclKeys.has(toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }))
+  // Leave out the temporary ACLs with which a restore keeps clients away from topics.
+  const missing = omitFenceAcls(listMissing(acls, targetAcls, (acl) => [toAclKey(acl)])).filter(
     (acl) => route.policy === 'identity' || !hasCopy(acl),
   )
 
@@ -283,11 +302,12 @@ const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: Mi
     examined: valueOr(acls, []).length + valueOr(quotas, []).length + valueOr(users, []).length,
     acls: missing.length,
     principals: unique(missing.map(({ principal }) => principal)),
-    quotas: compare(quotas, theirQuotas, toQuotaKeys).length,
-    users: compare(users, theirUsers, ({ user }) => [user]).map(({ user }) => user),
+    quotas: listMissing(quotas, targetQuotas, toQuotaKeys).length,
+    users: listMissing(users, targetUsers, ({ user }) => [user]).map(({ user }) => user),
   }
 }
 
+/** Reads the settings and the newest heartbeat of the mirror that copies from the target back to the source. */
 const readOppositeSettings = async ({ source, target, route }: MirrorLink, signal: AbortSignal) => {
   const query = { source: route.target, target: route.source }
   const stored = await readStoredSettings({ source: target, target: source }, query, signal)

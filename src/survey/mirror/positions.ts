@@ -90,6 +90,7 @@ interface PositionSources extends TopicPartition {
 }
 
 interface FoundPosition extends Pick<GroupPosition, 'method' | 'offset'> {
+  /** About how many records after `offset` the group had read at its bookmark, or null if that is not known. */
   readonly early: number | null
 }
 
@@ -110,32 +111,45 @@ const createLogSearch = (link: TargetLink, log: MirrorLog, anchors: readonly Log
   }
   let tail: Promise<LogAnchor | null> | undefined
 
-  const findByBookmark = async (position: bigint): Promise<FoundPosition | null> => {
-    const [newest, ...earlier] = anchors.filter(({ offset }) => offset <= position)
+  /**
+   * Finds the target's offset for a group's offset on the source. If the nearest anchor is not in the log, this tries
+   * earlier ones. Returns null if none is found.
+   */
+  const findByBookmark = async (sourceOffset: bigint): Promise<FoundPosition | null> => {
+    const [newest, ...earlier] = anchors.filter(({ offset }) => offset <= sourceOffset)
     if (newest === undefined) return null
     const toFound = (offset: bigint, early: number, anchor: LogAnchor): FoundPosition => ({
       method: 'bookmark',
       offset,
-      early: early + Number(position - anchor.offset),
+      early: early + Number(sourceOffset - anchor.offset),
     })
-    const first = await locate(newest)
-    if (typeof first !== 'string') return toFound(first.offset, first.early, newest)
+
+    const newestMatch = await locate(newest)
+    if (typeof newestMatch !== 'string') return toFound(newestMatch.offset, newestMatch.early, newest)
+
     tail ??= readAnchor(target, log, log.end, {}, signal)
-    const latest = (await tail)?.latest ?? Number.NEGATIVE_INFINITY
+    const latestCopyTime = (await tail)?.latest ?? Number.NEGATIVE_INFINITY
 
     // The anchor is absent, no record can have been removed, and none is later than the bookmark. So the mirror had not
     // copied that far, and the group has read everything that the target has.
     const isCopy = toSourceTopic(link.route, log.topic) !== null
-    const isAhead =
-      first === 'absent' && isCopy && !log.compacted && settings?.transforms !== true && latest <= newest.latest
-    const copied = earlier.filter(({ marks }) => marks.some(({ timestamp }) => timestamp <= latest))
+    const wasAheadOfMirror =
+      newestMatch === 'absent' &&
+      isCopy &&
+      !log.compacted &&
+      settings?.transforms !== true &&
+      latestCopyTime <= newest.latest
+    const possiblyCopied = earlier.filter(({ marks }) => marks.some(({ timestamp }) => timestamp <= latestCopyTime))
 
     for (let tried = 0; tried < MAX_EARLIER_ANCHORS; tried += 1) {
-      const anchor = copied[tried < 4 ? tried : 2 ** (tried - 2)]
+      // Try the first four in turn, and then double the distance each time.
+      const anchor = possiblyCopied[tried < 4 ? tried : 2 ** (tried - 2)]
       if (anchor === undefined) break
       const match = await locate(anchor)
       if (typeof match === 'string') continue
-      return isAhead && !log.appendTime ? toFound(log.end, 0, newest) : toFound(match.offset, match.early, anchor)
+      return wasAheadOfMirror && !log.appendTime
+        ? toFound(log.end, 0, newest)
+        : toFound(match.offset, match.early, anchor)
     }
     return null
   }
@@ -147,6 +161,7 @@ const createLogSearch = (link: TargetLink, log: MirrorLog, anchors: readonly Log
   const findByCheckpoint = async ({ offset }: MirrorCheckpoint): Promise<FoundPosition | null> => {
     const anchor = await readAnchor(target, log, clampOffset(offset, log), {}, signal)
     if (anchor === null) return null
+    // `nth: 1` makes the search stop at the first of any equal records.
     const marks = anchor.marks.map((mark) => ({ ...mark, nth: 1 }))
     const match = await locateAnchor(target, log, { ...anchor, marks }, { ignoreTime: false }, signal)
     return { method: 'checkpoint', offset: typeof match === 'string' ? anchor.offset : match.offset, early: null }
@@ -172,56 +187,73 @@ const choosePosition = async (
   { topic, bookmark, checkpoint }: PositionSources,
   wasRewound: boolean,
 ): Promise<FoundPosition | null> => {
+  // The checkpoints of a MirrorMaker before 3.5 (`isOld`) can skip records. null means that its version is not known.
   const isOld = link.settings?.isOld ?? null
-  const usable = isOld === true || distrusted.has(topic) ? undefined : checkpoint
-  if (bookmark === undefined || history === null) return usable === undefined ? null : search.findByCheckpoint(usable)
+  const trustedCheckpoint = isOld === true || distrusted.has(topic) ? undefined : checkpoint
+  if (bookmark === undefined || history === null)
+    return trustedCheckpoint === undefined ? null : search.findByCheckpoint(trustedCheckpoint)
 
   // No checkpoint is newer than the bookmarks of a planned move, whatever the mirror's clock says.
   const bookmarkedAt = isPlanned ? Number.POSITIVE_INFINITY : history.at
-  const lead = (checkpoint?.at ?? 0) - bookmarkedAt
+  const checkpointNewerBy = (checkpoint?.at ?? 0) - bookmarkedAt
 
-  // A checkpoint that is newer than the bookmark but has a lower offset means that the group was rewound after the
-  // bookmark. The mirror's clock may differ from kdr's, so a rewind shortly before the bookmark counts too.
-  const mayBeNewer = lead > 0 || (checkpoint?.rewoundAt ?? 0) > bookmarkedAt - CLOCK_SLACK_MS
-  const isBehind = checkpoint !== undefined && mayBeNewer && checkpoint.upstream < bookmark.offset
-  const found = await search.findByBookmark(isBehind ? checkpoint.upstream : bookmark.offset)
+  // A checkpoint that is newer than the bookmark but has a lower offset on the source (`upstream`) means that the group
+  // was rewound after the bookmark. The mirror's clock may differ from kdr's, so a rewind shortly before the bookmark
+  // counts too.
+  const mayBeNewer = checkpointNewerBy > 0 || (checkpoint?.rewoundAt ?? 0) > bookmarkedAt - CLOCK_SLACK_MS
+  const isRewoundSince = checkpoint !== undefined && mayBeNewer && checkpoint.upstream < bookmark.offset
+  const byBookmark = await search.findByBookmark(isRewoundSince ? checkpoint.upstream : bookmark.offset)
+
   // A checkpoint with a higher offset is from before a rewind, unless it is the newer one.
-  if (usable === undefined || (usable.upstream > bookmark.offset && lead <= (wasRewound ? CLOCK_SLACK_MS : 0)))
-    return found
-  if (found !== null && (isOld === null || (found.early === 0 && lead <= CLOCK_SLACK_MS))) return found
-  const translated = await search.findByCheckpoint(usable)
-  return found === null || (translated !== null && translated.offset > found.offset) ? translated : found
+  if (
+    trustedCheckpoint === undefined ||
+    (trustedCheckpoint.upstream > bookmark.offset && checkpointNewerBy <= (wasRewound ? CLOCK_SLACK_MS : 0))
+  )
+    return byBookmark
+  // Keep the bookmark if the mirror's version is not known, or if it is exact and the checkpoint is not clearly newer.
+  if (byBookmark !== null && (isOld === null || (byBookmark.early === 0 && checkpointNewerBy <= CLOCK_SLACK_MS)))
+    return byBookmark
+  const byCheckpoint = await search.findByCheckpoint(trustedCheckpoint)
+  return byBookmark === null || (byCheckpoint !== null && byCheckpoint.offset > byBookmark.offset)
+    ? byCheckpoint
+    : byBookmark
 }
 
+/**
+ * Finds the position of each group in one log of the target. `savedRounds` has this partition's bookmarks from all
+ * rounds, and `exactOffsets` the offsets that a planned move has translated by counting back from the ends of both
+ * logs.
+ */
 const placeGroupsOfPartition = async (
   context: PositionContext,
   log: MirrorLog,
-  all: readonly PositionSources[],
-  rows: BookmarkHistory['earlier'],
-  ends: BookmarkRound['ends'],
+  groupSources: readonly PositionSources[],
+  savedRounds: BookmarkHistory['earlier'],
+  exactOffsets: BookmarkRound['ends'],
   signal: AbortSignal,
 ): Promise<readonly GroupPosition[]> => {
   const { link, history, isPlanned } = context
   // Of two anchors for one offset, the later one counts.
-  const anchors = new Map(rows.flatMap((row) => row.anchors).map((anchor) => [anchor.offset, anchor]))
+  const anchors = new Map(savedRounds.flatMap((row) => row.anchors).map((anchor) => [anchor.offset, anchor]))
   const sorted = [...anchors.values()].sort((a, b) => Number(b.offset - a.offset))
-  const compacted = log.compacted || rows.some((row) => row.compacted)
+  const compacted = log.compacted || savedRounds.some((row) => row.compacted)
   const search = createLogSearch(link, { ...log, compacted }, sorted, signal)
-  const past = groupBy(
-    rows.flatMap(({ groups }) => groups),
+  const pastBookmarks = groupBy(
+    savedRounds.flatMap(({ groups }) => groups),
     ({ group }) => group,
   )
 
-  return mapConcurrently(all, 4, async (sources) => {
+  return mapConcurrently(groupSources, 4, async (sources) => {
     const { group, topic, partition, bookmark, checkpoint } = sources
-    const wasRewound = past.get(group)?.some(({ offset }) => offset > (bookmark?.offset ?? 0n)) === true
-    const end = ends.find(({ source }) => source === bookmark?.offset)
+    const wasRewound = pastBookmarks.get(group)?.some(({ offset }) => offset > (bookmark?.offset ?? 0n)) === true
+    const exact = exactOffsets.find(({ source }) => source === bookmark?.offset)
     const chosen = await choosePosition(context, search, sources, wasRewound)
-    const isAtEnd = end !== undefined && end.target <= log.end && end.target >= (chosen?.offset ?? log.start)
-    const found: FoundPosition = isAtEnd
-      ? { method: 'bookmark', offset: end.target, early: 0 }
+    const usesExact = exact !== undefined && exact.target <= log.end && exact.target >= (chosen?.offset ?? log.start)
+    // A group whose bookmark is at offset 0 has read nothing, so the start of the log is its exact position.
+    const found: FoundPosition = usesExact
+      ? { method: 'bookmark', offset: exact.target, early: 0 }
       : (chosen ?? { method: bookmark?.offset === 0n ? 'bookmark' : 'log-start', offset: log.start, early: null })
-    const left = Math.max(0, Number(log.end - found.offset))
+    const recordsToEnd = Math.max(0, Number(log.end - found.offset))
     const early = bookmark?.offset === 0n ? 0 : found.early
 
     return {
@@ -234,8 +266,8 @@ const placeGroupsOfPartition = async (
       method: found.method,
       bookmarkAge: bookmark === undefined || history === null ? null : Math.max(0, link.clock.now() - history.at),
       // The consumers of a planned move are stopped.
-      reread: isPlanned ? Math.min(early ?? left, left) : left,
-      rereadIfIdle: early === null ? null : Math.min(early, left),
+      reread: isPlanned ? Math.min(early ?? recordsToEnd, recordsToEnd) : recordsToEnd,
+      rereadIfIdle: early === null ? null : Math.min(early, recordsToEnd),
     }
   })
 }
@@ -260,6 +292,7 @@ const collectSources = (
   const missing = new Map<string, GroupPlacement['missing'][number]>()
   const mirrored = new Map<string, boolean>()
 
+  // Returns the entry for a group in a partition of the source. If the target has no copy, it goes into `missing`.
   const add = (group: string, { topic: name, partition }: TopicPartition): PositionSources => {
     const original = toOriginalTopic(route, name)
     const row = { group, topic: original ?? toTargetTopic(route, name), partition }
@@ -312,7 +345,7 @@ export const findGroupPositions = async (
   const { target, route, settings } = link
   const notes: string[] = []
   const isPlanned = bookmarks !== undefined
-  const noteUnread = onKdrError(signal, ({ message }): MirrorCheckpoint[] => {
+  const noteReadError = onKdrError(signal, ({ message }): MirrorCheckpoint[] => {
     notes.push(message)
     return []
   })
@@ -320,7 +353,7 @@ export const findGroupPositions = async (
     isPlanned
       ? known({ ...bookmarks, earlier: bookmarks.partitions }, 'OffsetFetch')
       : readBookmarks(target, route, signal, { withHistory: true }),
-    readCheckpoints(target, route, signal).catch(noteUnread),
+    readCheckpoints(target, route, signal).catch(noteReadError),
     target.backup.topics(null, signal),
   ])
 
@@ -331,6 +364,8 @@ export const findGroupPositions = async (
   const { byPartition, missing } = collectSources(context, checkpoints, commits, existing)
   const needed = existing.filter((at) => byPartition.has(formatPartition(at)))
   const logs = await describeMirrorLogs(target, needed, signal)
+
+  // One checkpoint beyond the end of a log shows that the checkpoints of that topic cannot be right.
   for (const { topic, partition, checkpoint } of [...byPartition.values()].flat())
     if ((checkpoint?.offset ?? 0n) > requireMirrorLog(logs, { topic, partition }).highWatermark) distrusted.add(topic)
 
@@ -339,11 +374,11 @@ export const findGroupPositions = async (
   const earlier = groupBy(history?.earlier ?? [], toTargetName)
   const topicIds = new Map(history?.partitions.map((row) => [toTargetName(row), row.topicId]))
   const plannedEnds = groupBy(history?.ends ?? [], toTargetName)
-  const cut = new PartitionMap(ends.map((row) => [row, row.offset]))
+  const copiedEnds = new PartitionMap(ends.map((row) => [row, row.offset]))
   const positions = await mapConcurrently(needed, MIRROR_READ_CONCURRENCY, (at) => {
     const [log, name] = [requireMirrorLog(logs, at), formatPartition(at)]
     const rows = (earlier.get(name) ?? []).filter(({ topicId }) => topicId === topicIds.get(name))
-    const copied = { ...log, end: clampOffset(cut.get(at) ?? log.end, log) }
+    const copied = { ...log, end: clampOffset(copiedEnds.get(at) ?? log.end, log) }
     return placeGroupsOfPartition(
       context,
       copied,
@@ -382,8 +417,8 @@ export const summarizeGroupPositions = (positions: readonly GroupPosition[]): Re
     groupBy(positions, ({ group }) => group),
     ([group, rows]) => {
       // A partition without records says nothing about the method.
-      const telling = rows.filter(({ method, reread }) => method !== 'log-start' || reread > 0)
-      const isUsed = (method: string) => telling.some((row) => row.method === method)
+      const relevant = rows.filter(({ method, reread }) => method !== 'log-start' || reread > 0)
+      const isUsed = (method: string) => relevant.some((row) => row.method === method)
 
       return {
         group,

@@ -48,7 +48,7 @@ export interface MirrorLog extends TopicPartition {
   readonly hasSettings: boolean
   /** Whether the log is compacted. This is also true if the settings could not be read. */
   readonly compacted: boolean
-  /** The brokers replace the timestamps (LogAppendTime). */
+  /** Whether the brokers replace the timestamps (LogAppendTime). */
   readonly appendTime: boolean
   /** The retention time. Null if records do not expire, or if it is not known. */
   readonly retention: Millis | null
@@ -178,10 +178,12 @@ export const readRecordsBefore = async (
 
 /** Returns a hash of 66 bits from key and value. Headers do not count, because a mirror may add some. */
 export const hashKeyAndValue = ({ key, value }: DecodedRecord): string => {
+  // The lengths keep the key apart from the value, and a null apart from an empty buffer.
   const lengths = Buffer.from(`${key?.length} ${value?.length} `)
   return hash('sha256', Buffer.concat([lengths, key ?? lengths, value ?? lengths]), 'base64url').slice(0, 11)
 }
 
+/** Returns a text that is equal for a record and its copy: the hash, and the timestamp unless it is ignored. */
 export const toRecordFingerprint = (record: DecodedRecord, ignoreTime: boolean): string =>
   ignoreTime ? hashKeyAndValue(record) : `${record.timestamp} ${hashKeyAndValue(record)}`
 

@@ -51,6 +51,7 @@ const shareTimeQueries = ({ kafka }: MirrorSide): MirrorSide['kafka']['offsets']
   }
 }
 
+/** A fetch whose batches cover the offsets from `from` up to, but not including, `next`. */
 interface CachedFetch {
   readonly from: bigint
   readonly next: bigint
@@ -68,6 +69,7 @@ const shareFetches = ({ backup }: MirrorSide): MirrorSide['backup']['fetchRaw'] 
     const enqueue = queues.get(name) ?? createSerialQueue()
     queues.set(name, enqueue)
 
+    // The fetches of one partition run one after another, so that each can use the result of the one before.
     return enqueue(async () => {
       const found = cached.get(name)?.find((each) => each.from <= from && from < each.next)
       if (found !== undefined) return found.result

@@ -1,10 +1,12 @@
-// Finds the "stranded" records after an unplanned failover: those that the old source cluster has, and that the mirror
-// never copied to the target. The "cut" is the end offsets of the target when the mirror was stopped, and a "copy" is a
-// partition's log on the target. For each partition:
+// Finds the "stranded" records after an unplanned failover: those that the old primary has, and that the mirror never
+// copied to the standby. In this file, the "source" is the primary and the "target" is the standby, as they were for
+// that mirror. A `log` is a partition on the source, and its `copy` is on the target. The "cut" is the end offset of
+// each copy at the moment when the mirror had stopped.
 //
-// 1. Take the last records of the copy before the cut, and find them in the source (see anchors.ts). If that fails,
-//    start from the offset that the mirror has stored, or from the start of the log.
-// 2. Compare the source from there on with the copy. The records that the copy lacks are stranded.
+// For each partition:
+// 1. Take the last records of the copy before the cut, and find them in the log (see anchors.ts). If that fails, start
+//    from the offset that the mirror has stored, or from the start of the log.
+// 2. Compare the log from there on with the copy. The records that the copy lacks are stranded.
 //
 // When in doubt, a record counts as stranded.
 import { walkBatches } from '../../model/batches/batch.ts'
@@ -41,7 +43,7 @@ export interface StrandedRecords extends TopicPartition {
    * of records. The count is never too low.
    */
   readonly exact: boolean
-  /** The source ends before the records that the mirror had copied from it. */
+  /** True if the source has lost records: it ends before those that the mirror had copied from it. */
   readonly sourceLostRecords: boolean
 }
 
@@ -55,8 +57,13 @@ const findStrandedInLog = async (
   signal: AbortSignal,
 ): Promise<Pick<StrandedRecords, 'count' | 'ranges' | 'exact'>> => {
   const { source, target } = link
-  const stored = copied === undefined || copied >= log.highWatermark ? log.start : clampOffset(copied + 1n, log)
-  const options = copy.appendTime ? { ignoreTime: true, from: clampOffset(stored - 16n, log) } : { ignoreTime: false }
+  // A stored offset beyond the end of the log does not describe this log, and is ignored.
+  const afterStoredOffset =
+    copied === undefined || copied >= log.highWatermark ? log.start : clampOffset(copied + 1n, log)
+  // If the copy has other timestamps, the search cannot begin at a time. It begins shortly before the stored offset.
+  const options = copy.appendTime
+    ? { ignoreTime: true, from: clampOffset(afterStoredOffset - 16n, log) }
+    : { ignoreTime: false }
 
   // Search for the first of any equal records, because the mirror may have copied some twice. The comparison below
   // sorts out the rest.
@@ -65,14 +72,17 @@ const findStrandedInLog = async (
 
   // If the copy is compacted, newer records may have replaced the last copied ones, so that the match is too early.
   // Then the mirror's stored offset is the better start.
-  const from = typeof match === 'string' || (copy.compacted && stored > match.offset) ? stored : match.offset
-  const hasExpired = typeof match === 'string' && copy.start > 0n
+  const from =
+    typeof match === 'string' || (copy.compacted && afterStoredOffset > match.offset) ? afterStoredOffset : match.offset
+  // If nothing matches and retention has trimmed the copy, records that seem stranded may have been copied and deleted.
+  const mayHaveExpired = typeof match === 'string' && copy.start > 0n
   let [count, earliest] = [0, Number.POSITIVE_INFINITY]
   for await (const records of readCommitted(source, log, from, log.end, signal))
     for (const { timestamp } of records) [count, earliest] = [count + 1, Math.min(earliest, Number(timestamp))]
 
   if (count === 0) return { count, ranges: [], exact: true }
-  // An empty copy may be a topic that does not exist, so it is not read.
+  // Count all these records as stranded if the copy has other timestamps and cannot be compared, or if it is empty. An
+  // empty copy may be a topic that does not exist, so it is not read.
   if (copy.appendTime || copy.end === 0n)
     return { count, ranges: [{ from, to: log.end }], exact: copy.end === 0n && (copied ?? -1n) < 0n }
 
@@ -86,6 +96,7 @@ const findStrandedInLog = async (
     signal,
   )
 
+  // Join the missing records into ranges. Neighbours are found by `index`, because offsets can have gaps.
   const records = missing.records.filter(({ offset }) => offset >= from)
   const ranges: { readonly from: bigint; to: bigint }[] = []
   for (const [at, { offset, index }] of records.entries()) {
@@ -94,11 +105,12 @@ const findStrandedInLog = async (
     else ranges.push({ from: offset, to: offset + 1n })
   }
 
-  const rest = missing.stoppedAt === null || missing.stoppedAt > from ? missing.stoppedAt : from
-  if (rest === null) return { count: records.length, ranges, exact: missing.isSure && !hasExpired }
+  // If the comparison stopped because too many records were missing, every offset from there on counts as stranded.
+  const uncomparedFrom = missing.stoppedAt === null || missing.stoppedAt > from ? missing.stoppedAt : from
+  if (uncomparedFrom === null) return { count: records.length, ranges, exact: missing.isSure && !mayHaveExpired }
   return {
-    count: records.length + Number(log.end - rest),
-    ranges: [...ranges, { from: rest, to: log.end }],
+    count: records.length + Number(log.end - uncomparedFrom),
+    ranges: [...ranges, { from: uncomparedFrom, to: log.end }],
     exact: false,
   }
 }
@@ -142,21 +154,31 @@ export const findStranded = async (
     describeMirrorLogs(source, partitions, signal),
     describeExistingLogs(target, cut, signal),
   ])
-  const [ends, copiedUpTo] = [cut, sourceOffsets].map((rows) => new PartitionMap(rows.map((row) => [row, row.offset])))
+  const [cutEnds, copiedUpTo] = [cut, sourceOffsets].map(
+    (rows) => new PartitionMap(rows.map((row) => [row, row.offset])),
+  )
   const rows = await mapConcurrently(partitions, 4, async (at) => {
     const log = requireMirrorLog(logs, at)
     if (log.end < log.highWatermark) throw unreadableLogError(at, 'a transaction is still open')
-    const place = { topic: toTargetTopic(route, at.topic), partition: at.partition }
-    const [end, copied] = [ends?.get(place), copiedUpTo?.get(at)]
+    const copyPartition = { topic: toTargetTopic(route, at.topic), partition: at.partition }
+    const [cutEnd, copied] = [cutEnds?.get(copyPartition), copiedUpTo?.get(at)]
 
     // The target has no such partition if the mirror had not created it yet, or if it was deleted since.
-    const isAbsent = copies.get(place) === undefined
-    const whole = isAbsent ? { ...log, ...place, start: 0n, end: 0n } : requireMirrorLog(copies, place)
-    const before = { ...whole, end: clampOffset(end ?? 0n, whole) }
-    const copy = { ...before, appendTime: whole.appendTime && !(await hasKeptTimestamps(target, before, signal)) }
+    const isAbsent = copies.get(copyPartition) === undefined
+    const fullCopy = isAbsent
+      ? { ...log, ...copyPartition, start: 0n, end: 0n }
+      : requireMirrorLog(copies, copyPartition)
+    const copyUpToCut = { ...fullCopy, end: clampOffset(cutEnd ?? 0n, fullCopy) }
+    const copy = {
+      ...copyUpToCut,
+      appendTime: fullCopy.appendTime && !(await hasKeptTimestamps(target, copyUpToCut, signal)),
+    }
     const tail = await readAnchor(target, copy, copy.end, { thorough: true }, signal)
-    const found = await findStrandedInLog(link, log, copy, tail, end === undefined ? undefined : copied, signal)
+    const found = await findStrandedInLog(link, log, copy, tail, cutEnd === undefined ? undefined : copied, signal)
+
     const hasExpired = log.start > 0n && log.start === log.end
+    // The source has lost records if the mirror had copied beyond its present end, or if it has no record as new as the
+    // copy's last ones. The second test needs the original timestamps, and a log that retention has not emptied.
     const sourceLostRecords =
       (copied ?? -1n) >= log.highWatermark ||
       (tail !== null &&
@@ -166,10 +188,11 @@ export const findStranded = async (
     return { ...at, end: log.end, ...found, sourceLostRecords }
   })
 
-  const gone = cut.flatMap(({ topic, partition }) => {
+  // Add the partitions of the cut that the source does not have. It has lost one if the mirror had copied from it.
+  const absentOnSource = cut.flatMap(({ topic, partition }) => {
     const at = { topic: toSourceTopic(route, topic) ?? '', partition }
     if (at.topic === '' || logs.get(at) !== undefined) return []
     return { ...at, end: 0n, count: 0, ranges: [], exact: true, sourceLostRecords: copiedUpTo?.get(at) !== undefined }
   })
-  return [...rows, ...gone]
+  return [...rows, ...absentOnSource]
 }

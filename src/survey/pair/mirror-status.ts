@@ -60,21 +60,21 @@ const isHalted = ({
 }) => HALTED_STATES.includes(state) && tasks.every((task) => [...HALTED_STATES, 'FAILED'].includes(task.state))
 
 const readConnectors = async (side: PairSide, url: string, names: readonly string[], signal: AbortSignal) => {
-  const all = compact(await Promise.all(names.map((name) => side.connectors.describe(url, name, signal))))
-  if (all.length === 0) return null
-  const absent = names.filter((name) => !all.some((each) => each.name === name))
-  if (absent.length > 0) throw new Error(`${url} has no connector ${absent.join(', ')}`)
+  const described = compact(await Promise.all(names.map((name) => side.connectors.describe(url, name, signal))))
+  if (described.length === 0) return null
+  const missingNames = names.filter((name) => !described.some((each) => each.name === name))
+  if (missingNames.length > 0) throw new Error(`${url} has no connector ${missingNames.join(', ')}`)
 
-  const parts = all.flatMap((connector) => [connector, ...connector.tasks])
-  const running = parts.every(({ state }) => state === 'RUNNING') ? 'running' : 'down'
-  const describe = ({ name, state, tasks }: (typeof all)[number]) =>
+  const connectorsAndTasks = described.flatMap((connector) => [connector, ...connector.tasks])
+  const activeState = connectorsAndTasks.every(({ state }) => state === 'RUNNING') ? 'running' : 'down'
+  const describe = ({ name, state, tasks }: (typeof described)[number]) =>
     `${name} is ${state}${tasks.some((task) => task.state === 'FAILED') ? ', with a FAILED task' : ''}`
 
   return {
-    state: all.every(isHalted) ? 'stopped' : running,
-    detail: all.map(describe).join(', '),
+    state: described.every(isHalted) ? 'stopped' : activeState,
+    detail: described.map(describe).join(', '),
     place: { cluster: side.cluster, address: url },
-    connectors: all,
+    connectors: described,
     workerClusterId: await side.connectors.clusterId(url, signal),
   } as const
 }
@@ -85,6 +85,7 @@ const findMirrorConnectors = (direction: MirrorDirection, names: readonly string
     direction,
     async (side, signal) => {
       const urls = await listConnectUrls(side, signal)
+      // If a worker fails, try the next one. Only the error of the last worker is reported.
       for (const url of urls.slice(0, -1)) {
         const found = await readConnectors(side, url, names, signal).catch(unlessAborted(signal, () => undefined))
         if (found !== undefined) return found
@@ -112,26 +113,27 @@ export const findMirrorService = (direction: MirrorDirection, name: string, look
     lookup,
   )
 
+/** Reads the state of a mirror that kdr does not control through Kafka Connect. */
 const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLookup): Promise<MirrorStatus> => {
   const { control, target } = direction
   const scope = { clock: target.ports.clock, surveySignal: lookup.signal }
-  const [topic, found] = await Promise.all([
+  const [configTopic, service] = await Promise.all([
     readKnown(scope, lookup.timeout, 'Fetch', (signal) =>
       readCompactedTopic(target.ports, nameConfigTopic(direction), signal),
     ),
     control.kind === 'service' ? findMirrorService(direction, control.name, lookup) : null,
   ])
 
-  const stored = valueOr(topic, null)
-  const read = (key: string) => parseJsonObject(stored?.get(key) ?? null)
-  const isPaused = COPYING_CONNECTORS.every((name) => read(`target-state-${name}`)?.['state'] === 'PAUSED')
+  const stored = valueOr(configTopic, null)
+  const readStored = (key: string) => parseJsonObject(stored?.get(key) ?? null)
+  const isPaused = COPYING_CONNECTORS.every((name) => readStored(`target-state-${name}`)?.['state'] === 'PAUSED')
   const common = { connectors: [], ...(stored !== null && { isPaused }) }
-  if (control.kind !== 'service' || found === null)
+  if (control.kind !== 'service' || service === null)
     return { ...common, state: 'unknown', detail: 'the operator runs it by hand', place: null }
-  if (typeof found === 'string')
-    return { ...common, state: 'unknown', detail: `kdr cannot see ${control.name}: ${found}`, place: null }
+  if (typeof service === 'string')
+    return { ...common, state: 'unknown', detail: `kdr cannot see ${control.name}: ${service}`, place: null }
 
-  const { side, application, nodes } = found
+  const { side, application, nodes } = service
   const place = { cluster: side.cluster, address: control.name }
   const states = nodes.map(({ state }) => valueOr(state, 'unknown'))
   const isOff =
@@ -139,8 +141,10 @@ const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLoo
       ? states.every((state) => state === 'stopped')
       : application.replicas === 0 && valueOr(application.ready, 1) === 0
   const isUp = application === null ? states.includes('running') : valueOr(application.ready, 0) > 0
-  const running = isUp && !isPaused ? 'running' : 'down'
-  const state = isOff && (isPaused || stored === null) ? 'stopped' : running
+  const activeState = isUp && !isPaused ? 'running' : 'down'
+  // A mirror whose processes are off could be started by a reboot. So it counts as `stopped` only if its connectors are
+  // paused too, or if kdr has found no stored state to pause. Otherwise it is only `down`.
+  const state = isOff && (isPaused || stored === null) ? 'stopped' : activeState
   const detail = `${control.name} ${isUp ? 'runs' : 'does not run'}${isPaused ? ', and its connectors are paused' : ''}`
   return { ...common, state, detail, place }
 }

@@ -2,6 +2,10 @@
 // the cluster that the clients move to. This file adds its field `pair`: a survey of the source cluster, the state of
 // both directions of the mirror, the topics that still receive records, and the pair's "record". That record is the
 // state that kdr keeps on both clusters, such as which one is active.
+//
+// The `incoming` mirror (MirrorMaker 2) copies from the source to the target, and the `outgoing` mirror copies back.
+// The source is the primary in a failover, and the standby in a failback. An "aspect" is a part of a survey that can be
+// read by itself.
 import { pick, unique } from '../../collections.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
 import { toMirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
@@ -33,26 +37,29 @@ const SILENCE = { after: seconds(2), askAgain: seconds(30) } as const
  * survey would wait for the timeouts of a lost cluster again.
  */
 const createSilenceCache = <T>(clock: Clock, isEmpty: (answer: T) => boolean) => {
-  let last: { readonly answer: T; readonly at: Millis } | null = null
+  let cached: { readonly answer: T; readonly at: Millis } | null = null
   return async (read: () => Promise<T>): Promise<T> => {
     const began = clock.monotonic()
-    if (last !== null && began - last.at < SILENCE.askAgain) return last.answer
+    if (cached !== null && began - cached.at < SILENCE.askAgain) return cached.answer
     const answer = await read()
-    const at = clock.monotonic()
-    last = isEmpty(answer) && at - began >= SILENCE.after ? { answer, at } : null
+    const ended = clock.monotonic()
+    cached = isEmpty(answer) && ended - began >= SILENCE.after ? { answer, at: ended } : null
     return answer
   }
 }
 
-/** Returns a function that takes each survey, and gives the topics whose end offsets have changed lately. */
+/**
+ * Returns a function that takes each survey, and gives the topics whose end offsets have changed lately. A topic that
+ * it sees for the first time counts as growing.
+ */
 const createGrowthWatch = (clock: Clock) => {
-  const seen = new Map<string, { readonly ends: string; readonly since: Millis }>()
+  const lastChanges = new Map<string, { readonly ends: string; readonly since: Millis }>()
   return ({ contents }: Survey, began: Millis): ReadonlySet<string> => {
     const growing = new Set<string>()
     for (const [name, { partitions }] of contents.known ? contents.value.topics : []) {
       const ends = partitions.map((extent) => valueOr(extent, null)?.end).join()
-      if (seen.get(name)?.ends !== ends) seen.set(name, { ends, since: clock.monotonic() })
-      if (began - (seen.get(name)?.since ?? began) < QUIET_MS) growing.add(name)
+      if (lastChanges.get(name)?.ends !== ends) lastChanges.set(name, { ends, since: clock.monotonic() })
+      if (began - (lastChanges.get(name)?.since ?? began) < QUIET_MS) growing.add(name)
     }
     return growing
   }
@@ -75,6 +82,7 @@ export const toMirrorLink = ({ source, target }: MirrorDirection, { route, setti
   clock: target.ports.clock,
 })
 
+/** Returns the view of a mirror about which kdr could read nothing. */
 const toUnseenMirror = (
   { source, target, control }: MirrorDirection,
   policy: MirrorPolicy,
@@ -90,6 +98,10 @@ const toUnseenMirror = (
   heartbeat: unknown(why, 'mirror'),
 })
 
+/**
+ * Combines the settings that Kafka Connect reports for a mirror with those that are stored in its config topic.
+ * `asksSource` says whether to look for that topic on the mirror's source too.
+ */
 const readMirrorView = async (
   direction: MirrorDirection,
   { connectors, ...status }: MirrorStatus,
@@ -102,9 +114,11 @@ const readMirrorView = async (
   const names = { source: source.alias, target: target.alias, separator: reported?.separator }
   const sides = { source: asksSource && control.kind !== 'service' ? source.ports : null, target: target.ports }
   const stored = await readStoredSettings(sides, { ...names, policy: policy ?? reported?.policy }, signal)
-  // Connect's REST interface shows no tasks of a stopped connector.
-  const isSame = stored.settings?.connectors.toSorted().join() === reported?.connectors.toSorted().join()
-  const assigned = (isSame && stored.settings?.assigned) || null
+
+  // Connect's REST interface shows no tasks of a stopped connector. So take the tasks' partitions from the stored
+  // settings, if these describe the same connectors.
+  const hasSameConnectors = stored.settings?.connectors.toSorted().join() === reported?.connectors.toSorted().join()
+  const assigned = (hasSameConnectors && stored.settings?.assigned) || null
   const settings = reported?.enabled ? { ...reported, assigned, dedicated: null } : stored.settings
   const heartbeat = await readMirroredHeartbeat(target.ports, stored.route, signal)
   return { ...status, ...stored, control: control.kind, settings, heartbeat }
@@ -114,15 +128,15 @@ const readMirrorView = async (
 const listLaggingTopics = async (link: MirrorLink, topics: readonly string[], signal: AbortSignal) => {
   const partitions = listTopicPartitions((await link.source.backup.topics(topics, signal)).topics)
   const copies = partitions.map((at) => ({ ...at, topic: toTargetTopic(link.route, at.topic) }))
-  const [here, there] = await Promise.all([
+  const [sourceTimes, targetTimes] = await Promise.all([
     link.source.kafka.offsets({ kind: 'latest-time' }, partitions, signal),
     link.target.kafka.offsets({ kind: 'latest-time' }, copies, signal),
   ])
 
   // Brokers before Kafka 3.0 do not report that time, so the move then begins without this check.
   return unique(
-    here
-      .filter(({ timestamp = 0 }, at) => timestamp - (there[at]?.timestamp ?? 0) > MAX_LAG_MS)
+    sourceTimes
+      .filter(({ timestamp = 0 }, at) => timestamp - (targetTimes[at]?.timestamp ?? 0) > MAX_LAG_MS)
       .map(({ topic }) => topic),
   )
 }
@@ -138,14 +152,17 @@ export const listUndrained = async (
 
   // Leave out the records that the mirror missed before a failover ("stranded"), unless the failback has written them
   // to the standby ("replayed"). The mirror never copies them.
-  const last = valueOr(record, null)
-  const stranded = from.alias === settings.primary.alias ? last?.stranded : null
-  const replayed = new Set(last?.replay.map(formatPartition))
+  const pairRecord = valueOr(record, null)
+  const stranded = from.alias === settings.primary.alias ? pairRecord?.stranded : null
+  const replayed = new Set(pairRecord?.replay.map(formatPartition))
 
-  // This concerns only partitions that the standby had at the failover. The mirror copies any other from its start.
-  const shared = new Set(last?.cut.filter(({ copied }) => copied !== null).map(formatPartition))
+  // This concerns only partitions that the mirror had copied from before the failover, as the record's `cut` shows. The
+  // mirror copies any other partition from its start.
+  const copiedBeforeFailover = new Set(pairRecord?.cut.filter(({ copied }) => copied !== null).map(formatPartition))
   const leftOut = (stranded?.partitions ?? [])
-    .filter((row) => row.count > 0 && shared.has(formatPartition(row)) && !replayed.has(formatPartition(row)))
+    .filter(
+      (row) => row.count > 0 && copiedBeforeFailover.has(formatPartition(row)) && !replayed.has(formatPartition(row)),
+    )
     .map((row) => ({ ...row, offset: row.end }))
   const ignoreReplayed = link.settings?.dropsReplayed ?? true
   const behind = await findUndrained(link, { topics, ignoreReplayed, leftOut }, signal)
@@ -178,16 +195,16 @@ const createSourceReader = (
 
   return async (signal: AbortSignal): Promise<Survey> => {
     const platform = await readNodes(() => observeSource(aspects, null, signal, { applications, deployment: [] }))
-    const isDown = unknown<never>('its brokers are stopped', 'platform')
-    if (areBrokersHeldDown(platform)) return { ...platform, contents: isDown, rights: isDown }
+    const unknownAsStopped = unknown<never>('its brokers are stopped', 'platform')
+    if (areBrokersHeldDown(platform)) return { ...platform, contents: unknownAsStopped, rights: unknownAsStopped }
 
     const kafka = await readKafka(async () => {
-      const [now, listing] = await Promise.all([
+      const [survey, listing] = await Promise.all([
         observeSource(['contents', 'rights'], platform, signal),
         readKnown({ clock, surveySignal: signal }, timeout, 'Metadata', (each) => backup.topics([], each)),
       ])
       const id = valueOr(listing, null)?.clusterId ?? null
-      return id === null ? now : { ...now, clusterId: known(id, 'Metadata') }
+      return id === null ? survey : { ...survey, clusterId: known(id, 'Metadata') }
     })
     return { ...kafka, members: platform.members, applications: platform.applications }
   }
@@ -202,10 +219,10 @@ const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
   return async (
     scope: RequestScope,
     policy: MirrorPolicy | null,
-    answers: boolean,
+    doesTargetAnswer: boolean,
     asksSource: boolean,
   ): Promise<Known<MirrorView>> => {
-    if (!answers) return unknown(`${direction.target.cluster} does not answer`, 'Metadata')
+    if (!doesTargetAnswer) return unknown(`${direction.target.cluster} does not answer`, 'Metadata')
     const status = await readStatus(() => readMirrorStatus(direction, scope.surveySignal, timeout))
     wasSeen ||= status.place !== null
     const view = await readKnown(scope, timeout, 'mirror', (signal) =>
@@ -226,12 +243,12 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
   const { clock } = to.ports
   const readSource = createSourceReader(input, from)
   const readIncoming = createMirrorReader(direction, timeout)
-  const back = getMirrorDirection(ports, to.alias)
-  const readOutgoing = createMirrorReader(back, timeout)
-  const [left, reached] = [pick(from, ['alias', 'cluster']), pick(to, ['alias', 'cluster'])]
-  const constant = { settings: ports.settings, from: left, to: reached, isPlanned }
+  const oppositeDirection = getMirrorDirection(ports, to.alias)
+  const readOutgoing = createMirrorReader(oppositeDirection, timeout)
+  const [fromNames, toNames] = [pick(from, ['alias', 'cluster']), pick(to, ['alias', 'cluster'])]
+  const fixedFields = { settings: ports.settings, from: fromNames, to: toNames, isPlanned }
   const [watchSource, watchTarget] = [createGrowthWatch(clock), createGrowthWatch(clock)]
-  let isOwnTrusted = to !== ports.primary
+  let isTargetRecordTrusted = to !== ports.primary
 
   return async (aspects, base, signal, ...rest) => {
     if (!aspects.includes('pair')) {
@@ -251,32 +268,41 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
 
     // In an unplanned failover, only the target's record is read. The source is lost or about to be, and every change
     // of the record was also written to the target.
-    const [own, other] = await Promise.all([
+    const [targetRecord, sourceRecord] = await Promise.all([
       readRecord(to, from, target),
       isPlanned ? readRecord(from, to, source) : null,
     ])
-    const newest = pickNewestRecord([valueOr(own, null), other && valueOr(other, null)])
+    const newest = pickNewestRecord([valueOr(targetRecord, null), sourceRecord && valueOr(sourceRecord, null)])
     const policy = ports.settings.policy ?? newest?.policy ?? null
-    const [readIn, readOut] = await Promise.all([
+    const [incomingView, outgoingView] = await Promise.all([
       readIncoming(scope, policy, target.contents.known, isPlanned && source.contents.known),
       readOutgoing(scope, policy, isPlanned && source.contents.known, target.contents.known),
     ])
-    const incoming = readIn.known ? readIn.value : toUnseenMirror(direction, policy ?? 'identity', readIn.why)
-    const outgoing = readOut.known ? readOut.value : toUnseenMirror(back, incoming.route.policy, readOut.why)
+    const incoming = incomingView.known
+      ? incomingView.value
+      : toUnseenMirror(direction, policy ?? 'identity', incomingView.why)
+    const outgoing = outgoingView.known
+      ? outgoingView.value
+      : toUnseenMirror(oppositeDirection, incoming.route.policy, outgoingView.why)
+
     // The primary's record may be outdated, if the primary was down during a failover. So while the standby's record
     // cannot be read, the primary's is trusted only if it has shown a move in progress.
-    isOwnTrusted ||= valueOr(own, null)?.movingTo != null
-    const doubt = other?.known === false && !isOwnTrusted ? other : null
+    isTargetRecordTrusted ||= valueOr(targetRecord, null)?.movingTo != null
+    const unreadStandbyRecord = sourceRecord?.known === false && !isTargetRecordTrusted ? sourceRecord : null
 
     // If the mirror could not be read, the record is marked unknown too. That stops every step, which is needed because
     // without the mirror's naming policy kdr cannot tell which topics to move.
-    const record: PairView['record'] = own.known ? (doubt ?? mapKnown(readIn, () => newest)) : own
-    const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, growing }
-    const unasked: PairView = { ...view, behind: unknownNotAsked('mirror'), transactional: unknownNotAsked('mirror') }
-    const now = { ...target, pair: unasked }
+    const record: PairView['record'] = targetRecord.known
+      ? (unreadStandbyRecord ?? mapKnown(incomingView, () => newest))
+      : targetRecord
+    const view = { ...fixedFields, endedAt: clock.monotonic(), source, record, incoming, outgoing, growing }
+
+    // The last two fields are expensive to read, so they stay unknown unless this move or this survey needs them.
+    const baseView: PairView = { ...view, behind: unknownNotAsked('mirror'), transactional: unknownNotAsked('mirror') }
+    const now = { ...target, pair: baseView }
     if (ports.settings.writeBlock.kind === 'size' && source.contents.known) {
       const read = (each: AbortSignal) => readTransactionalTopics(from.ports, input.listTopics(now), each)
-      now.pair = { ...unasked, transactional: await readKnown(scope, timeout, 'DescribeProducers', read) }
+      now.pair = { ...baseView, transactional: await readKnown(scope, timeout, 'DescribeProducers', read) }
     }
 
     const readBehind = async (limit: AbortSignal) => {

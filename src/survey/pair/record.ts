@@ -1,5 +1,7 @@
 // Reads the record that kdr keeps in the topic `__kdr_pair` on both clusters of a pair. The record says which side is
 // active, and how far a failover or failback has come.
+//
+// The schemas below check its stored form, in which offsets are strings. `PairRecord` explains the fields.
 import * as v from 'valibot'
 import { compact, parseJsonObject } from '../../collections.ts'
 import { MIRROR_POLICIES, PAIR_RECORD_TOPIC, type PairRecord } from '../../model/pair/pair.ts'

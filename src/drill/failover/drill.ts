@@ -80,6 +80,7 @@ interface DrillSide extends WorkloadCluster {
 class PairDrill {
   readonly #request: PairDrillRequest
   readonly #load: PairWorkload
+  /** The primary. `#b` is the standby. */
   readonly #a: DrillSide
   readonly #b: DrillSide
   readonly #timer: ReturnType<typeof createPhaseTimer>
@@ -128,6 +129,7 @@ class PairDrill {
     return topics.toSorted((one, other) => names.indexOf(one.name) - names.indexOf(other.name))
   }
 
+  /** Reads the drill's topics on this cluster, and returns the ledger ids of their records. */
   async #readLogs(cluster: DrillSide): Promise<readonly number[]> {
     const { ports, cluster: name } = cluster.side
     const ids: number[] = []
@@ -168,6 +170,7 @@ class PairDrill {
     const link = await readMirrorLink(ports.settings, getMirrorDirection(ports, this.#a.alias), signal)
     const save = createBookmarkSaver(link, write[this.#b.alias] as PairSideWriter, ports.settings.bookmarks.keep)
     let rounds = 0
+    // A round that fails is ignored and not counted: `String` only swallows its error.
     const saveRound = () => save(signal).then(() => (rounds += 1), String)
     const { every } = ports.settings.bookmarks
     void suppressUnhandledRejection(poll(link.clock, saveRound, { until: () => false, every, signal }))
@@ -199,6 +202,7 @@ class PairDrill {
 
   /**
    * Runs a failover or failback, and moves the clients with it. Returns whether it has recovered and redirected them.
+   * `onClientsWork` is called once the live group has read a record that was written after the redirection.
    */
   async #move(kind: PairRunKind, to: DrillSide, onClientsWork = () => {}): Promise<boolean> {
     const { live, ledger } = this.#load
@@ -234,14 +238,15 @@ class PairDrill {
     return result.outcome === 'recovered' && this.#active === to
   }
 
+  /** Injects the fault, and kills the primary. Returns the descriptions of what it has broken. */
   async #breakPair(fault: PairDrillFault): Promise<readonly string[]> {
     const { faults, signal } = this.#request
-    const ofMirror = fault === 'kill-primary' ? [] : await faults.inject(fault, {}, signal)
+    const mirrorFaults = fault === 'kill-primary' ? [] : await faults.inject(fault, {}, signal)
     if (fault !== 'kill-primary') await this.#sleep(MIRROR_OUTAGE_MS)
     const brokers = await faults.inject('kill-primary', {}, signal)
     // Restore the network link, so that the mirror finds the primary dead instead of hanging.
     if (fault === 'freeze-link') await faults.inject('thaw-link', {}, signal)
-    return [...ofMirror, ...brokers]
+    return [...mirrorFaults, ...brokers]
   }
 
   /**
@@ -263,7 +268,10 @@ class PairDrill {
     return new Set(stranded.map(({ id, compactedKey }) => compactedKey ?? id)).size
   }
 
-  /** Stops the producers, and reads both clusters once the mirror and both groups have nothing more to read. */
+  /**
+   * Stops the producers, and reads both clusters once the mirror and both groups have nothing more to read. `isBack`
+   * says whether a failback has returned the clients to the primary.
+   */
   async #readResults(isBack: boolean) {
     const [load, active, other] = [this.#load, this.#active, this.#active === this.#a ? this.#b : this.#a]
     await load.stopWriting()
@@ -289,6 +297,7 @@ class PairDrill {
       if (!(await this.#waitFor(isQuiet, 0)))
         this.#findings.push(`the logs still grow ${formatDuration(WAIT_TIMEOUT_MS)} after the last write`)
       const logs = { active: await this.#readLogs(active), other: await this.#readLogs(other) }
+      // A reader is complete if it lacks no more records than the active cluster does.
       const isComplete = (ids: readonly number[]) =>
         findMissingRecords(load.ledger, ids).length <= findMissingRecords(load.ledger, logs.active).length
       // On a busy machine, a mirror or a group may pause for longer than the quiet time.
@@ -311,9 +320,11 @@ class PairDrill {
 
     const began = clock.monotonic()
     load.moveTo(a)
-    const warm = await timed('write, read and save bookmarks', async () => {
+    const warmUpRecords = await timed('write, read and save bookmarks', async () => {
       await this.#sleep(WARM_UP_MS)
       const { length } = load.ledger
+      // The idle group reads 40 % of the warm-up's records now, and up to 70 % after the failover. So it is in the
+      // middle of the logs at each move.
       await this.#advanceIdleGroup(a, 0.4 * length)
       await this.#checkProducers(a)
       await this.#saveBookmarks()
@@ -327,16 +338,16 @@ class PairDrill {
     const broken = fault === null ? [] : await timed(`break it: ${fault}`, () => this.#breakPair(fault))
     this.#bookmarks.abort()
 
-    const commanded = clock.monotonic()
+    const failoverBegan = clock.monotonic()
     let clientsSeconds: number | null = null
     const hasMoved = await this.#move(fault === null ? 'failover-planned' : 'failover', b, () => {
-      clientsSeconds = (clock.monotonic() - commanded) / 1000
+      clientsSeconds = (clock.monotonic() - failoverBegan) / 1000
     })
     if (hasMoved && fault === null) await this.#checkWriteBlock(a)
 
     const [stranded] = await Promise.all([
       fault === null ? 0 : timed('let the old primary return', () => this.#letPrimaryReturn()),
-      hasMoved && this.#advanceIdleGroup(b, 0.7 * warm),
+      hasMoved && this.#advanceIdleGroup(b, 0.7 * warmUpRecords),
       hasMoved && this.#checkProducers(b),
     ])
 

@@ -39,6 +39,7 @@ const countRepeats = (ids: RecordIds): number => ids.length - new Set(ids).size
 
 const describeDoubles = (ledger: readonly LedgerRecord[], ids: RecordIds): string => {
   const seen = new Set<number>()
+  // The set does not grow if it already has the id, which makes this record a duplicate.
   const topics = ids.flatMap((id) => (seen.size === seen.add(id).size ? (ledger[id]?.topic ?? []) : []))
   return `${countRepeats(ids)} records of ${unique(topics).join(', ')} are doubled`
 }
@@ -83,6 +84,7 @@ export interface PairDrillScore {
   readonly problems: readonly string[]
 }
 
+/** Adds up how many records kdr has predicted that this group would read again, over all moves of the drill. */
 const sumForecasts = (claims: readonly MoveClaims[], name: string, idle: boolean): number =>
   sumBy(claims, ({ groups }) => {
     const { reread = 0, rereadIfIdle = null } = groups.find((group) => group.name === name) ?? {}
@@ -94,6 +96,7 @@ export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
   const { ledger, logs, isBack, isPlanned, stranded, claims } = facts
   const [notOnActive, notOnOther] = [logs.active, logs.other].map((ids) => new Set(findMissingRecords(ledger, ids)))
   const acknowledged = ledger.filter(({ state }) => state === 'acknowledged').length
+  // After a fault and no failback, a record that the old primary still has is stranded, not lost.
   const lost = [...(notOnActive ?? [])].filter((record) => isBack || isPlanned || notOnOther?.has(record)).length
   const duplicated = countRepeats(logs.active)
   const standby = isBack ? { missing: notOnOther?.size ?? 0, duplicated: countRepeats(logs.other) } : null
@@ -105,9 +108,9 @@ export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
     forecast: sumForecasts(claims, name, idle),
   }))
 
-  const found = claims.find((each) => each.stranded !== null)?.stranded
-  const seen = new Set([...logs.active, ...logs.other])
-  const aborted = ledger.filter(({ id, state }) => state === 'aborted' && seen.has(id)).length
+  const claimedStranded = claims.find((each) => each.stranded !== null)?.stranded
+  const readableIds = new Set([...logs.active, ...logs.other])
+  const aborted = ledger.filter(({ id, state }) => state === 'aborted' && readableIds.has(id)).length
   const evidence = toEvidence(acknowledged, 'acknowledged record')
   const problems = compact([
     ...facts.findings,
@@ -116,11 +119,11 @@ export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
     aborted > 0 && `${aborted} records of aborted transactions can be read`,
     standby !== null && standby.missing > 0 && `the standby lacks ${standby.missing} records after the failback`,
     // Duplicates are allowed only if kdr has reported that it could not identify the stranded records exactly.
-    (standby?.duplicated ?? 0) > (found?.exact === false ? found.replayed : 0) &&
+    (standby?.duplicated ?? 0) > (claimedStranded?.exact === false ? claimedStranded.replayed : 0) &&
       `${describeDoubles(ledger, logs.other)} on the standby`,
     isBack &&
-      stranded > (found?.records ?? 0) &&
-      `${stranded} records were stranded, but kdr found ${found?.records ?? 0}`,
+      stranded > (claimedStranded?.records ?? 0) &&
+      `${stranded} records were stranded, but kdr found ${claimedStranded?.records ?? 0}`,
     ...groups.flatMap(({ name, skipped, reread, forecast }) => [
       skipped > 0 && `group ${name} skipped ${skipped} records`,
       reread > forecast && `group ${name} read ${reread} records again, but kdr had forecast at most ${forecast}`,
@@ -133,7 +136,7 @@ export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
     ledger: { acknowledged, lost, duplicated },
     standby,
     stranded,
-    strandedFound: found?.records ?? null,
+    strandedFound: claimedStranded?.records ?? null,
     groups,
     result,
     problems,

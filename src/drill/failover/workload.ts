@@ -102,6 +102,7 @@ export class PairWorkload {
     this.#written.add(`${alias} ${topic.name}`)
   }
 
+  /** Runs the producer of one topic at its rate, until the signal is aborted. */
   async #write(cluster: WorkloadCluster, topic: DrillTopic, signal: AbortSignal): Promise<void> {
     let last = this.#clock.monotonic()
     for (let round = 0; ; round += 1) {
@@ -156,6 +157,7 @@ export class PairWorkload {
   async advanceIdleGroup(cluster: WorkloadCluster, id: number, signal: AbortSignal): Promise<boolean> {
     const reached = new Set<string>()
     const consumer = this.startGroup(cluster, this.idle, ({ topic, partition, value }) => {
+      // If the mirror renames topics, only the renamed copies have the old records, so only they count.
       if (Number(value) >= id && topic.startsWith(cluster.prefix)) reached.add(`${topic}-${partition}`)
       return Number(value) < id
     })

@@ -10,6 +10,7 @@ import { listPairSteps } from './failover-steps.ts'
 
 type PairSteps = ReturnType<typeof listPairSteps>
 
+/** One cluster of the pair: its name, and a function that writes the command line of a Kafka tool for it. */
 export interface PageSide extends Pick<PageSite, 'kafka'> {
   readonly cluster: string
 }
@@ -23,6 +24,7 @@ export const MOVE_COMMANDS: Readonly<Record<PairRunKind, KdrLine>> = {
 /** Returns the text of each step for a move of the clients from `source` to `target`. */
 export const writePairPage = (kind: PairRunKind, source: PageSide, target: PageSide): PageTexts<PairSteps> => {
   const move = MOVE_COMMANDS[kind]
+  // The operator starts kdr at the first step that changes something. Later steps refer back to that run.
   const firstChange: StepIdOf<PairSteps> = kind === 'failover' ? 'accept-loss' : 'prepare-target'
   const sameRun = continueRun(nameStep(listPairSteps(kind, target.cluster), firstChange), 'RUN')
   const startRun = {

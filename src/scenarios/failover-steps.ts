@@ -2,8 +2,9 @@
 // failover, a planned failover, and a failback. failover.ts builds their tasks, which are the single checks and
 // changes.
 //
-// In the titles, to fence a cluster means to block writes to it, and to drain it means to wait until the mirror has
-// copied its last records. Stranded records are those on the old primary that never reached the standby.
+// The clients move from the source cluster to the target. The mirror is the MirrorMaker 2 between them. To fence a
+// cluster means to block writes to it, and to drain it means to wait until the mirror has copied its last records.
+// Stranded records are those on the old primary that never reached the standby.
 import { defineNumberedSteps, type Tasks } from '../engine/outline.ts'
 import type { PairRunKind } from '../model/pair/pair.ts'
 import { LOOK, VERIFY } from './phases.ts'
@@ -27,6 +28,7 @@ type TaskName =
 /** The tasks of a move by name. Each kind of move has only some of them. */
 export type PairTasks = Partial<Record<TaskName, Tasks>>
 
+// These are the phases, each of which groups neighbouring steps. A team can place its own steps at a phase's id.
 const CLOSE = { id: 'close', title: 'Close the old primary' }
 const STRANDED = { id: 'stranded', title: 'Save the stranded records' }
 const REVERSE = { id: 'reverse', title: 'Reverse the mirror' }
@@ -41,6 +43,7 @@ const step = defineNumberedSteps<PairTasks>()
 const check = step('check-pair', 'Check both clusters and the mirror', LOOK, (t) => [t.checkPair])
 const switchOver = [
   step('switch-sides', 'Move the consumer groups and switch sides', SWITCH, (t) => [t.copyToTarget, t.switchSides]),
+  // kdr has no task for this step. The operator redirects the clients, or the team's own steps do.
   step('redirect-clients', 'Redirect the clients', REDIRECT, null),
   step('verify', 'Verify the new active side', VERIFY, (t) => [t.verify]),
 ]

@@ -3,13 +3,18 @@
 // failover-steps.ts lists their numbered steps, and this file builds the tasks, which are the single checks and
 // changes.
 //
-// The file uses these terms:
-// - The clients move from the source to the target. The incoming mirror (MirrorMaker 2) copies in that direction, and
-//   the outgoing mirror copies back.
-// - The write block keeps the clients from writing to a cluster.
-// - The cut records where the logs end once the mirror has stopped.
-// - Stranded records are those on the old primary that never reached the standby.
-// - To seed a mirror means to set the offsets from which it starts to copy.
+// This file uses these terms:
+// - A "move" is any of the three. It takes the clients from the "source" cluster to the "target".
+// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back. In a
+//   failback the source is the standby, so the incoming mirror is then the reverse mirror, from standby to primary.
+// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
+// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
+// - The "switch" is the moment at which the target becomes the active cluster. `beforeSwitch` makes a task do nothing
+//   after that moment. `asPartOfMove` does the same, and also records on the clusters that the move has begun.
+// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
+//   "replays" them, which means that it appends them to the standby.
+// - To "seed" a mirror is to set the offsets from which it starts to copy.
+// - A "guard" is a safety check that can refuse a task just before it acts.
 import { pick } from '../collections.ts'
 import { arrangeTasks, toOutline } from '../engine/outline.ts'
 import { type Decision, type Guard, isWriteStep, type Runbook, type Step } from '../engine/step.ts'
@@ -70,14 +75,20 @@ const toFoundApplications = ({ applications }: PairMove['source']): Pick<Decisio
   return { value: () => found }
 }
 
-const stopSourceApplications = (move: PairMove, guards: readonly Guard<unknown>[]): readonly Step[] => {
+/** Returns the task that stops the source's applications, if it has any. It adapts the task that a rebuild uses. */
+const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard<unknown>[]): readonly Step[] => {
   if (move.source.applications.length === 0) return []
+
+  // The callback tells a rebuild that its records are restored, so that nothing needs to stop. A move has no such case.
   const step = stopApplications(toFoundApplications(move.source), () => false)
   const title = `Stop the applications of ${move.incoming.source.cluster}`
   const resolve: Step['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
+    // In an unplanned failover, the source's platform may be lost too. That must not hold up the failover.
     return move.kind === 'failover' && 'unknown' in resolution ? { nothing: resolution.unknown } : resolution
   }
+
+  // Drop the preview's details: they are written for a rebuild, and promise that the applications will start again.
   const preview: Step['preview'] = (target, commands) => ({ ...step.preview(target, commands), changes: [] })
   const stop = onSource(move, {
     ...step,
@@ -88,7 +99,7 @@ const stopSourceApplications = (move: PairMove, guards: readonly Guard<unknown>[
   })
   // Also give this step the safety checks of the write block, which comes next. If one of those refused only after the
   // applications had stopped, the refusal would leave an outage behind.
-  return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, ...guards] } : stop]
+  return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, ...writeBlockGuards] } : stop]
 }
 
 const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
@@ -104,51 +115,60 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
   const readSettings = createSourceSettingsReader(move)
   const schemas = moveSchemas(move, readSettings)
 
-  const early = compareBeforeWriteBlock(move)
-  const getCompared = () => early.valueOrNull()?.partitions ?? []
+  // A planned move checks that the target has every record that a consumer group has not read yet. It compares most of
+  // these records while producers still write, and the rest when it records the cut.
+  const unreadComparison = compareBeforeWriteBlock(move)
+  const getCompared = () => unreadComparison.valueOrNull()?.partitions ?? []
   const cut = recordCut(move, getCompared)
-  const seedsRead = seedsReadGuard('outgoing', (now) => explainNoOutgoingMirror(move, now) === null)
-  const writeBlockGuards = [canDrainGuard, replayReadGuard, unreadCopiedGuard(getCompared), seedsRead]
 
-  const found = findPositions(move, cut, readSettings)
-  const late = findLateWrites(move)
+  // If the run will seed the outgoing mirror, no process of that mirror may run, because it would ignore the seeds.
+  const outgoingMirrorEndedGuard = seedsReadGuard('outgoing', (now) => explainNoOutgoingMirror(move, now) === null)
+  // Producers wait from the write block on, so refuse before it if the move could not finish: if the mirror cannot copy
+  // everything, a group has yet to read the replayed records, or the target lacks unread records.
+  const writeBlockGuards = [canDrainGuard, replayReadGuard, unreadCopiedGuard(getCompared), outgoingMirrorEndedGuard]
+
+  const groupPositions = findPositions(move, cut, readSettings)
+
+  // Late writes are records that producers wrote to the primary while a failback was copying the standby's back to it.
+  const lateWrites = findLateWrites(move)
   const { save: saveLate, verified: lateSaved } = archiveRecords(move, {
     id: 'late-writes',
     noun: 'late record',
-    found: late,
+    found: lateWrites,
   })
-  const why = 'A mirror that goes on appends old records to new ones, and overwrites the offsets of groups.'
+  const whyStopMirror = 'A mirror that goes on appends old records to new ones, and overwrites the offsets of groups.'
 
   return {
     plan,
     readSettings,
-    compare: early.step,
+    compare: unreadComparison.step,
     blockSource: [...stopSourceApplications(move, writeBlockGuards), blockSourceWrites(move, writeBlockGuards)],
+    /** The tasks that copy ACLs, quotas and SCRAM users. */
     rights: copyRights(move, readSettings).map(beforeSwitch),
-    stopMirror: asPartOfMove(move, stopMirror(move, { id: 'stop-mirror', which: 'incoming', why })),
-    /** Returns the tasks from the cut to the end. The tasks in `more` come right after the cut. */
-    switchOver: (...more: readonly Step[]): PairTasks => ({
+    stopMirror: asPartOfMove(move, stopMirror(move, { id: 'stop-mirror', which: 'incoming', why: whyStopMirror })),
+    /** Returns the tasks from the cut to the end. The tasks in `afterCut` come right after the cut. */
+    switchOver: (...afterCut: readonly Step[]): PairTasks => ({
       copyToTarget: [
         cut.step,
-        ...more,
+        ...afterCut,
         beforeSwitch(copyTopicSettings(readSettings)),
         ...schemas.copy,
-        found.step,
-        beforeSwitch(setGroups(move, cut, found)),
+        groupPositions.step,
+        beforeSwitch(setGroups(move, cut, groupPositions)),
       ],
       switchSides: switchActiveSide(move, cut),
       verify: [
         ...startTargetApplications(move),
         sendCanaryRecords({ through: () => [], thresholds }),
         verifyMove(move, cut, plan),
-        ...(move.kind === 'failback' ? [late.step, judgeLateWrites(late)] : []),
+        ...(move.kind === 'failback' ? [lateWrites.step, judgeLateWrites(lateWrites)] : []),
       ],
       finish: [
         finishMove(move),
         // Save the late writes only here, at the end, so that a failing backup store cannot hold up the mirror or the
         // end of the move.
         ...(move.kind === 'failback' ? [saveLate, lateSaved.step] : []),
-        reportMove(move, { plan, found, late, lateSaved, readSettings }),
+        reportMove(move, { plan, found: groupPositions, late: lateWrites, lateSaved, readSettings }),
         ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
         verifyStableOffsets(),
         schemas.check,
@@ -160,9 +180,16 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
 
 /** Builds the tasks of an unplanned failover, which accepts the loss of records that are not mirrored yet. */
 const wireFailover = (move: PairMove, options: PairRunOptions): PairTasks => {
-  const { plan, readSettings, rights, blockSource, stopMirror, switchOver } = prepareMove(move, options)
+  const {
+    plan,
+    readSettings,
+    rights: copyPermissions,
+    blockSource,
+    stopMirror,
+    switchOver,
+  } = prepareMove(move, options)
   const forecast = forecastLoss(move, readSettings)
-  const closing = [
+  const closeSource = [
     ...blockSource,
     onSource(move, holdBrokersDown(move.incoming.source.cluster)),
     acceptUnblockedSource(move),
@@ -171,43 +198,65 @@ const wireFailover = (move: PairMove, options: PairRunOptions): PairTasks => {
     checkPair: plan.step,
     acceptLoss: [forecast.step, beforeSwitch(acceptFailoverLoss(move, forecast))],
     stopMirror,
-    blockSourceWrites: closing.map((step) => asPartOfMove(move, step)),
-    ...switchOver(...rights),
+    blockSourceWrites: closeSource.map((step) => asPartOfMove(move, step)),
+    ...switchOver(...copyPermissions),
   }
 }
 
-/** Builds the tasks of a failback that save the stranded records, and only then start the reverse mirror. */
+/** Builds the tasks of a failback that save the stranded records, and only then start the incoming (reverse) mirror. */
 const wireStrandedRecords = (move: PairMove, { replay }: PairRunOptions): PairTasks => {
-  const found = findStrandedRecords(move)
+  const strandedSearch = findStrandedRecords(move)
+  // Seeding also stores the archive's name on the clusters. So if the mirror is seeded, the records are already saved.
   const isRecorded = (now: Survey) => getPairRecord(now).seeded
-  const { save, verified } = archiveRecords(move, { id: 'stranded', noun: 'stranded record', found, isRecorded })
-  const saved = strandedSavedGuard(verified.value)
+  const { save, verified } = archiveRecords(move, {
+    id: 'stranded',
+    noun: 'stranded record',
+    found: strandedSearch,
+    isRecorded,
+  })
+  const savedGuard = strandedSavedGuard(verified.value)
 
   const seeding = {
     id: 'seed-mirror',
     which: 'incoming',
-    guards: [saved, noNewStrandedGuard(found), seedsReadGuard('outgoing')],
-    getFindings: () => ({ stranded: { ...found.value(), ...pick(verified.value(), ['archive']) }, replay: [] }),
+    guards: [savedGuard, noNewStrandedGuard(strandedSearch), seedsReadGuard('outgoing')],
+    getFindings: () => ({
+      stranded: { ...strandedSearch.value(), ...pick(verified.value(), ['archive']) },
+      replay: [],
+    }),
   } as const
-  const why = 'A mirror takes its offsets only while it is stopped.'
+  const whyStopMirror = 'A mirror takes its offsets only while it is stopped.'
   const findReasonToRun = (now: Survey) => (getPairRecord(now).seeded ? 'it is seeded' : null)
 
-  const reversing = [
-    ...(replay ? [] : [leaveOutStranded(move, found, saved)]),
-    stopMirror(move, { id: 'stop-unseeded-mirror', which: 'incoming', why, isRecheck: true, findReasonToRun }),
+  const reverseMirrorTasks = [
+    ...(replay ? [] : [leaveOutStranded(move, strandedSearch, savedGuard)]),
+    stopMirror(move, {
+      id: 'stop-unseeded-mirror',
+      which: 'incoming',
+      why: whyStopMirror,
+      isRecheck: true,
+      findReasonToRun,
+    }),
     seedMirror(move, seeding),
     startMirror(move, 'start-mirror', 'incoming'),
-    ...(replay ? [replayStranded(move, found, saved)] : []),
+    ...(replay ? [replayStranded(move, strandedSearch, savedGuard)] : []),
   ]
   return {
-    saveStranded: [found.step, beforeSwitch(save), verified.step],
-    reverseMirror: reversing.map((step) => asPartOfMove(move, step)),
+    saveStranded: [strandedSearch.step, beforeSwitch(save), verified.step],
+    reverseMirror: reverseMirrorTasks.map((step) => asPartOfMove(move, step)),
   }
 }
 
 /** Builds the tasks of a planned failover or a failback, which drain the source so that nothing is lost. */
 const wirePlannedMove = (move: PairMove, options: PairRunOptions): PairTasks => {
-  const { plan, rights, compare, blockSource, stopMirror: stopIncoming, switchOver } = prepareMove(move, options)
+  const {
+    plan,
+    rights: copyPermissions,
+    compare: compareUnreadRecords,
+    blockSource,
+    stopMirror: stopIncoming,
+    switchOver,
+  } = prepareMove(move, options)
   const stopOutgoing = stopMirror(move, {
     id: 'stop-outgoing-mirror',
     which: 'outgoing',
@@ -221,15 +270,17 @@ const wirePlannedMove = (move: PairMove, options: PairRunOptions): PairTasks => 
     prepareTarget: [beforeSwitch(stopOutgoing), beforeSwitch(blockTargetWrites(move))],
     ...(isFailback && wireStrandedRecords(move, options)),
     catchUp: [
+      // A failback has already started the incoming mirror, in `wireStrandedRecords`.
       ...(isFailback ? [] : [beforeSwitch(startMirror(move, 'start-mirror', 'incoming'))]),
       beforeSwitch(waitUntilCaughtUp(move)),
-      ...rights,
-      compare,
+      ...copyPermissions,
+      compareUnreadRecords,
     ],
     blockSourceWrites: blockSource.map((step) => asPartOfMove(move, step)),
     drain: [beforeSwitch(waitUntilDrained(move)), beforeSwitch(waitForConsumers(move))],
     stopMirror: stopIncoming,
     ...switchOver(),
+    // After the switch, the outgoing mirror copies the target's new records back to the source.
     mirrorBack: [
       seedMirror(move, { id: 'seed-outgoing-mirror', which: 'outgoing' }),
       startMirror(move, 'start-outgoing-mirror', 'outgoing'),
@@ -252,11 +303,12 @@ const PAGES = {
   },
 } as const
 
+/** Builds the runbook for one kind of move on one pair. */
 export const buildPairRunbook = (move: PairMove): Runbook<PairRunOptions> => {
   const { kind, settings, target } = move
   const { rto, rpo } = settings.objectives
   const applications = target.applications.map(({ name }) => name)
-  const list = listPairSteps(kind, move.incoming.target.cluster)
+  const numberedSteps = listPairSteps(kind, move.incoming.target.cluster)
   return {
     id: kind,
     ...PAGES[kind],
@@ -271,8 +323,9 @@ export const buildPairRunbook = (move: PairMove): Runbook<PairRunOptions> => {
     },
     aspects: applications.length === 0 ? PAIR_ASPECTS : [...PAIR_ASPECTS, 'applications'],
     rebuildQuery: () => ({ applications, deployment: [] }),
-    outline: toOutline(list),
-    steps: (options) => arrangeTasks(list, (kind === 'failover' ? wireFailover : wirePlannedMove)(move, options)),
+    outline: toOutline(numberedSteps),
+    steps: (options) =>
+      arrangeTasks(numberedSteps, (kind === 'failover' ? wireFailover : wirePlannedMove)(move, options)),
   }
 }
 

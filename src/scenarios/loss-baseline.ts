@@ -28,7 +28,7 @@ import { hasVerifiedRecovery } from '../report/journal-summary.ts'
 import { findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { hours, type Instant, parseInstant } from '../units.ts'
 
-/** Runs that begin within this time belong to one recovery. */
+/** A run that begins within this time after the one before it belongs to the same recovery. */
 const RECOVERY_WINDOW_MS = hours(6)
 /** Older recoveries do not count: the operator asks about a recent loss. */
 const MAX_RECOVERY_AGE_MS = hours(48)
@@ -48,11 +48,16 @@ export interface RecordedRecovery extends PastRecovery {
   readonly path: string
 }
 
+/**
+ * Summarises what a run has lost. `finished` is the last event of its journal, and `replayed` the state that kdr has
+ * rebuilt from all events.
+ */
 const toRecordedRecovery = ({ run, path, finished, replayed, lines }: RunSummary, began: Instant): RecordedRecovery => {
   const lost = finished?.rpoRecords ?? null
+  // The run has counted no records, but a missed objective or an accepted loss shows that it may have lost some.
   const isUncounted =
     lost === null && ((finished?.verdict.missedTargets.length ?? 0) > 0 || (replayed?.lossAccepted.size ?? 0) > 0)
-  const backups = findRestoresInEvents(lines, began).map(({ backedUpAt }) => backedUpAt)
+  const backupTimes = findRestoresInEvents(lines, began).map(({ backedUpAt }) => backedUpAt)
   return {
     run,
     path,
@@ -60,7 +65,7 @@ const toRecordedRecovery = ({ run, path, finished, replayed, lines }: RunSummary
     verified: hasVerifiedRecovery(finished),
     lost,
     mayHaveLost: isUncounted || (replayed?.lossSeconds ?? 0) > 0,
-    backedUpAt: backups.reduce<Instant | null>((newest, at) => Math.max(newest ?? at, at), null),
+    backedUpAt: backupTimes.reduce<Instant | null>((newest, at) => Math.max(newest ?? at, at), null),
   }
 }
 
@@ -84,9 +89,15 @@ export const listRecordedRecoveries = (runs: readonly RunSummary[], cluster: str
   })
 
 /** Returns the runs of the latest recovery, oldest first, or an empty list if there was none in the last 2 days. */
-export const findLatestRecoveryRuns = (all: readonly RecordedRecovery[], now: Instant): readonly RecordedRecovery[] => {
-  if (now - (all.at(-1)?.began ?? 0) > MAX_RECOVERY_AGE_MS) return []
-  return all.slice(all.findLastIndex(({ began }, at) => began - (all[at - 1]?.began ?? 0) > RECOVERY_WINDOW_MS))
+export const findLatestRecoveryRuns = (
+  runs: readonly RecordedRecovery[],
+  now: Instant,
+): readonly RecordedRecovery[] => {
+  if (now - (runs.at(-1)?.began ?? 0) > MAX_RECOVERY_AGE_MS) return []
+  // The recovery begins with the last run that has a long pause before it.
+  return runs.slice(
+    runs.findLastIndex(({ began }, index) => began - (runs[index - 1]?.began ?? 0) > RECOVERY_WINDOW_MS),
+  )
 }
 
 export interface ChosenBaseline extends AssessBaseline {
@@ -94,6 +105,7 @@ export interface ChosenBaseline extends AssessBaseline {
   readonly because: string | null
 }
 
+/** The cluster as it is `now`, the run with which its latest recovery began, and the topics that runs have restored. */
 export interface BaselineQuery {
   readonly now: SavedSurvey
   readonly recovery: Pick<RecordedRecovery, 'run' | 'path' | 'began'> | null
@@ -134,8 +146,8 @@ const filterComparableBackups = (
   backups: readonly BackupManifest[],
   clusterId: string | null,
 ): readonly BackupManifest[] => {
-  const own = backups.filter((backup) => backup.cluster_id === clusterId)
-  return own.length > 0 || new Set(backups.map((backup) => backup.cluster_id)).size > 1 ? own : backups
+  const ownBackups = backups.filter((backup) => backup.cluster_id === clusterId)
+  return ownBackups.length > 0 || new Set(backups.map((backup) => backup.cluster_id)).size > 1 ? ownBackups : backups
 }
 
 export interface BaselineCutoff {
@@ -157,9 +169,9 @@ export const computeBaselineCutoff = ({ now, recovery, restored }: BaselineQuery
         'so the newest saved state may be from after the loss',
       'name a time before the loss, such as --against 2026-11-23T02:59:00Z',
     )
-  const since = restored.filter(({ restoredAt }) => restoredAt >= recovery.began)
+  const restoredByRecovery = restored.filter(({ restoredAt }) => restoredAt >= recovery.began)
   const lost = new Map(
-    since.map(({ topic, sourceTopicId, backedUpAt }) => [
+    restoredByRecovery.map(({ topic, sourceTopicId, backedUpAt }) => [
       sourceTopicId,
       { name: topic, id: sourceTopicId, seenAt: backedUpAt },
     ]),
@@ -173,6 +185,7 @@ interface BaselineCandidate {
   read(): Promise<AssessBaseline | null>
 }
 
+/** Returns the last saved survey from before the loss, in a list that is empty if there is none. */
 const listSurveyCandidates = async (
   store: BackupStoreReader,
   cluster: string,
@@ -180,7 +193,7 @@ const listSurveyCandidates = async (
   signal: AbortSignal,
 ): Promise<BaselineCandidate[]> => {
   const { before, lost } = cutoff
-  const all = (await listSavedSurveys(store, signal)).filter(
+  const earlierSurveys = (await listSavedSurveys(store, signal)).filter(
     (survey) => canBelongToCluster(survey, cluster) && survey.takenAt < before,
   )
   const read = async ({ name }: { readonly name: string }): Promise<SavedSurvey | null> => {
@@ -189,8 +202,8 @@ const listSurveyCandidates = async (
   }
   // A survey without all partitions was taken during the failure, so it is the second choice.
   const found =
-    (await findLastSurveyBeforeLoss({ surveys: all.filter(({ whole }) => whole), read }, lost)) ??
-    (await findLastSurveyBeforeLoss({ surveys: all, read }, lost))
+    (await findLastSurveyBeforeLoss({ surveys: earlierSurveys.filter(({ whole }) => whole), read }, lost)) ??
+    (await findLastSurveyBeforeLoss({ surveys: earlierSurveys, read }, lost))
   return found === null
     ? []
     : [
@@ -204,6 +217,7 @@ const listSurveyCandidates = async (
 /** The most manifests that kdr reads to find a backup with every topic. */
 const MAX_MANIFEST_READS = 20
 
+/** Lists the newest undamaged backups from before the cutoff. Their manifests are read only on demand. */
 const listBackupCandidates = async (
   store: BackupStoreReader,
   now: SavedSurvey,
@@ -215,11 +229,12 @@ const listBackupCandidates = async (
   const broken = new Set(damaged.map(({ name }) => name))
   const undamaged = backups.filter(({ name, date }) => !broken.has(name) && parseInstant(date) < before)
   const read = async (name: string): Promise<AssessBaseline | null> => {
-    const against = await readBackupBaseline(store, name, now.cluster, signal)
-    const ids = new Set(against.survey.topics.map(({ id }) => id))
+    const baseline = await readBackupBaseline(store, name, now.cluster, signal)
+    const ids = new Set(baseline.survey.topics.map(({ id }) => id))
+    // A backup that has none of the lost topics is from after the loss.
     return lost.length > 0 && !lost.some(({ id }) => ids.has(id))
       ? null
-      : { ...against, survey: fillInLostTopics(against.survey, lost) }
+      : { ...baseline, survey: fillInLostTopics(baseline.survey, lost) }
   }
   return filterComparableBackups(undamaged, now.clusterId)
     .slice(-MAX_MANIFEST_READS)
@@ -239,9 +254,9 @@ export const findLatestBaseline = async (
   ]
   let partial: AssessBaseline | null = null
   for (const { read } of candidates.sort((a, b) => b.takenAt - a.takenAt)) {
-    const against = await read()
-    if (against?.kind === 'survey' || against?.survey.complete === true) return against
-    partial ??= against
+    const baseline = await read()
+    if (baseline?.kind === 'survey' || baseline?.survey.complete === true) return baseline
+    partial ??= baseline
   }
   return partial
 }

@@ -133,9 +133,11 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
   const { openRun, diagnosis } = state
   const { verdict } = diagnosis
   if (openRun?.mayWork && openRun.id !== takeOver) return 'locked'
+  // If the operator takes over a run that may still work, follow the diagnosis as if that run were not open.
   const { next } = openRun?.mayWork ? diagnosis : state
   if (next.length === 0) return verdict === 'healthy' || verdict === 'unknown' ? verdict : 'by-hand'
 
+  // `next` is either `runs resume …` or `recover SCENARIO …`. Any other command, and a rebuild, is for a person.
   const resumed = next[0] === 'runs' ? openRun : null
   const scenario = SCENARIOS.find(({ id }) => id === (resumed === null ? next[1] : resumed.scenario))
   if (scenario === undefined || scenario.rebuilds === true) return 'decision'
@@ -154,12 +156,12 @@ const maySettle = ({ survey, diagnosis: { verdict }, next, openRun }: DiagnosedS
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
   const began = deps.now()
-  const seen = new Set<string>()
+  const seenStates = new Set<string>()
   for (let changedAt = began; ; ) {
     const state = await deps.diagnose()
     const [key, now] = [`${computeStateKey(state)} ${countMissingReplicas(state.survey)}`, deps.now()]
-    if (!seen.has(key)) changedAt = now
-    seen.add(key)
+    if (!seenStates.has(key)) changedAt = now
+    seenStates.add(key)
     if (!maySettle(state) || now - changedAt >= SETTLE_MS.unchanged || now - began >= SETTLE_MS.total) return state
     await deps.wait(SETTLE_MS.poll, state)
   }
@@ -172,6 +174,7 @@ export const hasCompleted = (attempt: RecoveryAttempt): boolean => {
   return end !== undefined && isRunFinal(end)
 }
 
+/** Tells whether the run has begun a change. The event `step.intent` is journalled right before each one. */
 const hasActed = ({ events }: RecoveryAttempt): boolean => events.some(({ type }) => type === 'step.intent')
 
 /**
@@ -184,6 +187,7 @@ const findUnverifiedRun = (attempts: readonly RecoveryAttempt[]): RecoveryReques
   return last === undefined || resume === undefined || hasCompleted(last) ? null : { ...last.request, resume }
 }
 
+/** The last of these events tells whether a run has stopped at a failure, at a question, or after a skipped step. */
 const DECIDING_EVENTS: readonly RunEvent['type'][] = ['step.failed', 'failure.answered', 'gate.asked', 'step.skipped']
 
 /**
@@ -198,6 +202,7 @@ const mayContinueAfter = (attempt: RecoveryAttempt): boolean => {
   // An unattended run that stops in its preceding dry run has none of these events. The cluster may have changed since
   // the diagnosis, so diagnose again.
   if (last === undefined) return attempt.exit === 'refused' || attempt.exit === 'unknown'
+  // Go on after a failure, unless a person has answered it. `policy` means that kdr has answered by its own rule.
   return last.type === 'step.failed' || (last.type === 'failure.answered' && last.by === 'policy')
 }
 
@@ -216,15 +221,16 @@ const isRepetition = ({ scenario, broker, resume }: RecoveryRequest, earlier: Re
  */
 const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequest | null => {
   const words = (attempt && findRunEnd(attempt)?.advice?.command?.words) ?? []
-  const [command, name, ...more] = omitBrokerFlags(omitFlags(words, ['--cluster']))
+  const [command, name, ...otherWords] = omitBrokerFlags(omitFlags(words, ['--cluster']))
   const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((each) => each === name))
   const broker = words.includes('--broker') ? Number(readFlag(words, '--broker')) : null
-  const isPlain = command === 'recover' && more.length === 0 && !Number.isNaN(broker)
-  return isPlain && scenario !== undefined && !scenario.rebuilds
+  const isPlainRecover = command === 'recover' && otherWords.length === 0 && !Number.isNaN(broker)
+  return isPlainRecover && scenario !== undefined && !scenario.rebuilds
     ? { scenario: scenario.id, broker, resume: null }
     : null
 }
 
+/** Lists the nodes that this run has started. */
 const listStartedNodes = ({ events }: RecoveryAttempt): readonly string[] => {
   const acted = new Set(events.flatMap((event) => (event.type === 'step.acted' ? [event.key] : [])))
   return events
@@ -255,13 +261,14 @@ const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => 
   const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
   // A new run would stop at the same node of the quorum, before it comes to any broker.
   const requiredNode = findFailedStep(attempt)?.requiredNode
-  const isBehindStop = ({ name, roles }: ClusterNode) =>
+  const isBlockedByQuorumNode = ({ name, roles }: ClusterNode) =>
     requiredNode !== undefined && (name === requiredNode || roles.join() === 'broker')
-  const waiting = listWaitingBrokers(survey).map((broker) => findBrokerNode(survey, broker))
+  const postponedBrokers = listWaitingBrokers(survey).map((broker) => findBrokerNode(survey, broker))
   const isHandled = (node: ClusterNode) =>
-    started.includes(node.name) || (node.roles.join() === 'broker' && waiting.some((each) => each?.name === node.name))
+    started.includes(node.name) ||
+    (node.roles.join() === 'broker' && postponedBrokers.some((each) => each?.name === node.name))
   return valueOr(survey.members, [])
-    .filter((node) => !running.includes(node.name) && !isBehindStop(node))
+    .filter((node) => !running.includes(node.name) && !isBlockedByQuorumNode(node))
     .some((node) => (attempt.request.resume === null ? attempt.running.includes(node.name) : !isHandled(node)))
 }
 
@@ -282,14 +289,17 @@ const awaitsRepair = (
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
 
+/** Chooses the exit of the whole loop from its end and from the exits of its runs. */
 const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): ExitName => {
   const last = attempts.findLast((each) => findRunEnd(each)?.verdict?.cause !== 'nothing-to-recover')
   // A diagnosis is no verification: after a run that has failed, even `healthy` keeps the exit of that run.
   const exit = last === undefined || hasCompleted(last) ? (END_EXITS[end] ?? 'refused') : last.exit
   if (exit === 'ok') {
+    // The cluster is healthy, but a completed run may have had a worse exit, such as for a loss. The highest code wins.
     const exits = attempts.filter(hasCompleted).map((each) => each.exit)
     return exits.toSorted((a, b) => EXIT_CODES[b].code - EXIT_CODES[a].code)[0] ?? exit
   }
+  // Some exits promise that nothing was changed, which is not true once any run has acted.
   return attempts.some(hasActed) && NOTHING_CHANGED_EXITS.has(exit) ? 'stopped' : exit
 }
 
@@ -331,6 +341,7 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     })
 
     const chosen = chooseRecovery(state, deps.takeOver)
+    // Even a healthy cluster needs one more run if an earlier one has acted but not verified.
     const diagnosed = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
     if (diagnosed === 'healthy') {
       const ended = finish(decideHealthyEnd(state, attempts))
@@ -343,7 +354,9 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     const failedAgain = listNodesFailedAgain(state.survey, attempts)
     if (chosen !== 'healthy' && failedAgain.length === 0 && awaitsRepair(diagnosed, attempts.at(-1), state.survey))
       return finish('no-progress')
+
     const stateKey = `${computeStateKey(state)} ${failedAgain}`
+    // Take the diagnosed recovery, or else the one that the last run has advised, unless it was tried on this state.
     const request = compact([diagnosed, chosen !== 'healthy' && findAdvisedRecovery(attempts.at(-1))]).find(
       (candidate) => !attempts.some((each) => each.stateKey === stateKey && isRepetition(candidate, each)),
     )

@@ -4,6 +4,14 @@
 //
 // A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
 // list, and its `value()` gives the result.
+//
+// This file uses these terms:
+// - A "stage" is a set of topics that are loaded and opened to clients together. The first stages have the urgent
+//   topics, and the `main` stage has the rest. To "open" a topic is to announce that clients may use it.
+// - "Load mode" is the temporary settings that a topic has while it is loaded.
+// - A "fence" is a set of DENY ACLs that keeps clients out. This restore sets none, but lifts one that an abandoned
+//   recovery has left.
+// - To "unmanage" a topic is to tell a Kubernetes operator, such as Strimzi's, to leave it alone during the restore.
 
 import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
@@ -66,7 +74,8 @@ export const RESTORE_STEPS = [
 export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoadSetup): Runbook<RestoreOptions> => {
   // The tasks are built more than once for a run, because kdr makes dry runs to look ahead. The cache lets them share
   // one reading of the archives.
-  const opening = cacheChainOpener(source)
+  const getChainOpener = cacheChainOpener(source)
+  // kdr reads only the state of the topics that the restore needs. They are known only once `steps` has been called.
   let topics: () => readonly string[] | null = () => null
   return {
     id: RESTORE_RUNBOOK_ID,
@@ -79,7 +88,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     topics: () => topics(),
     outline: toOutline(RESTORE_STEPS),
     steps: (options) => {
-      const tracker = trackRestoreTopics(options, opening(options))
+      const tracker = trackRestoreTopics(options, getChainOpener(options))
       const { plan, tasks } = wireRestore(options, tracker.open, sharing)
       topics = () => tracker.topics(plan.valueOrNull())
       return arrangeTasks(RESTORE_STEPS, tasks)
@@ -87,32 +96,37 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
   }
 }
 
-/** Builds the tasks of a restore. A stage is a set of topics that are loaded and opened to clients together. */
+/** Builds the tasks of a restore. */
 const wireRestore = (options: RestoreOptions, open: RestoreContext['open'], sharing?: ShardedLoadSetup) => {
-  const chosen = chooseBackupChain(options, open)
-  const trial = tryTarget({ options, open, chosen })
+  const chosenBackup = chooseBackupChain(options, open)
+  const trial = tryTarget({ options, open, chosen: chosenBackup })
+
   // The inputs that the following tasks share.
-  const from = {
+  const restore = {
     options,
     open,
-    chosen,
+    chosen: chosenBackup,
     plan: checkRestoreTarget(options, open, trial),
     ...omitUndefined({ sharing }),
   }
-  const clients = findRunningClients(from)
-  const protection = { guards: [refuseRunningClients(from, clients)], precaution: stopEarlierLoadsFirst(sharing) }
-  const guarded = { ...from, protection }
-  const order = decideRestoreOrder(from, null)
+
+  const clients = findRunningClients(restore)
+  // The tasks that get `guarded` refuse while clients use the topics. Before the first of them acts, kdr stops any load
+  // that an earlier run has left running.
+  const protection = { guards: [refuseRunningClients(restore, clients)], precaution: stopEarlierLoadsFirst(sharing) }
+  const guarded = { ...restore, protection }
+  const order = decideRestoreOrder(restore, null)
   const stages = planStages(guarded, { order, clients })
   const { main } = stages
+
   // The main stage has no verification of its own. The final verification covers it, and then all planned topics count
   // as verified.
-  const nextOfAll = (world: ReadWorld) =>
-    stages.next(world, { to: 'verified', topics: restoresData(from) ? listPlannedTopics(from) : [] })
+  const advanceAllToVerified = (world: ReadWorld) =>
+    stages.next(world, { to: 'verified', topics: restoresData(restore) ? listPlannedTopics(restore) : [] })
 
   const tasks = {
-    chooseBackup: chosen.step,
-    checkTarget: [trial.step, from.plan.step, checkRestorePermissions(from)],
+    chooseBackup: chosenBackup.step,
+    checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore)],
     findClients: clients.step,
     planLoad: [order.step, ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)])],
 
@@ -137,12 +151,20 @@ const wireRestore = (options: RestoreOptions, open: RestoreContext['open'], shar
 
     restoreTopicSettings: restoreTopicConfigs(main),
     restoreGroupOffsets: [main.groups.step, commitGroupOffsets(main.groups)],
-    handBackToOperator: manageTopics(from),
+    handBackToOperator: manageTopics(restore),
 
-    verify: [compareFeatureLevels(from), noteDeferredTopics(from), waitForOperators(from), verifyRestoredTopics(from)],
-    checkSchemas: options.ignoresSchemas ? [] : [...restoreSchemas(from), checkSchemasOfRestore(from)],
-    openTopics: [liftLeftoverFence('lift-fence', (world) => nextOfAll(world).usable), openTopics(main, nextOfAll)],
-    report: reportRestore(from, stages.groups),
+    verify: [
+      compareFeatureLevels(restore),
+      noteDeferredTopics(restore),
+      waitForOperators(restore),
+      verifyRestoredTopics(restore),
+    ],
+    checkSchemas: options.ignoresSchemas ? [] : [...restoreSchemas(restore), checkSchemasOfRestore(restore)],
+    openTopics: [
+      liftLeftoverFence('lift-fence', (world) => advanceAllToVerified(world).usable),
+      openTopics(main, advanceAllToVerified),
+    ],
+    report: reportRestore(restore, stages.groups),
   }
-  return { plan: from.plan, tasks }
+  return { plan: restore.plan, tasks }
 }

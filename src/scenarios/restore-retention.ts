@@ -24,7 +24,7 @@ const RETENTION_STEPS = [
 ]
 
 export const buildRetentionRunbook = (source: ArchiveSource): Runbook<RestoreOptions> => {
-  const opening = cacheChainOpener(source)
+  const getChainOpener = cacheChainOpener(source)
   return {
     id: RETENTION_RUNBOOK_ID,
     title: 'Restore the retention of topics',
@@ -34,7 +34,7 @@ export const buildRetentionRunbook = (source: ArchiveSource): Runbook<RestoreOpt
     aspects: ['contents', 'declarations'],
     outline: toOutline(RETENTION_STEPS),
     steps: (options) => {
-      const suspended = findSuspendedRetention({ options, open: opening(options) })
+      const suspended = findSuspendedRetention({ options, open: getChainOpener(options) })
       return arrangeTasks(RETENTION_STEPS, {
         findTopics: suspended.step,
         restoreRetention: restoreSuspendedRetention(suspended),

@@ -81,7 +81,7 @@ export interface RecoveryOptions {
    * Without this option, the run restarts `broker` even if it is healthy, and refuses if there is nothing to recover.
    */
   readonly ifNeeded?: boolean
-  /** A `broker` that serves is restarted only if one of its replicas still copies nothing. */
+  /** True if a `broker` that serves is to be restarted only if one of its replicas still copies nothing. */
   readonly ifStalled?: boolean
   /** Brokers that will not come back: kdr moves their replicas to others. */
   readonly gone: readonly number[]
@@ -222,6 +222,7 @@ export interface Scenario {
 const assignNamedBrokers = (now: Survey, { broker, gone }: RecoveryOptions): Survey =>
   assignBrokersToIdlessNodes(now, broker === null ? gone : [broker])
 
+/** Returns a test of whether the words after `kdr` run this scenario, and name no other broker than this run's. */
 const isCommandOf =
   ({ id, aliases = [] }: Scenario) =>
   (words: readonly string[], { broker }: RecoveryOptions): boolean =>
@@ -243,7 +244,9 @@ export const loadRunbook = async (
     objectives,
     ...(aspects && { aspects }),
     ...(rebuildQuery && { rebuildQuery }),
+    // The recovery of one topic needs to survey only that topic, and that of a group needs none.
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
+    // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
     ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     outline: scenario.outline,

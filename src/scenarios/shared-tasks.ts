@@ -25,18 +25,18 @@ import type { RecoveryOptions, ScenarioSources } from './scenario.ts'
 
 /**
  * Makes these tasks watch the nodes while they wait, so that a wait ends early if a node fails that nothing will bring
- * back.
+ * back. `subjects` says which nodes the run itself is repairing.
  */
 export const watchNodes = <Name extends string>(
   subjects: RunSubjects,
   tasks: Record<Name, Tasks>,
 ): Record<Name, Tasks> => {
   const watch = watchForNodeFailures(subjects)
-  const declare = (group: Tasks): Tasks =>
+  const addWatch = (group: Tasks): Tasks =>
     compact([group])
       .flat()
       .map((part) => ({ ...part, watch }))
-  const entries = Object.entries<Tasks>(tasks).map(([name, group]) => [name, declare(group)])
+  const entries = Object.entries<Tasks>(tasks).map(([name, group]) => [name, addWatch(group)])
   return Object.fromEntries(entries) as Record<Name, Tasks>
 }
 
@@ -45,12 +45,12 @@ export const watchNodes = <Name extends string>(
  * elected, and the cluster must stay healthy. `getBroker` names the broker that gets its partitions back, or null for
  * all.
  */
-export const wireVerification = (proof: RecoveryCriteria, getBroker: () => number | null, stability: Millis) => ({
-  sendCanary: sendCanaryRecords(proof),
-  verify: verifyRecovery(proof),
+export const wireVerification = (criteria: RecoveryCriteria, getBroker: () => number | null, stability: Millis) => ({
+  sendCanary: sendCanaryRecords(criteria),
+  verify: verifyRecovery(criteria),
   electPreferredLeaders: electPreferredLeaders({ getBroker }),
-  checkStability: checkStability({ ...proof, interval: stability }),
-  checkGroups: checkAffectedGroups(proof),
+  checkStability: checkStability({ ...criteria, interval: stability }),
+  checkGroups: checkAffectedGroups(criteria),
 })
 
 /** Builds the decisions and tasks that single-broker and disk-full share. */
@@ -59,28 +59,30 @@ export const prepareBrokerRecovery = (
   { thresholds, stability }: RecoveryOptions,
   sources: ScenarioSources,
 ) => {
+  // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
   const disks = createReplicaDisks(() => [failed.value()])
-  // The inputs that the following tasks share.
-  const from = { from: failed, disks }
+  // The inputs that the following tasks share. They read the failed broker from the field `from`.
+  const brokerInputs = { from: failed, disks }
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
-  const proof = {
+  const criteria = {
     through: () => [failed.value().broker],
     before: failed.before,
+    // The loss is also measured against the newest backup and saved state (the "witnesses").
     loss: withStoredWitnesses(createLossMeter(disks), disks, sources),
     thresholds,
   }
-  const priorProblems = recordPriorProblems(proof)
+  const priorProblems = recordPriorProblems(criteria)
 
   return {
-    from,
+    from: brokerInputs,
     /** The tasks that read and record before any change. */
     inspections: {
       findBroker: failed.step,
       recordState: [priorProblems.step, disks.record('record-replicas').step],
-      saveEvidence: captureBrokerEvidence(from).step,
+      saveEvidence: captureBrokerEvidence(brokerInputs).step,
     },
-    verification: wireVerification({ ...proof, priorProblems }, () => failed.value().broker, stability),
-    watchedNodes: { brokers: proof.through, priorProblems },
+    verification: wireVerification({ ...criteria, priorProblems }, () => failed.value().broker, stability),
+    watchedNodes: { brokers: criteria.through, priorProblems },
   }
 }

@@ -30,6 +30,7 @@ export const findHangingTransactions = ({ kafka, brokerIds }: PageSite): readonl
 const askZooKeeper = (address: string): string =>
   `exec 3<>/dev/tcp/${address.replace(/:(\d+)$/, '/$1')} && echo srvr >&3 && grep -e Mode -e Zxid -e serving <&3`
 
+/** Returns the actions that show whether the ZooKeeper ensemble or the KRaft quorum has a leader. */
 export const checkQuorum = (site: PageSite): readonly PageAction[] =>
   compact([
     site.mayHaveZooKeeper && {
@@ -44,6 +45,7 @@ export const checkQuorum = (site: PageSite): readonly PageAction[] =>
     },
   ])
 
+/** Returns the first actions of a recovery: look at the nodes and the quorum, and save the leaders and ISRs. */
 export const inspectCluster = (site: PageSite): readonly PageAction[] => [
   { text: 'List the nodes, and the brokers that are registered:', commands: [...site.listNodes(), listBrokers(site)] },
   ...checkQuorum(site),
@@ -141,10 +143,17 @@ export const waitForReplicas = (site: PageSite): StepText => ({
 
 const TEST_TOPIC = ['--topic', 'kdr-test-by-hand']
 
-export const sendTestRecord = ({ kafka }: KafkaTools, brokers = 3): PageAction => ({
+export const sendTestRecord = ({ kafka }: KafkaTools, replicationFactor = 3): PageAction => ({
   text: 'Send a record through a test topic, read it back, and delete that topic. Lower the replication factor if you have fewer brokers:',
   commands: [
-    kafka('kafka-topics', ['--create', ...TEST_TOPIC, '--partitions', '1', '--replication-factor', `${brokers}`]),
+    kafka('kafka-topics', [
+      '--create',
+      ...TEST_TOPIC,
+      '--partitions',
+      '1',
+      '--replication-factor',
+      `${replicationFactor}`,
+    ]),
     kafka('kafka-console-producer', [...TEST_TOPIC, '--request-required-acks', 'all'], ['hello']),
     kafka('kafka-console-consumer', [
       ...TEST_TOPIC,
@@ -163,11 +172,12 @@ export const electPreferredLeaders = ({ kafka }: KafkaTools): PageAction => ({
   commands: [kafka('kafka-leader-election', ['--election-type', 'preferred', '--all-topic-partitions'])],
 })
 
-export const verifyCluster = (site: PageSite, ...more: readonly PageAction[]): StepText => ({
+/** Returns the text of the last step of a recovery. `extraActions` come after the test record. */
+export const verifyCluster = (site: PageSite, ...extraActions: readonly PageAction[]): StepText => ({
   why: 'A node that runs proves little. Only a record that is written and read back shows that clients can work.',
   actions: [
     sendTestRecord(site, site.platform === null ? 3 : Math.min(3, site.brokerIds.length)),
-    ...more,
+    ...extraActions,
     { text: 'Let kdr check the rest, such as disks, consumer groups and services:', commands: [kdrLine('verify')] },
   ],
   workedIf: 'the consumer prints `hello`, and no partition is under-replicated, now and a minute later.',

@@ -43,6 +43,7 @@ export interface PageSite {
   readonly failedVoters: NonEmpty<string>
   readonly registries: NonEmpty<PageRegistry>
   readonly schemasTopic: string
+  /** Writes the command line of a Kafka tool. Like the functions below, it only returns text, and runs nothing. */
   readonly kafka: PlatformCommands['kafka']
   readonly listNodes: () => readonly string[]
   readonly logs: (node: string) => readonly string[]
@@ -52,7 +53,7 @@ export interface PageSite {
   readonly reconnect: (node: string) => readonly string[]
   /** Runs a program on the node. In a container or pod, the node must be running. */
   readonly exec: (node: string, ...argv: readonly string[]) => readonly string[]
-  /** The commands of this cluster's platform; empty if it has none of them. */
+  /** Picks the lines for this cluster's platform and makes commands of them. The result is empty if none is for it. */
   readonly cli: (lines: PlatformLines) => readonly string[]
 }
 
@@ -64,6 +65,7 @@ const toShellLine = (argv: readonly string[]): string => argv.map(shellQuote).jo
 const KUBECTL = 'kubectl -n NAMESPACE'
 const GRACE_SECONDS = GRACEFUL_STOP_MS / 1000
 
+/** Returns one command for each platform that has one, with the platform's name as a shell comment. */
 const labelPlatforms = (kubernetes: string | null, docker: string | null, systemd: string | null): readonly string[] =>
   compact([
     kubernetes !== null && `${KUBECTL} ${kubernetes}   # Kubernetes`,
@@ -73,7 +75,7 @@ const labelPlatforms = (kubernetes: string | null, docker: string | null, system
 
 const deletePod = (node: string): string => `delete pod ${node} --grace-period=${GRACE_SECONDS}`
 
-/** The tools of Kafka for the cluster at this address. */
+/** Returns a function that writes the command line of a Kafka tool for the cluster at this address. */
 export const buildPlainKafkaCommand =
   (bootstrap: string): PageSite['kafka'] =>
   (tool, args, input) =>
@@ -126,6 +128,7 @@ const toPageBroker = (now: Survey, id: number): PageBroker => {
   }
 }
 
+/** Returns the address of a ZooKeeper server's client port, for a command that runs on that node. */
 const findZooKeeperAddress = ({ target }: Survey, { addresses, configured }: ClusterNode): string => {
   const inside = `localhost:${(configured && valueOr(configured, null))?.['clientPort'] ?? 2181}`
   return target.platform === 'kubernetes' || target.platform === 'docker' ? inside : (addresses[0] ?? inside)
@@ -175,8 +178,8 @@ export const describeSite = (now: Survey, commands: PlatformCommands, failed: re
     reconnect: (node) => [commands.reconnect(node)],
     exec: (node, ...argv) => [commands.exec?.(node, argv) ?? `${toShellLine(argv)}   # on the machine of ${node}`],
     cli: (lines) => {
-      const own = platform === 'kubernetes' || platform === 'docker' ? (lines[platform] ?? []) : []
-      return own.flatMap((line) => commands.cli?.(line) ?? [])
+      const platformLines = platform === 'kubernetes' || platform === 'docker' ? (lines[platform] ?? []) : []
+      return platformLines.flatMap((line) => commands.cli?.(line) ?? [])
     },
   }
 }

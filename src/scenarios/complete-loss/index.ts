@@ -70,10 +70,10 @@ const allDisksLostRule: DiagnosisRule = {
       )
 
     const uninspected = nodes.filter(hasUninspectedDisks)
-    const bound =
+    const whyExcluded =
       `the volume claims of ${joinTruncatedNames(uninspected)} are Bound; ` +
       'a recovery looks at their data before it starts a broker'
-    if (uninspected.length > 0) return ruleExcluded('complete-loss', bound, survey.members.by)
+    if (uninspected.length > 0) return ruleExcluded('complete-loss', whyExcluded, survey.members.by)
 
     if (nodes.length === 0 || !nodes.every(areDisksSeen))
       return {
@@ -105,8 +105,9 @@ const keptVolumesRule: DiagnosisRule = {
 }
 
 /**
- * Tells the diagnosis whether this recovery would agree to begin. If the cluster's volumes still exist, it always does,
- * because it then starts the cluster on them and needs no proof of a loss.
+ * Tells the diagnosis whether this recovery would agree to begin, which a result with a `target` means. If the
+ * cluster's volumes still exist, it always does, because it then starts the cluster on them and needs no proof of a
+ * loss.
  */
 const decideOnRebuild: ScenarioDecision = (now) =>
   valueOr(now.volumes, []).some(({ outlivedCluster }) => outlivedCluster)

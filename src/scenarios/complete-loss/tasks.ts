@@ -4,6 +4,15 @@
 //
 // A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
 // list, and its `value()` gives the result.
+//
+// This file uses these terms:
+// - A "stage" is a set of topics that are loaded, given their group offsets and opened to clients together. The `first`
+//   stages have the urgent topics, and the `main` stage has the rest.
+// - The "fence" is a set of DENY ACLs that keeps clients away from topics until they are restored. To "open" a topic is
+//   to lift its fence and announce that clients may use it.
+// - "Filler" records are written and deleted again, so that the restored records get their old offsets.
+// - "Canary" records are test records that kdr writes and reads back.
+// - To "unmanage" a topic is to tell a Kubernetes operator, such as Strimzi's, to leave it alone during the restore.
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { Tasks } from '../../engine/outline.ts'
 import type { RunbookPart, Step } from '../../engine/step.ts'
@@ -87,11 +96,11 @@ const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name:
 
 /** Builds the tasks for a cluster that is gone while all its volumes are kept. They restore and delete nothing. */
 const wireKeptVolumes = ({ thresholds, stability }: RecoveryOptions, loss: LossMeter): Partial<CompleteLossTasks> => {
-  const built = recordNewBrokers()
+  const newBrokers = recordNewBrokers()
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
-  const proof = {
-    through: () => built.value().brokers,
+  const criteria = {
+    through: () => newBrokers.value().brokers,
     before: () => null,
     thresholds,
     extraChecks: checkQuorumHealth,
@@ -104,8 +113,12 @@ const wireKeptVolumes = ({ thresholds, stability }: RecoveryOptions, loss: LossM
     deploy: startOnKeptVolumes(),
     waitForQuorum: waitForNewQuorum(),
     waitForBrokers: waitForNewBrokers(),
-    checkNewCluster: [built.step, ...manageKeptTopics()],
-    verifyCluster: [sendCanaryRecords(proof), verifyRecovery(proof), checkStability({ ...proof, interval: stability })],
+    checkNewCluster: [newBrokers.step, ...manageKeptTopics()],
+    verifyCluster: [
+      sendCanaryRecords(criteria),
+      verifyRecovery(criteria),
+      checkStability({ ...criteria, interval: stability }),
+    ],
   }
 }
 
@@ -115,17 +128,16 @@ export type CompleteLossTasks = Record<keyof ReturnType<typeof wireRestore>, Tas
 export const wireCompleteLoss = (sources: ScenarioSources) => {
   // The tasks are built more than once for a run, because kdr makes dry runs to look ahead. The cache lets them share
   // one reading of the archives.
-  const opening = cacheChainOpener(sources.archives)
-  return (given: RecoveryOptions): Partial<CompleteLossTasks> => {
-    const backup = given.rebuild?.backup ?? NO_BACKUP
-    return given.rebuild?.fromBackup === 'kept'
-      ? wireKeptVolumes(given, createKeptVolumesLossMeter(sources.openStore, backup.name))
-      : wireRestore(given, sources, backup, opening(backup))
+  const getChainOpener = cacheChainOpener(sources.archives)
+  return (recoveryOptions: RecoveryOptions): Partial<CompleteLossTasks> => {
+    const backup = recoveryOptions.rebuild?.backup ?? NO_BACKUP
+    return recoveryOptions.rebuild?.fromBackup === 'kept'
+      ? wireKeptVolumes(recoveryOptions, createKeptVolumesLossMeter(sources.openStore, backup.name))
+      : wireRestore(recoveryOptions, sources, backup, getChainOpener(backup))
   }
 }
 
-// A stage is a set of topics that are loaded, given their group offsets and opened to clients together.
-
+/** Returns the tasks that load the records of a stage, compare them, and give the topics their final settings. */
 const loadStage = (stage: WatchedStage): readonly Step[] => [
   preserveOffsets(stage),
   loadRecords(stage),
@@ -151,44 +163,59 @@ const wireRestore = (
   options: RestoreOptions,
   open: RestoreContext['open'],
 ) => {
-  const declared = { gone, goneNodes: rebuild?.goneNodes ?? [] }
-  const order = rebuild?.applications ?? []
-  const health = new Map(order.map((each) => [each.name, each.health]))
-  const oldDisks = rebuild?.compareDisks === undefined ? null : { declared, openStore, backup: options.name }
-  const lost = checkCompleteLoss(
-    declared,
+  // The operator has declared these brokers and nodes lost for good.
+  const declaredLosses = { gone, goneNodes: rebuild?.goneNodes ?? [] }
+  const applicationOrder = rebuild?.applications ?? []
+  const health = new Map(applicationOrder.map((each) => [each.name, each.health]))
+  const oldDisks =
+    rebuild?.compareDisks === undefined ? null : { declared: declaredLosses, openStore, backup: options.name }
+
+  // The first decision says `how` kdr has found the cluster: `lost` with nothing left, already `built` again, or with
+  // `old` disks whose records are all in the backup.
+  const lossCheck = checkCompleteLoss(
+    declaredLosses,
     rebuild?.backup ?? null,
     createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null),
     oldDisks,
   )
-  const checkStillLost = createStillLostCheck(lost, declared)
+  const checkStillLost = createStillLostCheck(lossCheck, declaredLosses)
 
   // The decisions about the backup, the applications and the new cluster.
-  const chosen = chooseBackupChain(options, open)
+  const chosenBackup = chooseBackupChain(options, open)
   const coverage = checkBackupCoverage(options, open)
-  const applications = discoverApplications(order.map(({ name }) => name))
-  const built = recordNewBrokers()
+  const applications = discoverApplications(applicationOrder.map(({ name }) => name))
+  const newBrokers = recordNewBrokers()
+
   // The inputs that the following tasks share.
-  const from = { options, open, chosen, sharing, plan: checkRestoreTarget(options, open, (now) => now.contents) }
-  // Applications that kdr cannot stop reconnect by themselves. kdr names them, and the restore's fence (DENY ACLs)
-  // keeps them away from the topics that are not restored yet.
-  const clients = findRunningClients(from)
-  const fence = fenceUnrestoredTopics(from, coverage)
-  const live = {
-    fence,
-    openStore,
-    lostAt: () => (lost.value().how === 'built' ? null : parseInstant(lost.value().before)),
+  const restore = {
+    options,
+    open,
+    chosen: chosenBackup,
+    sharing,
+    plan: checkRestoreTarget(options, open, (now) => now.contents),
   }
 
+  // Applications that kdr cannot stop reconnect by themselves. kdr names them, and the restore's fence (DENY ACLs)
+  // keeps them away from the topics that are not restored yet.
+  const clients = findRunningClients(restore)
+  const fence = fenceUnrestoredTopics(restore, coverage)
+  const fenceInputs = {
+    fence,
+    openStore,
+    lostAt: () => (lossCheck.value().how === 'built' ? null : parseInstant(lossCheck.value().before)),
+  }
+
+  // The tasks that get `guarded` refuse if an application has started again. Before the first of them acts, kdr stops
+  // any load that an earlier run has left running.
   const protection = { guards: [stillStoppedGuard((now) => now)], precaution: stopEarlierLoadsFirst(sharing) }
-  const guarded = { ...from, protection }
-  const topicOrder = decideRestoreOrder(from, live)
-  const stages = planWatchedStages(guarded, { order: topicOrder, clients }, live)
+  const guarded = { ...restore, protection }
+  const topicOrder = decideRestoreOrder(restore, fenceInputs)
+  const stages = planWatchedStages(guarded, { order: topicOrder, clients }, fenceInputs)
   const { main, result } = stages
 
   const openStage = (stage: WatchedStage) => [
     stage.verified.step,
-    liftFence(stage, stages, live),
+    liftFence(stage, stages, fenceInputs),
     openTopics(stage, stages.next),
   ]
   const loadAndOpen = (stage: WatchedStage) => [
@@ -209,14 +236,16 @@ const wireRestore = (
       ],
       load: loadAndOpen(attempt.stage),
     }))
+
+  // The applications of the first topics need their schemas, so the registry may start after the very first stage.
   const startRegistryEarly = startApplications('schema-registry', applications, health, {
     early: { id: 'first-start-registry', findObstacle: (world) => explainClosedSchemas(stages, world) },
   })
 
   const problems: ApplicationProblems = new Map()
   const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
-  const proof = {
-    through: () => built.value().brokers,
+  const criteria = {
+    through: () => newBrokers.value().brokers,
     before: () => null,
     thresholds,
     extraChecks: (now: Survey) => [...checkQuorumHealth(now), ...(hasRegistry() ? checkRegistryHealth(now, []) : [])],
@@ -225,35 +254,41 @@ const wireRestore = (
   }
 
   return {
-    checkLoss: [...(rebuild?.compareDisks === 'all' ? [inspectLeftClaims()] : []), lost.step],
-    chooseBackup: chosen.step,
+    checkLoss: [...(rebuild?.compareDisks === 'all' ? [inspectLeftClaims()] : []), lossCheck.step],
+    chooseBackup: chosenBackup.step,
     checkCoverage: coverage.step,
-    acceptLoss: acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime, checkStillLost }),
+    acceptLoss: acceptLossSinceBackup({
+      lost: lossCheck,
+      chosen: chosenBackup,
+      coverage,
+      toTime: options.toTime,
+      checkStillLost,
+    }),
 
     findApplications: applications.step,
     stopApplications: stopApplications(applications, () => coverage.value().whole, checkStillLost),
-    setOldDisksAside: oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lost.value().how === 'old')],
-    deploy: applyDeployment(rebuild?.deployment ?? [], declared),
+    setOldDisksAside: oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lossCheck.value().how === 'old')],
+    deploy: applyDeployment(rebuild?.deployment ?? [], declaredLosses),
     waitForQuorum: waitForNewQuorum(),
     waitForBrokers: waitForNewBrokers(),
     keepClientsOut: fence.steps,
-    checkNewCluster: [built.step, sendCanaryRecords({ ...proof, id: 'canary-when-built' })],
-    planRestore: [from.plan.step, checkRestorePermissions(from)],
+    checkNewCluster: [newBrokers.step, sendCanaryRecords({ ...criteria, id: 'canary-when-built' })],
+    planRestore: [restore.plan.step, checkRestorePermissions(restore)],
     restoreUsersAndSettings: [
-      restoreScramUsers(from, passwordOf),
-      createTopicsWithoutRecords(from),
-      restoreAcls(from),
-      restoreQuotas(from),
-      restoreBrokerSettings(from),
-      restoreClientSettings(from),
-      compareFeatureLevels(from),
+      restoreScramUsers(restore, passwordOf),
+      createTopicsWithoutRecords(restore),
+      restoreAcls(restore),
+      restoreQuotas(restore),
+      restoreBrokerSettings(restore),
+      restoreClientSettings(restore),
+      compareFeatureLevels(restore),
     ],
 
-    planTopicOrder: [clients.step, topicOrder.step, showClientNeeds('before-load', stages, live)],
+    planTopicOrder: [clients.step, topicOrder.step, showClientNeeds('before-load', stages, fenceInputs)],
     createTopics: [
-      unmanageTopics(from),
+      unmanageTopics(restore),
       deleteReplacedTopics(guarded),
-      createRestoredTopics(from, { allowsMismatch: true }),
+      createRestoredTopics(restore, { allowsMismatch: true }),
       // Give the topics their temporary settings for the load. This also marks the topics that clients have created, so
       // that a scheduled backup does not take them for complete.
       enterLoadMode({ ...main.planned, protection: undefined }),
@@ -266,17 +301,17 @@ const wireRestore = (
     ]),
     loadRecords: loadStage(main),
     restoreGroupOffsets: restoreGroupsOfStage(main),
-    openTopics: [...openStage(main), confirmConnectStopped(stages), letConnectRead(stages, live)],
+    openTopics: [...openStage(main), confirmConnectStopped(stages), letConnectRead(stages, fenceInputs)],
     repairWhatClientsUsedEarly: [restoreWrittenTopics(main), resetEarlyGroups(stages)],
     openRemainingTopics: [
-      liftLastFence(stages, live),
+      liftLastFence(stages, fenceInputs),
       openTopics({ idPrefix: 'last-' }, stages.next),
-      showClientNeeds('after-load', stages, live),
-      requireTopicsOpen(stages, live),
+      showClientNeeds('after-load', stages, fenceInputs),
+      requireTopicsOpen(stages, fenceInputs),
     ],
     finishRestore: [
       ...manageTopics(result, { isRebuilt: true }),
-      noteDeferredTopics(from),
+      noteDeferredTopics(restore),
       waitForOperators(result),
       verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
       reportRestore(result, stages.groups, (saved, now) => [
@@ -289,19 +324,23 @@ const wireRestore = (
 
     repairGroupOffsets: repairGroupOffsets(),
     startSchemaRegistry: [
-      ...restoreSchemas(from),
+      ...restoreSchemas(restore),
       startApplications('schema-registry', applications, health),
       probeSchemaRegistry(null, () => (hasRegistry() ? null : 'there is no Schema Registry')),
-      checkSchemasOfRestore(from, hasRegistry),
+      checkSchemasOfRestore(restore, hasRegistry),
     ],
     startConnect: startApplications('connect', applications, health),
     startApplications: [startApplications('application', applications, health), startOtherServices()],
     sendTestEvent: sendTestEvent(rebuild?.event ?? null, problems),
 
-    verifyCluster: [sendCanaryRecords(proof), verifyRecovery(proof), checkStability({ ...proof, interval: stability })],
+    verifyCluster: [
+      sendCanaryRecords(criteria),
+      verifyRecovery(criteria),
+      checkStability({ ...criteria, interval: stability }),
+    ],
     verifyApplications: [
       checkApplicationHealth((now) => listExpectedApplications(applications.value(), now), health, problems),
-      showClientNeeds('at-end', stages, live),
+      showClientNeeds('at-end', stages, fenceInputs),
       requireGroupsOpen(stages),
       requireApplicationsBack(applications, problems),
     ],

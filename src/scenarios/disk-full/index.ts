@@ -31,8 +31,8 @@ const diskFullRule: DiagnosisRule = {
     const [broker] = answer.brokers
     // Do not match if the rule for one broker advises another scenario or a repair by hand, as it does after a power
     // cut.
-    const simple = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
-    if (!simple || broker === undefined) return RULE_NOT_APPLICABLE
+    const isPlainFailure = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
+    if (!isPlainFailure || broker === undefined) return RULE_NOT_APPLICABLE
     const { freeSpace, because } = getDiskSpaceStatus(facts.survey, broker)
     return freeSpace === 'enough'
       ? RULE_NOT_APPLICABLE

@@ -21,10 +21,10 @@ const MOVE = '{"version":1,"partitions":[{"topic":"TOPIC","partition":PARTITION,
 export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_STEPS> => {
   const [{ id, node, dataDirs, claims }] = site.failedBrokers
   const recover = kdrLine('recover', 'disk-full', '--broker', id)
-  const measure = site.exec(node, 'df', '-h', ...dataDirs)
+  const measureDisk = site.exec(node, 'df', '-h', ...dataDirs)
   const reassign = (action: string) =>
     site.kafka('kafka-reassign-partitions', [action, '--reassignment-json-file', '/dev/stdin'], [MOVE])
-  const stop = stopBroker(site)
+  const stopText = stopBroker(site)
 
   return {
     'check-cluster': {
@@ -33,7 +33,7 @@ export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_ST
         ...inspectCluster(site),
         {
           text: 'Measure the disk, and read the log. If the container does not run, the dry run shows what fills the disk:',
-          commands: [...measure, ...site.logs(node), kdrLine('recover', 'disk-full', '--broker', id, '--dry-run')],
+          commands: [...measureDisk, ...site.logs(node), kdrLine('recover', 'disk-full', '--broker', id, '--dry-run')],
         },
       ],
       workedIf: `only the disk of broker ${id} is full, and the quorum has a leader.`,
@@ -56,10 +56,10 @@ export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_ST
         },
       ],
       workedIf: 'the disk has room for the records that were written since the failure, and at least 1 GiB.',
-      check: measure,
+      check: measureDisk,
     },
     'stop-broker': {
-      ...stop,
+      ...stopText,
       actions: [
         {
           text:
@@ -67,7 +67,7 @@ export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_ST
             `go to ${nameStep(DISK_FULL_STEPS, 'move-replicas')}.`,
           commands: [],
         },
-        ...stop.actions,
+        ...stopText.actions,
       ],
     },
     'check-disks': checkBrokerDisks(site, recover),
@@ -88,7 +88,7 @@ export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_ST
         },
       ],
       workedIf: 'no reassignment is running, and the disk is less than 80 % full.',
-      check: [site.kafka('kafka-reassign-partitions', ['--list']), ...measure],
+      check: [site.kafka('kafka-reassign-partitions', ['--list']), ...measureDisk],
     },
     'wait-for-replicas': waitForReplicas(site),
     verify: verifyCluster(site, electPreferredLeaders(site)),

@@ -24,17 +24,17 @@ import { prepareBrokerRecovery, watchNodes } from '../shared-tasks.ts'
  * Returns a message if the broker's disk is full again, and otherwise null. Other programs may have filled it, or the
  * records that the broker copies. Waiting does not help then, but a resumed run frees space again.
  */
-const describeFullAgain = (now: Survey, from: Decision<FailedBroker>): string | null => {
-  const full = describeFullDisk(now, from.value().broker)
+const describeFullAgain = (now: Survey, failed: Decision<FailedBroker>): string | null => {
+  const full = describeFullDisk(now, failed.value().broker)
   return full && `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again`
 }
 
 /** Returns a copy of the step that fails as soon as the disk is full again. */
-const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
+const failWhenDiskFull = (step: Step, failed: Decision<FailedBroker>): Step => ({
   ...step,
   done: (now, target) => {
     const progress = step.done(now, target)
-    const fatalReason = progress.state === 'done' ? null : describeFullAgain(now, from)
+    const fatalReason = progress.state === 'done' ? null : describeFullAgain(now, failed)
     return fatalReason === null ? progress : { ...progress, fatalReason }
   },
 })
@@ -43,34 +43,41 @@ export type DiskFullTasks = ReturnType<typeof wireDiskFull>
 
 export const wireDiskFull = (options: RecoveryOptions, sources: ScenarioSources) => {
   const { diskUsed } = options.thresholds
+  // The broker may still serve with a nearly full disk. `ifNeeded` keeps kdr from restarting it without a need.
   const failed = identifyFailedBroker({
     ...options,
     ifNeeded: true,
     serving: (now) => listServingWithFullDisk(now, diskUsed),
   })
-  const { from, inspections, verification, watchedNodes } = prepareBrokerRecovery(failed, options, sources)
-  const measured = measureBrokerDisk({ ...from, diskUsed }, options.ifNeeded ? 'if-needed' : 'required')
-  const full = { ...from, measured, diskUsed }
-  const clearing = deleteBrokerLeftovers(from)
-  const freeSpace = checkSpaceToStart({ ...full, clearing })
+  // `brokerInputs` has the failed broker, and `disks`, which tracks the replicas on the brokers' disks.
+  const {
+    from: brokerInputs,
+    inspections,
+    verification,
+    watchedNodes,
+  } = prepareBrokerRecovery(failed, options, sources)
+  const measured = measureBrokerDisk({ ...brokerInputs, diskUsed }, options.ifNeeded ? 'if-needed' : 'required')
+  const diskInputs = { ...brokerInputs, measured, diskUsed }
+  const cleanup = deleteBrokerLeftovers(brokerInputs)
+  const freeSpace = checkSpaceToStart({ ...diskInputs, clearing: cleanup })
 
   return {
     ...inspections,
     measureDisk: measured.step,
-    stopForCleanup: stopBrokerForCleanup(full),
-    deleteLeftovers: clearing.step,
-    growVolume: growBrokerVolume(full),
+    stopForCleanup: stopBrokerForCleanup(diskInputs),
+    deleteLeftovers: cleanup.step,
+    growVolume: growBrokerVolume(diskInputs),
     checkSpace: freeSpace.step,
     ...watchNodes(watchedNodes, {
-      checkOperator: ensureOperatorCreatesPods('operator', from.disks),
-      stopBroker: stopFailedBroker({ ...from, isRestartWanted: freeSpace.needsRestart }),
-      waitForRegistrationExpiry: waitForRegistrationExpiry(from),
-      inspectDisks: inspectBrokerDisks(from),
-      compareReplicasAndElect: compareReplicasAndElect(from),
-      repairFilesAndStartBroker: repairAndStartBroker(from, (step) => failWhenDiskFull(step, failed)),
-      giveOperatorBack: giveOperatorBack(from.disks),
-      moveLargestReplicas: moveLargestReplicas({ ...from, diskUsed }),
-      waitForIsr: waitForIsr(from, (now) => describeFullAgain(now, failed)),
+      checkOperator: ensureOperatorCreatesPods('operator', brokerInputs.disks),
+      stopBroker: stopFailedBroker({ ...brokerInputs, isRestartWanted: freeSpace.needsRestart }),
+      waitForRegistrationExpiry: waitForRegistrationExpiry(brokerInputs),
+      inspectDisks: inspectBrokerDisks(brokerInputs),
+      compareReplicasAndElect: compareReplicasAndElect(brokerInputs),
+      repairFilesAndStartBroker: repairAndStartBroker(brokerInputs, (step) => failWhenDiskFull(step, failed)),
+      giveOperatorBack: giveOperatorBack(brokerInputs.disks),
+      moveLargestReplicas: moveLargestReplicas({ ...brokerInputs, diskUsed }),
+      waitForIsr: waitForIsr(brokerInputs, (now) => describeFullAgain(now, failed)),
       ...verification,
     }),
   }

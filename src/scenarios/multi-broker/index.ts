@@ -2,6 +2,8 @@
 // rule, flags and drill, and steps.ts lists its steps.
 //
 // `Scenario` in ../scenario.ts explains the fields of a scenario. A survey is one reading of the cluster's state.
+// A `nodeless` broker still has replicas, but the platform has no node for it. An "idless" node is a stopped one whose
+// broker id kdr cannot read.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -32,9 +34,9 @@ import { MULTI_BROKER_STEPS } from './steps.ts'
 
 const describeBrokersDown = (down: readonly number[], { ids, nodeless }: DiagnosisFacts): string => {
   const total = ids.length - nodeless.length
-  const lost = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
+  const majorityState = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
   const text = `${down.length} of ${total} brokers ${down.length === 1 ? 'is' : 'are'} not up (${joinTruncated(down)})`
-  const majority = down.length > 1 && down.length < total ? `: ${lost}` : ''
+  const majority = down.length > 1 && down.length < total ? `: ${majorityState}` : ''
   const withoutNode = nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''
   return `${text}${majority}${withoutNode}`
 }
@@ -57,6 +59,7 @@ const severalBrokersDownRule: DiagnosisRule = {
         `and no broker is up to tell which disks ${joinTruncated(unidentified)} have`
       return ruleMatches('multi-broker', text, facts.survey.members.by, down)
     }
+
     if (down.length === 0 && facts.nodeless.length >= 2) return diagnoseNodelessBrokers('multi-broker', facts)
     if (down.length >= 1 && down.length + facts.nodeless.length >= 2)
       return {
@@ -66,14 +69,17 @@ const severalBrokersDownRule: DiagnosisRule = {
         brokers: down,
         ...adviseBeforeRestart(facts, ['multi-broker', '--if-needed']),
       }
+
+    // One missing broker and one stopped node without an id are probably the same, which the rule for one broker
+    // handles.
     if (diagnoseIdlessNode(facts) !== null) return RULE_NOT_APPLICABLE
     if (
       down.length + unknown.length + nodesWithoutId.length >= 2 ||
       (down.length === 0 && unknown.length + nodesWithoutId.length > 0)
     )
       return ruleUnknown(describeUnknownBrokers(facts))
-    const few = down.length === 0 ? 'no broker is down' : `only 1 broker of ${total} is down`
-    return ruleExcluded('multi-broker', few, facts.survey.brokers.by)
+    const whyExcluded = down.length === 0 ? 'no broker is down' : `only 1 broker of ${total} is down`
+    return ruleExcluded('multi-broker', whyExcluded, facts.survey.brokers.by)
   },
 }
 
@@ -98,6 +104,7 @@ export const multiBrokerScenario: Scenario = {
   },
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed', '--cluster prod --gone 3,4'],
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
+  // The example loses the smallest majority of the brokers.
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   /** In addition to the usual permissions on the platform, kdr may need to recreate a StatefulSet. */
   need: () => 'recreate',

@@ -3,6 +3,9 @@
 // A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
 // list, and its `value()` gives the result. `declareDecisions` creates the decisions, and `wireMultiBroker` passes them
 // to the other tasks.
+//
+// The brokers start in two rounds. The "safe" starts come first. The "later" starts follow the elections, when brokers
+// on empty disks may start too.
 
 import { choose, type RunbookPart } from '../../engine/step.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -138,10 +141,13 @@ const moveReplicasOfGoneBrokers = (
 const declareDecisions = ({ thresholds, gone, ifNeeded = false }: RecoveryOptions, sources: ScenarioSources) => {
   const outage = identifyOutage({ gone, ifNeeded })
   const snapshot = takeOutageSnapshot(outage)
+  // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
   const disks = createReplicaDisks(() => outage.value().dead, gone)
   const replicasBefore = disks.record('record-replicas')
   const leaderless = judgeLeaderlessPartitions({ snapshot, outage, disks })
   const fullDisks = repairFullDisks({ diskUsed: thresholds.diskUsed, outage })
+
+  // A broker whose full disk cannot get room yet is left to the second round.
   const startable = filterDeadBrokers(outage, (broker) => !fullDisks.listPostponed().includes(broker))
   const safeStarts = planBrokerStarts(startable, 'plan-starts', disks)
   const laterStarts = planBrokerStarts(outage, 'plan-rest', disks)
@@ -149,18 +155,22 @@ const declareDecisions = ({ thresholds, gone, ifNeeded = false }: RecoveryOption
   const laterBrokers = reviveEachBroker(outage, laterStarts, 'rest', disks)
   const moves = planReplicaMoves(outage)
   const uncleanTopics = recordUncleanElectionTopics()
+
+  // Lists the topics on which kdr has found unclean leader election on, at first or before the start of a broker.
   const listUncleanTopics = () => [
     ...(uncleanTopics.valueOrNull()?.on ?? []),
     ...safeBrokers.uncleanSeen(),
     ...fullDisks.uncleanSeen(),
     ...laterBrokers.uncleanSeen(),
   ]
+
   const loss = createLossMeter(disks, {
     doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
     atLeast: () => listElectionLosses(leaderless),
     atRisk: () => [...(laterStarts.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
     uncleanSeen: listUncleanTopics,
   })
+
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
   const proof = {
@@ -170,6 +180,7 @@ const declareDecisions = ({ thresholds, gone, ifNeeded = false }: RecoveryOption
     extraChecks: checkNoLogTruncated(snapshot, leaderless),
     extraAspects: ['logs'] as const,
     scope: excludeGoneBrokers(outage),
+    // The loss is also measured against the newest backup and saved state (the "witnesses").
     loss: withStoredWitnesses(loss, disks, sources),
   }
   // The brokers of --gone count as part of this recovery too, because the run moves their replicas to other brokers.

@@ -26,13 +26,14 @@ const stoppedCleanerRule: DiagnosisRule = {
   doNot: [KEEP_FILES_OF_RUNNING_BROKERS],
   evaluate: ({ survey, status }) => {
     if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
-    const all = [...listDeadCleaners(survey), ...listUncleanableReplicas(survey)]
-    const curable = all.filter(({ instead }) => instead === null)
-    const named = unique([...curable, ...all])
-    const [first] = named
+    const findings = [...listDeadCleaners(survey), ...listUncleanableReplicas(survey)]
+    // A finding's `instead` is advice for a repair by hand, so kdr can repair those without one. They are named first.
+    const curable = findings.filter(({ instead }) => instead === null)
+    const curableFirst = unique([...curable, ...findings])
+    const [first] = curableFirst
     if (first === undefined) return RULE_NOT_APPLICABLE
-    const brokers = sortIds(unique(all.map(({ broker }) => broker)))
-    const match = ruleMatches('at-risk', describeFindings(named), 'logs of the brokers', brokers)
+    const brokers = sortIds(unique(findings.map(({ broker }) => broker)))
+    const match = ruleMatches('at-risk', describeFindings(curableFirst), 'logs of the brokers', brokers)
     return first.instead === null ? match : { ...match, advice: first.instead }
   },
 }

@@ -19,6 +19,7 @@ import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../
 import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
 import { plural } from '../../units.ts'
 
+/** The brokers that are up, and a description of what is stuck. */
 export interface StuckPartitions {
   readonly brokers: readonly number[]
   readonly because: string
@@ -59,6 +60,7 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
       unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`,
       hint: adviseOnUnknown(now.transactions),
     }
+  // No transaction is proven to hang, so any that this list still has is only a suspect.
   const [unclear] = listHangingTransactions(now)
   if (unclear !== undefined) return describeUnclear(unclear)
   if (ifNeeded) return { target: { brokers, because: 'no partition is stuck any more, so kdr only verifies' } }

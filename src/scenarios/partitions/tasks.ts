@@ -64,6 +64,7 @@ const listAtRisk = ({ transactions }: TransactionAborts): readonly string[] => [
 /** The states that a coordinator reports for a producer whose last transaction is not committed. */
 const UNCOMMITTED_STATES: ReadonlySet<string | null> = new Set([null, 'Empty', 'PrepareAbort', 'CompleteAbort'])
 
+/** Builds the decision that finds the hanging transactions, and whether each of them may have been committed. */
 const findHangingTransactions = (): Decision<TransactionAborts> =>
   decide<TransactionAborts>({
     id: 'find-hanging',
@@ -79,19 +80,22 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
       const hanging = listProvenHanging(now).filter((each) => suspects.some((one) => isSameTransaction(each, one)))
 
-      // Find out where the current leader epoch began, to see whether a transaction is older than its leader.
+      // Find out where the current leader epoch began, to see whether a transaction is older than its leader. That is
+      // where the epoch before it ended. The epoch to ask for is -1 if the current one is the first, and -2 if it is
+      // not known.
       const queries = hanging.map(({ partition }) => {
         const at = parsePartition(partition)
         return { ...at, epoch: (valueOr(now.partitions, null)?.find(at)?.leaderEpoch ?? -1) - 1 }
       })
+      // A dry run's prediction of the cluster cannot be queried.
       const asked = isProjected(now) ? [] : queries.filter(({ epoch }) => epoch >= 0)
-      const ends = await readLeaderEpochEndOffsets(world, asked, 3)
+      const epochEnds = await readLeaderEpochEndOffsets(world, asked, 3)
 
       const transactions = hanging.map(({ partition, producerId, openSince, state }, at) => {
         const { epoch = -2 } = queries[at] ?? {}
-        // The present leader epoch began at the end of the one before it, or with the partition.
-        const since = epoch === -1 ? 0 : (ends.get(toEpochKey(partition, epoch))?.end ?? -1)
-        const mayBeCommitted = since < 0 || openSince < since || !UNCOMMITTED_STATES.has(state)
+        // The first leader epoch began at offset 0. If the start is not known (-1), assume that the leader has changed.
+        const epochStart = epoch === -1 ? 0 : (epochEnds.get(toEpochKey(partition, epoch))?.end ?? -1)
+        const mayBeCommitted = epochStart < 0 || openSince < epochStart || !UNCOMMITTED_STATES.has(state)
         return { partition, producerId, openSince, mayBeCommitted }
       })
       return { target: { transactions } }
@@ -107,7 +111,7 @@ const describeAbort = ({ partition, producerId, openSince, mayBeCommitted }: Han
     : 'No coordinator reports a commit, and the leader has not changed since')
 
 const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
-  const listLeft = (now: Survey, { transactions }: TransactionAborts) =>
+  const listStillOpen = (now: Survey, { transactions }: TransactionAborts) =>
     transactions.filter((each) => listHangingTransactions(now).some((one) => isSameTransaction(each, one)))
   return act<TransactionAborts>({
     id: 'abort-transactions',
@@ -122,7 +126,7 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
       if (found.value().transactions.length === 0) return { nothing: 'kdr found no hanging transaction' }
       const now = await world.survey()
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
-      const transactions = listLeft(now, found.value())
+      const transactions = listStillOpen(now, found.value())
       const unclear = transactions.find((each) => !listProvenHanging(now).some((one) => isSameTransaction(each, one)))
       if (unclear !== undefined) return describeUnclear(unclear)
       return transactions.length === 0 ? { nothing: 'the transactions have ended' } : { target: { transactions } }
@@ -162,10 +166,10 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
     done: (now, target) => {
       if (!now.transactions.known)
         return { state: 'unknown', detail: `the transactions could not be read: ${now.transactions.why}` }
-      const left = listLeft(now, target)
-      return left.length === 0
+      const stillOpen = listStillOpen(now, target)
+      return stillOpen.length === 0
         ? { state: 'done', detail: `${plural(target.transactions.length, 'transaction')} aborted` }
-        : { state: 'not-started', detail: describeHangingTransactions(left) }
+        : { state: 'not-started', detail: describeHangingTransactions(stillOpen) }
     },
   })
 }
@@ -181,13 +185,13 @@ const requireCleanersWork = (): Step =>
       const now = await world.survey()
       const stopped = [...listDeadCleaners(now), ...listUncleanableReplicas(now)]
       // A dry run cannot predict what the brokers will log after the repairs. So it counts only the problems that kdr
-      // cannot repair.
-      const left = isProjected(now) ? stopped.filter(({ instead }) => instead !== null) : stopped
-      const [first] = left
-      if (first !== undefined) return { blocked: describeFindings(left), hint: first.instead ?? kdr('diagnose') }
-      const read = valueOr(now.members, []).filter(({ replicaEvents }) => replicaEvents !== undefined).length
-      if (read === 0) return { nothing: 'not checked: kdr could not read the log of any broker' }
-      return { target: `the last lines of ${plural(read, 'broker')} show none` }
+      // cannot repair, which are those with advice for the operator (`instead`).
+      const remaining = isProjected(now) ? stopped.filter(({ instead }) => instead !== null) : stopped
+      const [first] = remaining
+      if (first !== undefined) return { blocked: describeFindings(remaining), hint: first.instead ?? kdr('diagnose') }
+      const readLogCount = valueOr(now.members, []).filter(({ replicaEvents }) => replicaEvents !== undefined).length
+      if (readLogCount === 0) return { nothing: 'not checked: kdr could not read the log of any broker' }
+      return { target: `the last lines of ${plural(readLogCount, 'broker')} show none` }
     },
     summary: (text) => text,
   })
@@ -196,6 +200,7 @@ export type PartitionsTasks = ReturnType<typeof wirePartitions>
 
 export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOptions) => {
   const stuck = identifyStuckPartitions(ifNeeded)
+  // `disks` records the brokers' replicas, to measure a loss of records. This recovery restarts no broker.
   const disks = createReplicaDisks(() => [])
   const hanging = findHangingTransactions()
   const doubt = () => {
@@ -204,14 +209,14 @@ export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOpti
   }
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
-  const proof = {
+  const criteria = {
     through: () => stuck.value().brokers,
     before: stuck.before,
     thresholds,
     loss: createLossMeter(disks, { doubt }),
   }
-  const priorProblems = recordPriorProblems({ ...proof, restarted: () => [] })
-  const verification = wireVerification({ ...proof, priorProblems }, () => null, stability)
+  const priorProblems = recordPriorProblems({ ...criteria, restarted: () => [] })
+  const verification = wireVerification({ ...criteria, priorProblems }, () => null, stability)
 
   return {
     findStuckPartitions: stuck.step,

@@ -13,6 +13,10 @@ import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 import { SCHEMA_REGISTRY_STEPS } from './steps.ts'
 
+/**
+ * Matches if the Schema Registry fails. If `lacksKafka` is true, Kafka is too broken for the registry to work, and the
+ * diagnosis reports the registry's failure as a consequence.
+ */
 const registryFailureRule: DiagnosisRule = {
   layer: 'schema-registry',
   verdict: 'schema-registry',

@@ -28,10 +28,10 @@ const request = (
 }
 
 export const writeSchemaRegistryPage = (site: PageSite): PageTexts<typeof SCHEMA_REGISTRY_STEPS> => {
-  const [first] = site.registries
+  const [firstInstance] = site.registries
   const nodes = site.registries.map(({ node }) => node ?? 'NODE')
   const askEach = (path: string) => site.registries.flatMap((instance) => request(site, instance, path))
-  const topic = ['--topic', site.schemasTopic]
+  const topicArgs = ['--topic', site.schemasTopic]
 
   return {
     'check-registry': {
@@ -52,8 +52,8 @@ export const writeSchemaRegistryPage = (site: PageSite): PageTexts<typeof SCHEMA
         {
           text: 'Check the topic of the schemas, and list the partitions without a leader:',
           commands: [
-            site.kafka('kafka-topics', ['--describe', ...topic]),
-            site.kafka('kafka-get-offsets', topic),
+            site.kafka('kafka-topics', ['--describe', ...topicArgs]),
+            site.kafka('kafka-get-offsets', topicArgs),
             listPartitions(site, 'unavailable'),
           ],
         },
@@ -88,7 +88,7 @@ export const writeSchemaRegistryPage = (site: PageSite): PageTexts<typeof SCHEMA
       actions: [
         {
           text: 'Repeat these until each answers:',
-          commands: [...askEach('/subjects'), ...request(site, first, '/mode')],
+          commands: [...askEach('/subjects'), ...request(site, firstInstance, '/mode')],
         },
       ],
       workedIf: 'all instances list the same subjects, and the mode is not IMPORT.',
@@ -99,13 +99,13 @@ export const writeSchemaRegistryPage = (site: PageSite): PageTexts<typeof SCHEMA
         {
           text: 'Write a setting of a test subject, and delete it again:',
           commands: [
-            ...request(site, first, TEST_SUBJECT_CONFIG, SET_COMPATIBILITY),
-            ...request(site, first, TEST_SUBJECT_CONFIG, ['-X', 'DELETE']),
+            ...request(site, firstInstance, TEST_SUBJECT_CONFIG, SET_COMPATIBILITY),
+            ...request(site, firstInstance, TEST_SUBJECT_CONFIG, ['-X', 'DELETE']),
           ],
         },
         {
           text: 'Look up a schema id that your records use:',
-          commands: request(site, first, '/schemas/ids/SCHEMA_ID'),
+          commands: request(site, firstInstance, '/schemas/ids/SCHEMA_ID'),
         },
       ],
       workedIf: 'each request is answered with 200, and the id has the schema that it had before.',

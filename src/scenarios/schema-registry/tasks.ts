@@ -2,6 +2,10 @@
 //
 // A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
 // list, and its `value()` gives the result.
+//
+// The "manifest" is the saved list of schemas, which the operator names with `--schemas` or `--backup`. Lost schemas
+// come back from it in one of two ways. A "replay" appends its records to the registry's topic. An "import" sends its
+// schemas through the registry's REST API, if the manifest has no records or kdr may not write to the topic.
 import { registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import { subtractSchemas } from '../../judgement/schema-registry.ts'
@@ -33,55 +37,62 @@ import { watchNodes } from '../shared-tasks.ts'
 export type SchemaRegistryTasks = ReturnType<typeof wireSchemaRegistry>
 
 export const wireSchemaRegistry = (options: RecoveryOptions) => {
-  const from = identifyRegistryFailure(options)
-  const loss = checkSchemaLoss(from)
+  // The first decision finds out what is wrong with the registry, and which schemas it is `expected` to have.
+  const failure = identifyRegistryFailure(options)
+  const schemaLoss = checkSchemaLoss(failure)
   const replay = replaySchemas({
     id: 'replay-schemas',
     title: 'Write the records of the manifest into the topic',
     guards: [registryDependencyGuard()],
-    expect: (now) => withSchemasRestored(now, from),
-    load: (world) => loadManifestRecords(world, from, loss),
+    expect: (now) => withSchemasRestored(now, failure),
+    load: (world) => loadManifestRecords(world, failure, schemaLoss),
   })
-  const listExpected = () => subtractSchemas(from.value().expected, replay.clashes.valueOrNull()?.withheld ?? [])
+
+  // A saved schema clashes with the registry if its id now means another schema. The replay leaves such a schema out
+  // (`withheld`) unless the operator agrees to overwrite the id, so the verification does not expect it.
+  const listExpected = () => subtractSchemas(failure.value().expected, replay.clashes.valueOrNull()?.withheld ?? [])
+
   const { thresholds, stability } = options
+  // `disks` records the brokers' replicas, to measure a loss of records. This recovery restarts no broker.
   const disks = createReplicaDisks(() => [])
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
-  const proof = {
+  const criteria = {
     through: () => [],
-    before: from.before,
+    before: failure.before,
     loss: createLossMeter(disks),
     thresholds,
     extraChecks: (now: Survey) => checkRegistryHealth(now, listExpected()),
     extraAspects: ['registry', 'schemas'] as const,
   }
-  const priorProblems = recordPriorProblems(proof)
+  // The problems that the cluster had before the run are recorded, to tell them from those that the run leaves.
+  const priorProblems = recordPriorProblems(criteria)
   const watchedNodes = { brokers: () => [], registries: true, priorProblems } as const
 
   return watchNodes(watchedNodes, {
-    findFailure: from.step,
+    findFailure: failure.step,
     recordState: [priorProblems.step, disks.record('record-replicas').step],
-    saveEvidence: captureRegistryEvidence(from).step,
+    saveEvidence: captureRegistryEvidence(failure).step,
 
     checkDependencies: checkRegistryDependencies(),
     checkAdvertisedUrls: checkAdvertisedUrls(),
-    checkSchemaLoss: loss.step,
+    checkSchemaLoss: schemaLoss.step,
 
-    restartAndRestore: chooseSchemaRestore(loss, {
-      none: [rollRegistryInstances('restart-registry', from)],
-      replay: [...replay.steps, rollRegistryInstances('start-registry', from)],
+    restartAndRestore: chooseSchemaRestore(schemaLoss, {
+      none: [rollRegistryInstances('restart-registry', failure)],
+      replay: [...replay.steps, rollRegistryInstances('start-registry', failure)],
       import: [
-        rollRegistryInstances('restart-for-import', from),
+        rollRegistryInstances('restart-for-import', failure),
         waitForRegistry('await-for-import'),
-        ...importSchemaManifest(from),
+        ...importSchemaManifest(failure),
       ],
     }),
     waitForRegistry: waitForRegistry('await-registry'),
-    leaveImportMode: leaveImportMode(from, loss),
+    leaveImportMode: leaveImportMode(failure, schemaLoss),
 
-    probeRegistry: probeSchemaRegistry(from.manifest),
-    sendCanary: sendCanaryRecords(proof),
-    verify: verifyRecovery({ ...proof, priorProblems }),
-    checkStability: checkStability({ ...proof, priorProblems, interval: stability, roles: ['schema-registry'] }),
+    probeRegistry: probeSchemaRegistry(failure.manifest),
+    sendCanary: sendCanaryRecords(criteria),
+    verify: verifyRecovery({ ...criteria, priorProblems }),
+    checkStability: checkStability({ ...criteria, priorProblems, interval: stability, roles: ['schema-registry'] }),
   })
 }

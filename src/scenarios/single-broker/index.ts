@@ -43,25 +43,30 @@ export const oneBrokerDownRule: DiagnosisRule = {
   evaluate: (facts) => {
     const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
     const [broker] = down
+    // A broker in an unknown state, or a node whose broker id kdr cannot read, could be a second failure.
     if (unknown.length + nodesWithoutId.length > 0)
       return diagnoseIdlessNode(facts) ?? ruleUnknown(describeUnknownBrokers(facts))
+    // A `nodeless` broker still has replicas, but the platform has no node for it.
     if (broker === undefined && facts.nodeless.length > 0) return diagnoseNodelessBrokers('single-broker', facts)
     if (broker === undefined) return ruleExcluded('single-broker', 'every broker is up', facts.survey.brokers.by)
     if (down.length > 1)
       return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
 
     const leaderless = listPartitionRows(facts.survey).filter((row) => row.leader < 0)
-    const escalated = leaderless.length > 0
-    const names = escalated
+    const hasLeaderless = leaderless.length > 0
+    const leaderlessSentence = hasLeaderless
       ? `. ${plural(leaderless.length, 'partition has', 'partitions have')} no leader ` +
         `(${joinTruncated(leaderless.map(formatPartition))}): only this broker is in the last known ISR`
       : ''
-    const because = `${facts.status.get(broker)?.because ?? `broker ${broker} is not up`}${names}`
-    const more = escalated ? [evidenceFor('single-broker', names.slice(2), facts.survey.partitions.by)] : []
+    const because = `${facts.status.get(broker)?.because ?? `broker ${broker} is not up`}${leaderlessSentence}`
+    // The evidence is the same sentence, without the full stop and the space before it.
+    const leaderlessEvidence = hasLeaderless
+      ? [evidenceFor('single-broker', leaderlessSentence.slice(2), facts.survey.partitions.by)]
+      : []
     const answer = {
       holds: true,
       because,
-      evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more],
+      evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...leaderlessEvidence],
       brokers: [broker],
       ...adviseBeforeRestart(facts, ['single-broker', ...nameDiagnosedBroker(broker)]),
     }
@@ -86,6 +91,8 @@ const flappingBrokerRule: DiagnosisRule = {
     if (broker?.flaps === undefined || [...status.values()].some((each) => each.status !== 'up'))
       return RULE_NOT_APPLICABLE
     const match = ruleMatches('at-risk', broker.flaps.because, 'logs', [broker.id])
+    // The recovery can help a broker whose session keeps ending. If its process crashes, the operator must find the
+    // cause.
     return broker.flaps.kind === 'session'
       ? match
       : { ...match, advice: `repair what ends broker ${broker.id}: its previous log shows it. A restart does not help` }

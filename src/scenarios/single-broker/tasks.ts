@@ -20,7 +20,14 @@ export type SingleBrokerTasks = ReturnType<typeof wireSingleBroker>
 
 export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSources) => {
   const failed = identifyFailedBroker(options)
-  const { from, inspections, verification, watchedNodes } = prepareBrokerRecovery(failed, options, sources)
+  // `brokerInputs` has the failed broker, and `disks`, which tracks the replicas on the brokers' disks.
+  const {
+    from: brokerInputs,
+    inspections,
+    verification,
+    watchedNodes,
+  } = prepareBrokerRecovery(failed, options, sources)
+
   // Decides whether to restart a broker that was serving when the run began. kdr does so if the operator asked for
   // that, or if the broker still has a fault that a restart cures.
   const isRestartWanted = async (now: Survey, world: ReadWorld): Promise<boolean> => {
@@ -32,18 +39,18 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
 
   return {
     ...inspections,
-    classifyFailure: classifyBrokerFailure(from),
+    classifyFailure: classifyBrokerFailure(brokerInputs),
     ...watchNodes(watchedNodes, {
-      checkOperator: ensureOperatorCreatesPods('operator', from.disks),
-      reconnectBroker: reconnectBroker(from),
-      repairFailedLogDirs: repairFailedLogDirs(from),
-      stopBroker: stopFailedBroker({ ...from, isRestartWanted }),
-      waitForRegistrationExpiry: waitForRegistrationExpiry(from),
-      inspectDisks: inspectBrokerDisks(from),
-      compareReplicasAndElect: compareReplicasAndElect(from),
-      repairFilesAndStartBroker: repairAndStartBroker(from),
-      giveOperatorBack: giveOperatorBack(from.disks),
-      waitForIsr: waitForIsr(from),
+      checkOperator: ensureOperatorCreatesPods('operator', brokerInputs.disks),
+      reconnectBroker: reconnectBroker(brokerInputs),
+      repairFailedLogDirs: repairFailedLogDirs(brokerInputs),
+      stopBroker: stopFailedBroker({ ...brokerInputs, isRestartWanted }),
+      waitForRegistrationExpiry: waitForRegistrationExpiry(brokerInputs),
+      inspectDisks: inspectBrokerDisks(brokerInputs),
+      compareReplicasAndElect: compareReplicasAndElect(brokerInputs),
+      repairFilesAndStartBroker: repairAndStartBroker(brokerInputs),
+      giveOperatorBack: giveOperatorBack(brokerInputs.disks),
+      waitForIsr: waitForIsr(brokerInputs),
       ...verification,
     }),
   }

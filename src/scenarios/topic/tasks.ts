@@ -29,9 +29,11 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
 export type TopicTasks = ReturnType<ReturnType<typeof wireTopic>>
 
+/** Returns the function that builds the tasks for the options of a run. */
 export const wireTopic = ({ openStore }: ScenarioSources) => {
   const combine = cacheTopicCombiner(openStore)
   return ({ data = NO_DATA_OPTIONS }: RecoveryOptions) => {
+    // The first decision finds out what has happened to the topic, and which backup has its old records.
     const incident = findTopicIncident(data, openStore)
     const records = combineTopicRecords(data, incident, { openStore, combine })
     const options = {
@@ -41,36 +43,40 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
       topics: [data.name],
       isTopicRecovery: true,
     }
+
+    // The restore's tasks read their archives through `open`, which here gives them the backup that is made in memory.
     const open: RestoreContext['open'] = async (world, signal) => {
       const request = { ...data, saved: records.value().saved?.name ?? null }
       return { archives: [(await combine(world, incident.value(), request, signal)).archive], lossy: null }
     }
-    const chosen = chooseBackupChain(options, open)
-    const trial = tryTarget({ options, open, chosen })
+
+    const chosenBackup = chooseBackupChain(options, open)
+    const trial = tryTarget({ options, open, chosen: chosenBackup })
     // The inputs that the following tasks share.
-    const from = { options, open, chosen, plan: planTopicRestore(incident, { options, open }, trial) }
-    const clients = findRunningClients(from)
-    const guarded = { ...from, protection: { guards: [refuseRunningClients(from, clients)] } }
-    const groups = translateGroupOffsets(from, clients)
+    const restore = { options, open, chosen: chosenBackup, plan: planTopicRestore(incident, { options, open }, trial) }
+    const clients = findRunningClients(restore)
+    // The tasks that get `guarded` refuse while clients use the topic.
+    const guarded = { ...restore, protection: { guards: [refuseRunningClients(restore, clients)] } }
+    const groups = translateGroupOffsets(restore, clients)
 
     return {
       findIncident: incident.step,
       saveLiveTopic: saveLiveTopic(incident, openStore),
-      combineRecords: [records.step, chosen.step],
-      checkTarget: [trial.step, from.plan.step, checkRestorePermissions(from)],
+      combineRecords: [records.step, chosenBackup.step],
+      checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore)],
       findClients: clients.step,
 
       deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records)],
       createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded)],
       loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
-      compareRecords: compareRestoredRecords(from),
+      compareRecords: compareRestoredRecords(restore),
 
-      restoreSettings: restoreTopicConfigs(from),
+      restoreSettings: restoreTopicConfigs(restore),
       restoreGroupOffsets: [groups.step, commitGroupOffsets(groups)],
-      handBackToOperator: manageTopics(from),
+      handBackToOperator: manageTopics(restore),
 
-      verify: [waitForOperators(from), verifyRestoredTopics(from), checkSchemasOfRestore(from)],
-      report: [reportRestore(from, groups), reportTopicRecovery(incident, records)],
+      verify: [waitForOperators(restore), verifyRestoredTopics(restore), checkSchemasOfRestore(restore)],
+      report: [reportRestore(restore, groups), reportTopicRecovery(incident, records)],
     }
   }
 }

@@ -1,5 +1,8 @@
 // Holds the part of `kdr verify` that checks the applications: they answer, a test event passes through them, and the
 // consumers keep up. A survey is one reading of the cluster's state.
+//
+// Earlier steps have already asked the health URLs and sent the test event. `problems` has what they found wrong, and
+// `probeFailures` says why such a step could not run.
 import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
 import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -77,7 +80,7 @@ const sampleLag = async (
 ): Promise<readonly LagSample[] | { readonly why: string }> => {
   const ignored = thresholds.ignoreGroups.map(topicGlobToRegExp)
   const samples: LagSample[] = []
-  // All samples share the attempts.
+  // All samples share one budget of attempts: each retry leaves one fewer for the later samples.
   let attempts = MAX_ATTEMPTS
   const takeSample = async () => {
     const options = { every: RETRY_INTERVAL_MS, attempts, onWait: () => attempts-- }
@@ -100,13 +103,14 @@ const sampleLag = async (
       measure: { done: samples.length, total, unit: 'samples' },
     })
   }
-  const last = await poll(world.clock, takeSample, {
+  const lastRead = await poll(world.clock, takeSample, {
+    // Take more samples while a group that may commit only rarely has not committed yet.
     until: ({ known }) => !known || (samples.length >= LAG_SAMPLE_COUNT && !awaitsRareCommit(samples)),
     attempts: MAX_LAG_SAMPLE_COUNT,
     every: thresholds.lagInterval,
     onWait,
   })
-  return last.known ? samples : last
+  return lastRead.known ? samples : lastRead
 }
 
 /**
@@ -129,30 +133,30 @@ const describeMissingHealthUrls = (
 ): string => {
   const hasUrl = (each: ApplicationToVerify) =>
     applications.some(({ name, health }) => health.length > 0 && isNamedBy(name, each))
-  const without = checked.filter((each) => !hasUrl(each)).map(({ name }) => name)
-  return without.length === 0
+  const withoutUrl = checked.filter((each) => !hasUrl(each)).map(({ name }) => name)
+  return withoutUrl.length === 0
     ? ''
-    : `; only the platform was asked about ${joinTruncated(without)}: no health URL is configured`
+    : `; only the platform was asked about ${joinTruncated(withoutUrl)}: no health URL is configured`
 }
 
 const checkApplicationHealth = (
   now: Survey,
   options: VerifyOptions,
   problems: ApplicationProblems,
-  why: Message | undefined,
+  whyNotRun: Message | undefined,
 ): VerifyChecks => {
   const checked = selectApplications(options)(now)
   const names = checked.map(({ name }) => name)
-  const row = { id: 'applications', title: 'Every application is ready and healthy', source: 'health URLs, platform' }
+  const check = { id: 'applications', title: 'Every application is ready and healthy', source: 'health URLs, platform' }
   if (names.length === 0) {
     const found = now.applications.known ? 'kdr found none' : `kdr cannot find them: ${now.applications.why}`
     return skipVerifyCheck('Applications', `none is configured, and ${found}`)
   }
-  const wrong = names.flatMap((name) => (problems.has(name) ? [advise`${name}: ${problems.get(name)}`] : []))
-  if (wrong.length > 0) return toVerifyChecks({ ...row, ...failCheck(joinAdvice(wrong, '; ')) })
-  if (why !== undefined) return toVerifyChecks({ ...row, ...unknownCheck(why) })
+  const failures = names.flatMap((name) => (problems.has(name) ? [advise`${name}: ${problems.get(name)}`] : []))
+  if (failures.length > 0) return toVerifyChecks({ ...check, ...failCheck(joinAdvice(failures, '; ')) })
+  if (whyNotRun !== undefined) return toVerifyChecks({ ...check, ...unknownCheck(whyNotRun) })
   const text = `${plural(names.length, 'application')}${describeMissingHealthUrls(checked, options)}`
-  return toVerifyChecks({ ...row, ...passCheck(toEvidence(names.length, 'application'), text) })
+  return toVerifyChecks({ ...check, ...passCheck(toEvidence(names.length, 'application'), text) })
 }
 
 /** Checks the other containers and pods beside Kafka, as far as the platform shows them. */
@@ -170,15 +174,17 @@ const checkServices = (now: Survey): VerifyChecks => {
 const checkTestEvent = (
   { event: configured }: VerifyOptions,
   problems: ApplicationProblems,
-  why: Message | undefined,
+  whyNotRun: Message | undefined,
 ): VerifyChecks => {
   if (configured === null) return skipVerifyCheck('Test event', 'not configured: set event')
   const problem = problems.get(TEST_EVENT_KEY)
-  const row = { id: 'event', title: 'A test event arrives in its topic', source: configured.topic }
-  if (problem !== undefined) return toVerifyChecks({ ...row, ...failCheck(problem) })
+  const check = { id: 'event', title: 'A test event arrives in its topic', source: configured.topic }
+  if (problem !== undefined) return toVerifyChecks({ ...check, ...failCheck(problem) })
   return toVerifyChecks({
-    ...row,
-    ...(why === undefined ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`) : unknownCheck(why)),
+    ...check,
+    ...(whyNotRun === undefined
+      ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`)
+      : unknownCheck(whyNotRun)),
   })
 }
 
@@ -202,6 +208,7 @@ const downgradeIfTopicsHidden = async (
   )
 }
 
+/** Builds the step that judges the applications, the test event and the consumer lag. */
 export const verifyApplications = (
   options: VerifyOptions,
   kafka: KafkaMetadataReader,

@@ -11,7 +11,7 @@ import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildVerifyStep, type VerifyOptions, type VerifyPartReport } from './report.ts'
 
-/** The hour around the same time of last week. */
+/** The PromQL range for the hour around the same time of last week, which ends half an hour less than 7 days ago. */
 const LAST_WEEK_RANGE = '[1h:5m] offset 167h30m'
 
 /**
@@ -19,19 +19,19 @@ const LAST_WEEK_RANGE = '[1h:5m] offset 167h30m'
  * empty `topic` label selects the sum over all topics, if an exporter also has a series for each.
  */
 const buildPromQuery = (metric: MetricTrend['metric'], selector: string): string => {
-  const of = (name: string, ...labels: readonly string[]): string =>
+  const series = (name: string, ...labels: readonly string[]): string =>
     `${name}{${[...labels, selector].filter((each) => each !== '').join(',')}}`
   if (metric === 'group-lag')
-    return `sum(${of('kafka_consumergroup_lag')}) or sum(${of('kafka_consumergroup_group_lag')})`
+    return `sum(${series('kafka_consumergroup_lag')}) or sum(${series('kafka_consumergroup_group_lag')})`
   if (metric === 'produce-time') {
     const labels = ['request="Produce"', 'quantile="0.99"'] as const
     return (
-      `max(${of('kafka_network_requestmetrics_totaltimems', ...labels)}) or ` +
-      `max(${of('kafka_network_RequestMetrics_99thPercentile', 'name="TotalTimeMs"', labels[0])})`
+      `max(${series('kafka_network_requestmetrics_totaltimems', ...labels)}) or ` +
+      `max(${series('kafka_network_RequestMetrics_99thPercentile', 'name="TotalTimeMs"', labels[0])})`
     )
   }
-  const counter = of('kafka_server_brokertopicmetrics_bytesin_total', 'topic=""')
-  const gauge = of('kafka_server_BrokerTopicMetrics_OneMinuteRate', 'name="BytesInPerSec"', 'topic=""')
+  const counter = series('kafka_server_brokertopicmetrics_bytesin_total', 'topic=""')
+  const gauge = series('kafka_server_BrokerTopicMetrics_OneMinuteRate', 'name="BytesInPerSec"', 'topic=""')
   return `sum(rate(${counter}[5m])) or sum(${gauge})`
 }
 
@@ -77,6 +77,7 @@ export interface LoadTestHolder {
 
 const PROMETHEUS_TIMEOUT_MS = minutes(1)
 
+/** Builds the step that judges the load test and the metrics. `probeFailures` says why the load test could not run. */
 export const verifyPerformance = (
   options: VerifyOptions,
   metrics: MetricsReader | null,
@@ -89,11 +90,11 @@ export const verifyPerformance = (
     budget: { expected: seconds(3), deadline: minutes(3) },
     judge: async (world) => {
       const { thresholds, baseline } = options
-      const missing =
+      const failedLoad =
         options.load === null
           ? undefined
           : unknown<LoadTestResult>(spellCommands(probeFailures.get('send-load') ?? 'no load was sent'), 'load test')
-      const load = measured.load ?? missing
+      const load = measured.load ?? failedLoad
       const trends =
         metrics === null
           ? []

@@ -141,6 +141,7 @@ const loadCheck = withTestTopic((commands) =>
   ]),
 )
 
+/** The commands with which a person can repeat each check, by the id of the check. */
 const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   nodes: listNodesCheck,
   uptime: listNodesCheck,
@@ -225,6 +226,7 @@ export const summarizeChecks = (checks: readonly GradedCheck[]): Message => {
 /** The id of the step that has the report of this part. */
 export const getVerifyStepId = (part: VerifyPart): string => `judge-${part}`
 
+/** Builds the step of one part. It runs `judge`, adds the commands for a check by hand, and journals the report. */
 export const buildVerifyStep = (
   part: VerifyPart,
   options: VerifyOptions,

@@ -51,18 +51,22 @@ export const buildVerifyRunbook = (
   outline: toOutline(VERIFY_STEPS),
   steps: (options) => {
     const { parts, thresholds, applications, event, load } = options
+    // The probes leave their results in these three, and the judging step of each part reads them: why a probe could
+    // not run, what is wrong with each application, and the result of the load test.
     const probeFailures: ProbeFailures = new Map()
     const problems: ApplicationProblems = new Map()
     const measured: LoadTestHolder = {}
     const health = new Map(applications.map((each) => [each.name, each.health]))
-    const keep = (found: LoadTestHolder['load']) => {
+    const keepLoadResult = (found: LoadTestHolder['load']) => {
       measured.load = found
     }
+
     const judged = {
       system: verifySystem(options, kafka, probeFailures),
       application: verifyApplications(options, kafka, problems, probeFailures),
       performance: verifyPerformance(options, metrics, measured, probeFailures),
     }
+
     const tasks = {
       system: [
         reportInsteadOfFailing(sendCanaryRecords({ through: () => [], thresholds, concurrent: true }), probeFailures),
@@ -75,7 +79,7 @@ export const buildVerifyRunbook = (
         judged.application.step,
       ],
       performance: [
-        ...(load === null ? [] : [reportInsteadOfFailing(runLoadTest(load, keep), probeFailures)]),
+        ...(load === null ? [] : [reportInsteadOfFailing(runLoadTest(load, keepLoadResult), probeFailures)]),
         judged.performance.step,
       ],
     }
@@ -86,6 +90,9 @@ export const buildVerifyRunbook = (
 
 const adviseDiagnose = (): Message => advise`${kdrNext('diagnose')} says what to do`
 
+/**
+ * Builds the last step, which fails the run if a check has failed, and ends it as unknown if a check could not be done.
+ */
 const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
   verify<{ readonly checks: number }>({
     id: 'demand-health',

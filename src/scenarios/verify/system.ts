@@ -89,6 +89,7 @@ const downgradeIfUnauthorized = ({ canary }: Survey, check: HealthCheck): Health
     : check
 
 const TOPIC_KEPT_NOTE = 'the topic of kdr stays, because these brokers do not delete topics'
+/** Adds a note to the canary's check if kdr could not delete its topic. */
 const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =>
   check.id === 'canary' && canary.known && canary.value.left === true
     ? { ...check, detail: advise`${check.detail}; ${TOPIC_KEPT_NOTE}` }
@@ -96,10 +97,11 @@ const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =
 
 /** Fails the canary unless a record passed through every broker, even one that was not live when it was sent. */
 const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
-  const silent = listSurveyedBrokerIds(now).filter((id) => !didCanaryPassBroker(now, id))
+  const untestedBrokers = listSurveyedBrokerIds(now).filter((id) => !didCanaryPassBroker(now, id))
   // A managed service places the canary's partitions itself, so some brokers may lead none.
-  if (check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0 || isManagedService(now)) return check
-  return { ...check, ...failCheck(`no canary record came back through ${nameBrokers(silent)}`) }
+  if (check.id !== 'canary' || check.result !== 'PASS' || untestedBrokers.length === 0 || isManagedService(now))
+    return check
+  return { ...check, ...failCheck(`no canary record came back through ${nameBrokers(untestedBrokers)}`) }
 }
 
 /** Fails the quorum check if a node runs but takes no part in the quorum. The next failure would end the quorum. */
@@ -114,22 +116,25 @@ const requireEveryVoter = (now: Survey, check: HealthCheck): HealthCheck => {
     : { ...check, result: 'FAIL', detail: `${joinTruncated(idle)} runs, but takes no part in the quorum` }
 }
 
+/** Checks the Schema Registry, if there is one. `expected` lists the schemas that it must have. */
 const checkRegistryService = (
   now: Survey,
   expected: readonly SchemaKey[],
   probeFailures: ProbeFailures,
-  platform: boolean,
+  hasPlatform: boolean,
 ): VerifyChecks => {
   const view = getRegistryView(now)
   if (now.registry.known && view === null)
     return skipVerifyCheck(
       'Schema Registry',
-      platform ? 'the cluster has none' : 'not configured: set schemaRegistry.urls',
+      hasPlatform ? 'the cluster has none' : 'not configured: set schemaRegistry.urls',
     )
+  // A schema that was soft-deleted after the list was saved does not count as lost.
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
   const checks = checkRegistryHealth(now, current, { judgesRecords: true }).map((check) =>
     check.id === 'registry-proof' ? withUnknownReason(check, probeFailures.get('probe-registry')) : check,
   )
+  // kdr cannot read the stored schemas of a `standalone` registry, so it skips the checks that need them.
   if (view?.standalone !== true) return { checks, notChecked: [] }
   return {
     checks: checks.filter(({ id }) => id !== 'registry-schemas' && id !== 'registry-dependencies'),
@@ -145,17 +150,19 @@ const listConnectorNames = ({ connect }: Survey): readonly string[] | null => {
   return reported.length === 0 ? null : unique(reported.flat().map(({ name }) => name)).sort()
 }
 
-const checkConnectService = (now: Survey, platform: boolean, expected: readonly string[]): VerifyChecks => {
+/** Checks Kafka Connect, if there is one. `expected` lists the connectors that an earlier verification has saved. */
+const checkConnectService = (now: Survey, hasPlatform: boolean, expected: readonly string[]): VerifyChecks => {
   if (now.connect.known) {
     const workers = now.connect.value
     if (workers === null) return skipVerifyCheck('Kafka Connect', 'connect.urls is empty in the configuration')
     if (workers.length === 0 && filterNodesByRole(now.members, 'connect').length === 0)
-      return skipVerifyCheck('Kafka Connect', platform ? 'the cluster has none' : 'not configured: set connect.urls')
+      return skipVerifyCheck('Kafka Connect', hasPlatform ? 'the cluster has none' : 'not configured: set connect.urls')
   }
 
   const answer = connectFailureRule.evaluate(buildDiagnosisFacts(now, {}))
   const present = listConnectorNames(now)
   const missing = present === null ? [] : expected.filter((name) => !present.includes(name))
+  // If the diagnosis finds no failure of Connect (`holds` is false), a missing connector still fails the check.
   const outcome =
     answer.holds === false && missing.length > 0
       ? failCheck(`the baseline also has ${joinTruncated(missing)}`)
@@ -211,6 +218,7 @@ const loadExpectedSchemas = async (
   return manifest.versions.map(toSchemaKey)
 }
 
+/** Builds the step that judges the system, and records which schemas and connectors the cluster has. */
 export const verifySystem = (
   options: VerifyOptions,
   kafka: KafkaMetadataReader,

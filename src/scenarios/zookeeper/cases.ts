@@ -1,6 +1,9 @@
 // Builds the step "Repair the quorum", with one branch for each case of failure. Nodes with data start before empty
 // ones, and empty ones start one at a time. Otherwise a majority of empty nodes could elect one of its own, and all
 // metadata would be lost.
+//
+// Each branch is a list of tasks, which are single checks and changes. A decision is a task whose result later tasks
+// read: its `step` goes into the list. A "snapshot" is the operator's copy of a ZooKeeper server's data (`--snapshot`).
 import { choose, forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { QUORUM_CASES } from '../../judgement/quorum/status.ts'
 import { copyRunningSurvivorData, copySurvivorData } from '../../steps/quorum/evidence.ts'
@@ -39,6 +42,7 @@ const repairEachNode = (
   forEach({
     id,
     title,
+    // `sample` has the tasks for a made-up node, so that kdr can list them before it knows the real nodes.
     sample: () => [...repairQuorumNode({ ...inputs, member: SAMPLE_NAME }), ...after],
     items: () =>
       sortNodesForStart(inputs, select(inputs.failedQuorum.valueOrNull())).map((node) => ({
@@ -48,6 +52,7 @@ const repairEachNode = (
       })),
   })
 
+/** Repairs the failed nodes that have their data, and then those with an empty disk. */
 const repairAllNodes = (id: string, inputs: QuorumStepInputs): readonly RunbookPart[] => [
   repairEachNode(
     `${id}-with-data`,
@@ -106,6 +111,7 @@ const restoreFromSnapshot = (
   ]
 }
 
+/** The tasks that record the partitions' leader epochs before the repair, and compare them afterwards. */
 type EpochSteps = Record<'record' | 'compare', Step>
 
 /**

@@ -53,6 +53,7 @@ import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 import { QUORUM_STEPS } from './steps.ts'
 
+/** Returns the cluster.id that ZooKeeper has, or else the one that the brokers report. */
 const getCurrentClusterId = (survey: Survey): Known<string | null> => {
   const ofZooKeeper = getZooKeeperView(survey)?.clusterId
   return ofZooKeeper?.known === true ? ofZooKeeper : survey.clusterId
@@ -80,21 +81,25 @@ const clusterIdChangedRule: DiagnosisRule = {
       return ruleExcluded(verdict, 'no broker is up, and kdr has not looked at their disks yet', survey.members.by)
 
     const volumes = filterNodesByRole(survey.members, 'broker').flatMap((node) => node.volumes)
-    const stored = volumes.flatMap((volume) =>
+    const idsOnDisks = volumes.flatMap((volume) =>
       volume.clusterId.known && volume.clusterId.value !== null ? [volume.clusterId] : [],
     )
     if (!current.known) {
       // No broker is up to report the current cluster.id, so nothing contradicts the disks.
-      if (!anyUp && stored.length > 0 && areAllDown(status))
+      if (!anyUp && idsOnDisks.length > 0 && areAllDown(status))
         return ruleExcluded(verdict, 'no broker is up with another cluster.id than the disks', survey.members.by)
       return ruleUnknown(`the current cluster.id: ${current.why}`)
     }
 
-    const [onDisk] = stored
-    const lost = (because: string, by: string): RuleResult => ({ ...ruleMatches(verdict, because, by), final: true })
+    const [onDisk] = idsOnDisks
+    // `final` says that the metadata is lost for good, so that the diagnosis advises no command.
+    const metadataLost = (because: string, by: string): RuleResult => ({
+      ...ruleMatches(verdict, because, by),
+      final: true,
+    })
     if (current.value === null) {
       if (onDisk === undefined) return ruleUnknown("the cluster.id on the brokers' disks: ZooKeeper has none")
-      return lost(
+      return metadataLost(
         `ZooKeeper has no cluster.id, but the brokers' disks belong to ${onDisk.value}: the metadata is lost`,
         current.by,
       )
@@ -102,8 +107,8 @@ const clusterIdChangedRule: DiagnosisRule = {
 
     const expected = context.expectedClusterId ?? null
     if (expected !== null && expected !== current.value)
-      return lost(`cluster.id is ${current.value}, but it was ${expected}`, current.by)
-    if (stored.some((id) => id.value === current.value))
+      return metadataLost(`cluster.id is ${current.value}, but it was ${expected}`, current.by)
+    if (idsOnDisks.some((id) => id.value === current.value))
       return ruleExcluded(verdict, `cluster.id ${current.value} is the one on the brokers' disks`, current.by)
     if (anyUp && survey.clusterId.known)
       return ruleExcluded(
@@ -112,7 +117,7 @@ const clusterIdChangedRule: DiagnosisRule = {
         current.by,
       )
     if (onDisk !== undefined)
-      return lost(`cluster.id is ${current.value}, but the brokers' disks belong to ${onDisk.value}`, onDisk.by)
+      return metadataLost(`cluster.id is ${current.value}, but the brokers' disks belong to ${onDisk.value}`, onDisk.by)
     return ruleUnknown("the cluster.id on the brokers' disks")
   },
 }
@@ -126,12 +131,13 @@ const metadataLostRule: DiagnosisRule = {
     const lossProof = findMetadataLossProof(survey)
     if (lossProof !== null && !usesKraft(survey))
       return { ...ruleMatches('zookeeper', lossProof, survey.coordination.by), advice: getMetadataLossAdvice(survey) }
-    const forgetful = explainForgetfulQuorum(survey)
-    if (forgetful !== null) return ruleMatches('zookeeper', `${forgetful}; ${BROKER_COPY_NOTE}`, survey.coordination.by)
-    const unproven = findUnfollowedQuorum(survey)
-    return unproven === null
+    const whyRebuild = explainForgetfulQuorum(survey)
+    if (whyRebuild !== null)
+      return ruleMatches('zookeeper', `${whyRebuild}; ${BROKER_COPY_NOTE}`, survey.coordination.by)
+    const whyUnproven = findUnfollowedQuorum(survey)
+    return whyUnproven === null
       ? RULE_NOT_APPLICABLE
-      : ruleUnknown(`whether the controllers know this cluster: ${unproven}`)
+      : ruleUnknown(`whether the controllers know this cluster: ${whyUnproven}`)
   },
 }
 
@@ -185,33 +191,38 @@ const quorumLostRule: DiagnosisRule = {
   evaluate: ({ survey, status, uninspectedNodes }) => {
     if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
     const view = survey.coordination.value
-    const what = view.kind === 'zookeeper' ? 'ZooKeeper quorum' : 'controller quorum'
-    if (isKnownTrue(view.quorum)) return ruleExcluded('zookeeper', `there is a ${what}`, view.quorum.by)
+    const quorumName = view.kind === 'zookeeper' ? 'ZooKeeper quorum' : 'controller quorum'
+    if (isKnownTrue(view.quorum)) return ruleExcluded('zookeeper', `there is a ${quorumName}`, view.quorum.by)
 
+    // From here on, a known answer means that there is no quorum.
     if (view.quorum.known) {
       const nodes = filterNodesByRole(survey.members, getQuorumRole(view))
-      const missing = findMissingSnapshots(survey)
-      if (missing !== null)
+      const missingSnapshots = findMissingSnapshots(survey)
+      if (missingSnapshots !== null)
         return {
-          ...ruleMatches('zookeeper', `the ${what} is lost: ${missing.because}`, view.quorum.by),
-          advice: missing.advice,
+          ...ruleMatches('zookeeper', `the ${quorumName} is lost: ${missingSnapshots.because}`, view.quorum.by),
+          advice: missingSnapshots.advice,
         }
       const intact = nodes
         .filter(({ signals }) => findLoggedDamage(survey, valueOr(signals, [])) === null)
         .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
         .map(({ name }) => name)
-      const blank = nodes.length > 0 && !nodes.some(mayHaveData)
+      const areAllBlank = nodes.length > 0 && !nodes.some(mayHaveData)
       const mayHaveCopy = filterNodesByRole(survey.members, 'broker').some(mayHaveData)
-      if (blank && view.kind === 'kraft' && mayHaveCopy)
-        return ruleMatches('zookeeper', `the ${what} is lost with every disk; ${BROKER_COPY_NOTE}`, view.quorum.by)
-      const data = describeQuorumData(blank, intact)
+      if (areAllBlank && view.kind === 'kraft' && mayHaveCopy)
+        return ruleMatches(
+          'zookeeper',
+          `the ${quorumName} is lost with every disk; ${BROKER_COPY_NOTE}`,
+          view.quorum.by,
+        )
+      const data = describeQuorumData(areAllBlank, intact)
       return {
         ...ruleMatches(
           'zookeeper',
-          `the ${what} is lost${describeLoggedDamage(survey, ...nodes)}${data}`,
+          `the ${quorumName} is lost${describeLoggedDamage(survey, ...nodes)}${data}`,
           view.quorum.by,
         ),
-        final: blank,
+        final: areAllBlank,
       }
     }
 
@@ -228,7 +239,7 @@ const quorumLostRule: DiagnosisRule = {
         `${running} of ${controllers.length} controllers run; no broker is up to report their quorum`,
         survey.members.by,
       )
-    return ruleUnknown(`the ${what}: ${view.quorum.why}`)
+    return ruleUnknown(`the ${quorumName}: ${view.quorum.why}`)
   },
 }
 
@@ -257,8 +268,9 @@ const quorumNodeDownRule: DiagnosisRule = {
     const view = survey.coordination.value
     if (isKnownFalse(view.quorum)) return RULE_NOT_APPLICABLE
     if (view.kind === 'zookeeper') {
-      const left = listScaledAwayVoters(survey)
-      const servers = view.servers.filter(({ member: node }) => !left.has(node))
+      // A node that a scale-down has left behind is down on purpose.
+      const scaledAway = listScaledAwayVoters(survey)
+      const servers = view.servers.filter(({ member: node }) => !scaledAway.has(node))
       const unreadable = servers.filter((server) => !server.mode.known)
       const down = servers.filter((server) => isKnownAs(server.mode, 'not-serving'))
       if (down.length > 0)
@@ -284,9 +296,9 @@ const quorumNodeDownRule: DiagnosisRule = {
 const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts, view: KraftView): RuleResult => {
   if (!survey.members.known) return ruleUnknown('whether every controller runs')
 
-  const all = filterNodesByRole(survey.members, 'controller')
-  const left = listScaledAwayVoters(survey)
-  const controllers = all.filter((node) => !node.roles.includes('broker') && !left.has(node.name))
+  const allControllers = filterNodesByRole(survey.members, 'controller')
+  const scaledAway = listScaledAwayVoters(survey)
+  const controllers = allControllers.filter((node) => !node.roles.includes('broker') && !scaledAway.has(node.name))
   const down = controllers.filter((node) => isRunning(node) === false)
   if (down.length > 0)
     return ruleMatches(
@@ -298,9 +310,12 @@ const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts,
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncatedNames(unreadable)} runs`)
 
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
+
+  // The quorum's recovery would begin if the classification has a `target`. If it would not, skip the voters that are
+  // failed brokers, and leave any other silent broker to the recovery of one broker.
   const isQuorumCase = 'target' in classifyQuorumFailure(survey)
   const isFailedBroker = (id: number): boolean =>
-    status.has(id) ? status.get(id)?.status !== 'up' : all.some(({ name }) => nodesWithoutId.includes(name))
+    status.has(id) ? status.get(id)?.status !== 'up' : allControllers.some(({ name }) => nodesWithoutId.includes(name))
   const voters = view.voters.value
     .filter(({ id }) => isQuorumCase || !isFailedBroker(id))
     .map((voter) => ({ id: voter.id, active: isVoterActive(view, voter) }))

@@ -100,10 +100,12 @@ const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, s
   const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null, ifNeeded))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
+  // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
   const disks = createReplicaDisks(() => outage.valueOrNull()?.dead ?? [])
   const replicasBefore = disks.record('record-replicas')
   const inputs = { failedQuorum: quorum, disks }
   const isCase = (which: QuorumRecoveryCase) => quorum.valueOrNull()?.case === which
+  // Whether the quorum is lost, but a majority of its nodes may still have the metadata.
   const hasMetadata = () => isCase(QUORUM_CASES.majorityHasData) || isCase(QUORUM_CASES.kraftMajorityHasLog)
   const fullDisks = repairFullDisks({
     diskUsed: thresholds.diskUsed,
@@ -122,9 +124,10 @@ const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, s
     before: () => null,
   })
 
+  // The data of a single surviving node is known to be complete only after the leader epochs have been compared.
   const epochsBefore = recordLeaderEpochs()
   const epochsAfter = compareLeaderEpochs(epochsBefore)
-  // The data of a single surviving node is known to be complete only after the comparison.
+
   const snapshotPlan = compareSnapshotWithDisks('compare-stopped', snapshot, inputs)
   const rebuild = rebuildKraftQuorum(inputs)
   const epochs = { record: epochsBefore.step, compare: epochsAfter.step }
@@ -133,6 +136,8 @@ const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, s
   // advises next. That recovery makes room in a safe order.
   const deadBrokers = reviveDeadBrokers(outage, priorProblems, disks, () => fullDisks.listPostponed().length === 0)
 
+  // Says why the recovered metadata may be out of date, or returns null. If the epochs were not compared, every
+  // partition is in doubt.
   const doubt = () =>
     quorum.value().case === QUORUM_CASES.majorityEmpty
       ? describeStaleLeaderRisk(epochsAfter.valueOrNull()?.inDoubt ?? ['every partition'])
@@ -145,12 +150,14 @@ const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, s
   }
 
   const loss = createLossMeter(disks, { doubt, atRisk: deadBrokers.atRisk, uncleanSeen: deadBrokers.uncleanSeen })
+
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
   const proof = {
     through: brokers,
     before: () => null,
     priorProblems,
+    // The loss is also measured against the newest backup and saved state (the "witnesses").
     loss: withStoredWitnesses(loss, disks, sources),
     thresholds,
     extraChecks: checkQuorumHealth,

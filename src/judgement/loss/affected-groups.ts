@@ -39,13 +39,18 @@ const toOffsetPastLoss = ({ topic, partition, offset }: GroupOffset, logEnd: num
 
 /**
  * Lists the groups that a loss would affect, before it is accepted. A running group may have read further than it has
- * committed, so it counts at any offset.
+ * committed, so it counts at any offset. `logEnds` has the partitions that lose records, each with the end of its
+ * remaining log, or null if that end is not known.
  */
 export const listThreatenedGroups = (groups: readonly GroupOffsets[], logEnds: LogEnds): readonly AffectedGroup[] =>
   groups.flatMap(({ group, state, offsets }) => {
-    const read = offsets.map((at) => ({ at, end: logEnds[formatPartition(at)] })).filter(({ end }) => end !== undefined)
-    const beyond = read.flatMap(({ at, end }) => (end != null && at.offset > end ? toOffsetPastLoss(at, end) : []))
-    const mayBeBeyond = read.some(({ end }) => end === null || !IDLE_GROUP_STATES.includes(state))
+    const onLosingLogs = offsets
+      .map((committed) => ({ at: committed, end: logEnds[formatPartition(committed)] }))
+      .filter(({ end }) => end !== undefined)
+    const beyond = onLosingLogs.flatMap(({ at: committed, end }) =>
+      end != null && committed.offset > end ? toOffsetPastLoss(committed, end) : [],
+    )
+    const mayBeBeyond = onLosingLogs.some(({ end }) => end === null || !IDLE_GROUP_STATES.includes(state))
     return beyond.length > 0 || mayBeBeyond ? { group, isCertain: beyond.length > 0, offsets: beyond } : []
   })
 
@@ -58,12 +63,18 @@ export interface LeaderAnswers {
 }
 
 /** Checks one committed offset for the three signs in the header. Returns null if it shows none. */
-const judgeOffset = (at: GroupOffset, log: InterruptedLog, { highWatermarks, epochEnds }: LeaderAnswers) => {
-  const proofs = compact([highWatermarks.get(log.name), epochEnds.get(toEpochKey(log.name, at.leaderEpoch))?.end])
-  const passed = proofs.filter((end) => at.offset > end)
-  const isSuspect = log.mayHaveLost && log.end !== null && at.offset > log.end
-  if (passed.length === 0 && !isSuspect) return null
-  return { isCertain: passed.length > 0, offset: toOffsetPastLoss(at, Math.min(...compact([log.end]), ...passed)) }
+const judgeOffset = (committed: GroupOffset, log: InterruptedLog, { highWatermarks, epochEnds }: LeaderAnswers) => {
+  const provenEnds = compact([
+    highWatermarks.get(log.name),
+    epochEnds.get(toEpochKey(log.name, committed.leaderEpoch))?.end,
+  ])
+  const exceededEnds = provenEnds.filter((end) => committed.offset > end)
+  const isSuspect = log.mayHaveLost && log.end !== null && committed.offset > log.end
+  if (exceededEnds.length === 0 && !isSuspect) return null
+  return {
+    isCertain: exceededEnds.length > 0,
+    offset: toOffsetPastLoss(committed, Math.min(...compact([log.end]), ...exceededEnds)),
+  }
 }
 
 /** Lists the groups that skip new records after a recovery, or may have skipped some. */
@@ -74,12 +85,12 @@ export const listAffectedGroups = (
 ): readonly AffectedGroup[] => {
   const logsByName = new Map(logs.map((log) => [log.name, log]))
   return groups.flatMap(({ group, offsets }) => {
-    const found = offsets.flatMap((at) => {
-      const log = logsByName.get(formatPartition(at))
-      return (log && judgeOffset(at, log, answers)) ?? []
+    const judged = offsets.flatMap((committed) => {
+      const log = logsByName.get(formatPartition(committed))
+      return (log && judgeOffset(committed, log, answers)) ?? []
     })
-    const isCertain = found.some((each) => each.isCertain)
-    return found.length === 0 ? [] : { group, isCertain, offsets: found.map(({ offset }) => offset) }
+    const isCertain = judged.some((each) => each.isCertain)
+    return judged.length === 0 ? [] : { group, isCertain, offsets: judged.map(({ offset }) => offset) }
   })
 }
 
@@ -105,8 +116,8 @@ export const describeThreatenedGroups = (groups: readonly AffectedGroup[], isCom
   return `${findings.join('. ')}. Stop producers and consumers first; the end of the run says how to set groups back`
 }
 
-const describeOffset = (at: OffsetPastLoss): string =>
-  `${formatPartition(at)} ended at offset ${at.logEnd} and the group is at ${at.committed}`
+const describeOffset = (offset: OffsetPastLoss): string =>
+  `${formatPartition(offset)} ended at offset ${offset.logEnd} and the group is at ${offset.committed}`
 
 /** Tells the operator what to do about one group. The caller adds the group's name. */
 export const describeAffectedGroup = ({ isCertain, offsets }: AffectedGroup): string =>

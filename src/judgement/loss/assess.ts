@@ -74,35 +74,35 @@ const listGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readon
 /** Lists the committed offsets that have a problem. Returns null if the groups could not be read. */
 const assessGroups = (
   against: AssessBaseline,
-  now: SavedSurvey,
+  currentSurvey: SavedSurvey,
   judged: readonly PartitionAssessment[],
 ): readonly GroupAssessment[] | null => {
-  if (now.groups === null) return null
+  if (currentSurvey.groups === null) return null
 
-  const partitions = indexByName(iterateSavedPartitions(now))
+  const partitions = indexByName(iterateSavedPartitions(currentSurvey))
   const cuts = new Map(judged.map((row) => [formatPartition(row), row.cut]))
-  const before = against.kind === 'survey' ? listGroupOffsets(against.survey) : []
-  const earlier = new Map(before.map((row) => [toOffsetKey(row.group, row), row.offset]))
-  const current = listGroupOffsets(now)
-  const outside = current.flatMap((row): GroupAssessment[] => {
+  const baselineOffsets = against.kind === 'survey' ? listGroupOffsets(against.survey) : []
+  const baselineOffsetsByKey = new Map(baselineOffsets.map((row) => [toOffsetKey(row.group, row), row.offset]))
+  const currentOffsets = listGroupOffsets(currentSurvey)
+  const misplaced = currentOffsets.flatMap((row): GroupAssessment[] => {
     const partition = partitions.get(formatPartition(row))
     if (partition === undefined) return []
     const cut = cuts.get(formatPartition(row)) ?? null
     const state = classifyGroupOffset(
       row.offset,
       partition,
-      earlier.get(toOffsetKey(row.group, row)) === row.offset,
+      baselineOffsetsByKey.get(toOffsetKey(row.group, row)) === row.offset,
       cut,
     )
     if (state === null) return []
     return [{ ...row, state, next: state === 'before-start' ? partition.logStart : (cut ?? partition.highWatermark) }]
   })
 
-  const committed = new Set(current.map((row) => toOffsetKey(row.group, row)))
-  const missing = before.filter(
-    (row) => partitions.has(formatPartition(row)) && !committed.has(toOffsetKey(row.group, row)),
+  const currentKeys = new Set(currentOffsets.map((row) => toOffsetKey(row.group, row)))
+  const missing = baselineOffsets.filter(
+    (row) => partitions.has(formatPartition(row)) && !currentKeys.has(toOffsetKey(row.group, row)),
   )
-  return [...outside, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
+  return [...misplaced, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
 }
 
 /** Topics that kdr creates to test brokers, and those in which it keeps the state of a pair. */
@@ -111,9 +111,12 @@ const OWN_TOPIC_PATTERN = /^__kdr_(?:canary_|bookmarks_|pair$)/
 const MIRROR_TOPIC_PATTERN = /^(?:.+\.)?heartbeats$|^mm2-.+\.internal$|\.checkpoints\.internal$/
 
 interface AssessmentInput {
+  /** The baseline. */
   readonly against: AssessBaseline
   readonly now: SavedSurvey
+  /** Where the baseline's records end in the current log, by partition name. */
   readonly traces: ReadonlyMap<string, DivergencePoint>
+  /** What the restores by kdr have reported about each partition, oldest first. */
   readonly restored: readonly RestoredPartitionReport[]
 }
 
@@ -175,13 +178,13 @@ const computeOverallWindow = (partitions: readonly PartitionAssessment[]): LossW
 
 /**
  * Lists the partitions of the baseline. If some topics were hidden from the baseline, this adds the current topics that
- * it lacks, because they may have lost records too.
+ * it lacks, because they may have lost records too. Their earlier offsets are not known, and so are null.
  */
-function* listBaselinePartitions(then: SavedSurvey, now: SavedSurvey): IterableIterator<SavedPartition> {
-  yield* iterateSavedPartitions(then)
-  if (then.complete) return
-  const earlierTopics = new Set(then.topics.map(({ name }) => name))
-  for (const row of iterateSavedPartitions(now))
+function* listBaselinePartitions(baseline: SavedSurvey, currentSurvey: SavedSurvey): IterableIterator<SavedPartition> {
+  yield* iterateSavedPartitions(baseline)
+  if (baseline.complete) return
+  const earlierTopics = new Set(baseline.topics.map(({ name }) => name))
+  for (const row of iterateSavedPartitions(currentSurvey))
     if (!earlierTopics.has(row.topic.name))
       yield { ...row, logStart: null, highWatermark: null, lastStable: null, leaderEpoch: null, lastTimestamp: null }
 }
@@ -194,13 +197,14 @@ export const concludeAssessment = (findings: LossFindings): LossAssessment => {
   const { partitions, doubts, groupsUnchecked } = findings
   const lost = sumBy(partitions, (row) => row.lost ?? 0)
   const evidence = toEvidence(partitions.filter((row) => row.lost !== null && row.offsets > 0).length, 'partition')
-  const isWhole = doubts.length === 0 && partitions.every((row) => row.lost !== null)
-  const sure = isWhole && partitions.every((row) => row.sure)
-  const found = { ...findings, examined: evidence, window: computeOverallWindow(partitions) }
-  if (lost > 0) return { ...found, verdict: 'lost', records: { lost, sure } }
-  if (!isWhole || evidence === null) return { ...found, verdict: 'unknown', records: { lost: null, sure: false } }
+  const isEverythingCounted = doubts.length === 0 && partitions.every((row) => row.lost !== null)
+  const sure = isEverythingCounted && partitions.every((row) => row.sure)
+  const assessment = { ...findings, examined: evidence, window: computeOverallWindow(partitions) }
+  if (lost > 0) return { ...assessment, verdict: 'lost', records: { lost, sure } }
+  if (!isEverythingCounted || evidence === null)
+    return { ...assessment, verdict: 'unknown', records: { lost: null, sure: false } }
   return {
-    ...found,
+    ...assessment,
     verdict: groupsUnchecked === null ? claimGoodNews('nothing lost', evidence) : 'unknown',
     records: { lost, sure },
   }
@@ -219,16 +223,18 @@ const isDataPartition = ({ topic: { name } }: SavedPartition): boolean =>
  * Whether the current cluster may be a mirror of the baseline's cluster, and so have other offsets. A rebuilt cluster
  * also has a new id, but it keeps its name, and kdr has restored its topics.
  */
-const mayBeMirror = ({ against: { kind, survey }, now, restored }: AssessmentInput): boolean => {
-  if (survey.clusterId !== null && survey.clusterId === now.clusterId) return false
+const mayBeMirror = ({ against: { kind, survey }, now: currentSurvey, restored }: AssessmentInput): boolean => {
+  if (survey.clusterId !== null && survey.clusterId === currentSurvey.clusterId) return false
   if (kind === 'cluster') return true
-  const ids = new Set(now.topics.map(({ id }) => id))
+  const ids = new Set(currentSurvey.topics.map(({ id }) => id))
   if (restored.some(({ topicId }) => ids.has(topicId))) return false
-  return survey.cluster !== now.cluster || now.topics.some(({ name }) => MIRROR_TOPIC_PATTERN.test(name))
+  return (
+    survey.cluster !== currentSurvey.cluster || currentSurvey.topics.some(({ name }) => MIRROR_TOPIC_PATTERN.test(name))
+  )
 }
 
-const findGroupsUncheckedReason = ({ against, now }: AssessmentInput): string | null => {
-  if (now.groups === null) return 'kdr could not read the consumer groups'
+const findGroupsUncheckedReason = ({ against, now: currentSurvey }: AssessmentInput): string | null => {
+  if (currentSurvey.groups === null) return 'kdr could not read the consumer groups'
   return against.kind === 'survey' && against.survey.groups === null
     ? `${against.name} lacks the consumer groups`
     : null
@@ -236,42 +242,44 @@ const findGroupsUncheckedReason = ({ against, now }: AssessmentInput): string | 
 
 /** Compares the cluster with one baseline. */
 export const assessLoss = (input: AssessmentInput): LossAssessment => {
-  const { against, now, traces, restored } = input
+  const { against, now: currentSurvey, traces, restored } = input
   const { kind, name, survey } = against
-  const current = indexByName(iterateSavedPartitions(now))
-  const before = indexByName(listBaselinePartitions(survey, now))
+  const currentPartitions = indexByName(iterateSavedPartitions(currentSurvey))
+  const baselinePartitions = indexByName(listBaselinePartitions(survey, currentSurvey))
 
   // The newest report of a partition counts. It comes last.
   const reports = new Map(restored.map((row) => [`${row.topicId} ${row.sourceTopicId} ${row.partition}`, row]))
-  const [earlierTopics, topics] = [survey, now].map((each) => new Set(each.topics.map((topic) => topic.name)))
-  const shared = { against, hidden: !now.complete, mirrored: mayBeMirror(input) }
-  const partitions = [...before.values()].filter(isDataPartition).map((was) => {
-    const found = current.get(formatSavedPartition(was)) ?? null
-    const report = reports.get(`${found?.topic.id} ${was.topic.id} ${was.partition}`) ?? null
+  const [baselineTopics, currentTopics] = [survey, currentSurvey].map(
+    (each) => new Set(each.topics.map((topic) => topic.name)),
+  )
+  const shared = { against, hidden: !currentSurvey.complete, mirrored: mayBeMirror(input) }
+  const partitions = [...baselinePartitions.values()].filter(isDataPartition).map((was) => {
+    const current = currentPartitions.get(formatSavedPartition(was)) ?? null
+    const report = reports.get(`${current?.topic.id} ${was.topic.id} ${was.partition}`) ?? null
     return assessPartition({
       ...shared,
-      surveyedAt: now.takenAt,
+      surveyedAt: currentSurvey.takenAt,
       was,
-      now: found,
-      topicExists: topics?.has(was.topic.name) === true,
-      leftOut: earlierTopics?.has(was.topic.name) === false,
+      now: current,
+      topicExists: currentTopics?.has(was.topic.name) === true,
+      leftOut: baselineTopics?.has(was.topic.name) === false,
       trace: traces.get(formatSavedPartition(was)) ?? null,
       restored: report,
     })
   })
 
   const hasChanged = (row: SavedPartition): boolean => {
-    const was = before.get(formatSavedPartition(row))
+    const was = baselinePartitions.get(formatSavedPartition(row))
     return was === undefined || was.topic.id !== row.topic.id || !isLogUnbroken({ was, now: row })
   }
 
   return concludeAssessment({
-    cluster: now.cluster,
+    cluster: currentSurvey.cluster,
     against: { kind, name, takenAt: survey.takenAt },
     alsoAgainst: [],
     partitions,
-    changed: [...current.values()].filter((row) => isDataPartition(row) && hasChanged(row)).length,
-    groups: assessGroups(against, now, partitions),
+    changed: [...currentPartitions.values()].filter((row) => isDataPartition(row) && hasChanged(row)).length,
+    groups: assessGroups(against, currentSurvey, partitions),
     groupsUnchecked: findGroupsUncheckedReason(input),
     doubts: survey.complete ? [] : [`${name} does not have every topic`],
   })
@@ -320,25 +328,25 @@ export const listStaleBaselineDoubts = (
 }
 
 /**
- * Lists the reasons why the comparison with this baseline may not show what `recovery` has lost. `all` are the runs of
- * the cluster, oldest first.
+ * Lists the reasons why the comparison with this baseline may not show what `recovery` has lost. `allRuns` are the runs
+ * of the cluster, oldest first.
  */
 export const listBaselineDoubts = (
   assessment: LossAssessment,
   recovery: PastRecovery,
-  all: readonly PastRecovery[],
+  allRuns: readonly PastRecovery[],
 ): readonly string[] => {
   const { against, records } = assessment
   const { run, began, lost, backedUpAt } = recovery
   if (lost !== null && lost > (records.lost ?? 0))
     return [`run ${run} has reported the loss of ${plural(lost, 'record')}, more than ${against.name} shows`]
 
-  const between = all.filter((other) => other.began > against.takenAt && other.began < began)
+  const runsInBetween = allRuns.filter((other) => other.began > against.takenAt && other.began < began)
   if (!hasLostNothing(recovery)) {
-    const earlier = between.find(({ verified }) => verified)
-    if (earlier !== undefined)
+    const earlierRecovery = runsInBetween.find(({ verified }) => verified)
+    if (earlierRecovery !== undefined)
       return [
-        `${against.name} is from before the earlier run ${earlier.run}, ` +
+        `${against.name} is from before the earlier run ${earlierRecovery.run}, ` +
           `and says nothing about what run ${run} has lost`,
       ]
     if (recovery.mayHaveLost && backedUpAt !== null && backedUpAt > against.takenAt)
@@ -350,20 +358,24 @@ export const listBaselineDoubts = (
 
   // A failure lasts until a run has verified the cluster. So the baseline's age is measured against the first run after
   // the last verified one.
-  const first = between.slice(between.findLastIndex(({ verified }) => verified) + 1)[0] ?? recovery
-  return listStaleBaselineDoubts(assessment, first.began, `run ${first.run}`)
+  const firstRunOfFailure =
+    runsInBetween.slice(runsInBetween.findLastIndex(({ verified }) => verified) + 1)[0] ?? recovery
+  return listStaleBaselineDoubts(assessment, firstRunOfFailure.began, `run ${firstRunOfFailure.run}`)
 }
 
 /**
  * Merges the assessments of one partition against several baselines. Baselines that see the log cut at the same offset
  * count the same records, so the greatest number is taken. Cuts at different offsets are separate losses.
  */
-const mergePartitions = (latest: PartitionAssessment, rows: readonly PartitionAssessment[]): PartitionAssessment => {
+const mergePartitions = (
+  ofMainBaseline: PartitionAssessment,
+  rows: readonly PartitionAssessment[],
+): PartitionAssessment => {
   const offsets = Math.max(...rows.map((row) => row.offsets))
   const unknown = rows.find(({ lost }) => lost === null)
   const losses = rows.filter(({ lost }) => (lost ?? 0) > 0).sort((a, b) => (b.lost ?? 0) - (a.lost ?? 0))
   const [worst] = losses
-  if (worst === undefined) return { ...(unknown ?? latest), offsets }
+  if (worst === undefined) return { ...(unknown ?? ofMainBaseline), offsets }
 
   const distinct = losses.filter((row, at) => losses.findIndex(({ cut }) => cut === row.cut) === at)
   return {
@@ -390,6 +402,7 @@ export const mergeAssessments = (
   )
   const [main = first, ...rest] = all
   const rows = all.flatMap(({ partitions }) => partitions)
+  // The last entry of a key wins in a Map. So the list is reversed, to let the main baseline decide.
   const groups = new Map(
     [...all].reverse().flatMap((each) => (each.groups ?? []).map((row) => [toOffsetKey(row.group, row), row] as const)),
   )

@@ -1,5 +1,6 @@
 // Compares the logs on disks with a backup, by topic id, leader epoch and offset. An old copy of the disks, such as a
-// snapshot, is consistent in itself: only a backup shows what it lacks.
+// snapshot, is consistent in itself: only a backup shows what it lacks. A log's `epoch` is the latest leader epoch that
+// it knows, and `epochStart` is the offset at which that epoch began.
 import type { BackedUpLog, BackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
@@ -30,8 +31,8 @@ export interface BackupComparison {
 }
 
 /** Whether both logs may belong to the same topic: their topic ids are equal, or one is not known. */
-const isSameLog = (saved: BackedUpLog, { topicId }: ComparedLog): boolean =>
-  saved.topicId === null || topicId === null || saved.topicId === topicId
+const isSameLog = (backedUp: BackedUpLog, { topicId }: ComparedLog): boolean =>
+  backedUp.topicId === null || topicId === null || backedUp.topicId === topicId
 
 /**
  * Returns the offset up to which the log can have the same records as the backup. Records of a later epoch than the
@@ -42,13 +43,14 @@ const findSharedEnd = ({ leaderEpoch }: BackedUpLog, { end, epoch, epochStart }:
 
 /**
  * Whether the backup has every record of this log. Offsets and epochs alone do not prove that, because a broker that
- * was started on an old disk reuses them. So the log's last write must also be no later than the backup.
+ * was started on an old disk reuses them. So the log's last write (`writtenAt`) must also be no later than the backup
+ * (`until`).
  */
-const isContainedIn = (saved: BackedUpLog | undefined, log: ComparedLog): boolean =>
-  saved?.isWhole === true &&
-  isSameLog(saved, log) &&
-  log.end <= Math.min(saved.end, findSharedEnd(saved, log)) &&
-  (log.writtenAt ?? 0) <= saved.until
+const isContainedIn = (backedUp: BackedUpLog | undefined, log: ComparedLog): boolean =>
+  backedUp?.isWhole === true &&
+  isSameLog(backedUp, log) &&
+  log.end <= Math.min(backedUp.end, findSharedEnd(backedUp, log)) &&
+  (log.writtenAt ?? 0) <= backedUp.until
 
 /**
  * Compares the backup with `logs`, the replicas on all disks. `isCompared` selects the partitions for which `logs` is
@@ -57,23 +59,25 @@ const isContainedIn = (saved: BackedUpLog | undefined, log: ComparedLog): boolea
 export const compareWithBackup = (
   backup: BackedUpLogs,
   logs: readonly ComparedLog[],
-  isCompared: (saved: BackedUpLog) => boolean = () => true,
+  isCompared: (backedUp: BackedUpLog) => boolean = () => true,
 ): BackupComparison => {
   const byPartition = groupBy(logs, formatPartition)
-  const savedLogs = new Map(backup.logs.map((saved) => [formatPartition(saved), saved]))
-  const listCopies = (saved: BackedUpLog) =>
-    (byPartition.get(formatPartition(saved)) ?? []).filter((log) => isSameLog(saved, log))
-  const lacking = backup.logs.filter(isCompared).flatMap((saved) => {
-    const ends = listCopies(saved).map((log) => findSharedEnd(saved, log))
-    const records = saved.end - Math.max(saved.start, ...ends)
-    return records > 0 ? [{ topic: saved.topic, partition: saved.partition, records, isAbsent: ends.length === 0 }] : []
+  const backedUpLogs = new Map(backup.logs.map((backedUp) => [formatPartition(backedUp), backedUp]))
+  const listCopies = (backedUp: BackedUpLog) =>
+    (byPartition.get(formatPartition(backedUp)) ?? []).filter((log) => isSameLog(backedUp, log))
+  const lacking = backup.logs.filter(isCompared).flatMap((backedUp) => {
+    const ends = listCopies(backedUp).map((log) => findSharedEnd(backedUp, log))
+    const records = backedUp.end - Math.max(backedUp.start, ...ends)
+    return records > 0
+      ? [{ topic: backedUp.topic, partition: backedUp.partition, records, isAbsent: ends.length === 0 }]
+      : []
   })
-  const unsaved = logs.filter((log) => log.end > 0 && !isContainedIn(savedLogs.get(formatPartition(log)), log))
+  const unsaved = logs.filter((log) => log.end > 0 && !isContainedIn(backedUpLogs.get(formatPartition(log)), log))
 
   return {
     lacking,
     unsaved: unique(unsaved.map(({ topic }) => topic)).filter(backup.needsTopic),
-    hasLaterRecords: backup.logs.some((saved) => listCopies(saved).some(({ end }) => end > saved.end)),
+    hasLaterRecords: backup.logs.some((backedUp) => listCopies(backedUp).some(({ end }) => end > backedUp.end)),
   }
 }
 

@@ -97,20 +97,29 @@ export const buildIsrBaseline = (
 
 /** Returns a list with the mark of this copy. The list is empty if the log is empty or its epoch cannot be read. */
 const toLogMark = (copy: ReplicaCopy, committed: number, end: number): readonly BaselineLogMark[] => {
-  const epoch = getLastRecordEpoch(copy) ?? copy.epoch
-  if (end === 0 || epoch === null) return []
-  return [{ epoch, start: epoch === copy.epoch ? copy.epochStart : null, committed: Math.min(committed, end), end }]
+  const lastEpoch = getLastRecordEpoch(copy) ?? copy.epoch
+  if (end === 0 || lastEpoch === null) return []
+  return [
+    {
+      epoch: lastEpoch,
+      start: lastEpoch === copy.epoch ? copy.epochStart : null,
+      committed: Math.min(committed, end),
+      end,
+    },
+  ]
 }
 
 /**
  * Whether the machine has booted since its broker last wrote a record. A killed process or container does not count.
+ * `machineSince` is the time of the last boot.
  */
 const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
   machineSince !== null && lastWriteAt !== null && machineSince >= lastWriteAt
 
 /**
  * Whether the in-sync replicas may all have lost their page cache. That matters because Kafka acknowledges records
- * before they are flushed. A broker that has no copy and is not listed in `unread` has lost its disk.
+ * before they are flushed. A broker that has no copy and is not listed in `unread` has lost its disk. `eligible` are
+ * the brokers that Kafka may elect; if they are not known, all replicas count.
  */
 const didMachinesFail = ({ eligible, replicas, copies, unread }: ReplicaComparison): boolean => {
   const inSync = (eligible ?? replicas).map((broker) => {
@@ -150,26 +159,31 @@ export const buildPartitionBaseline = (
 ): PartitionBaseline => {
   const { topicId, leaderEpoch, replicas, eligible, copies, unread, whole, committed, missing } = compared
   const [shortest] = [...whole].sort(compareLogEnds)
+  // If no copy is whole, the logs disagree, and each gets a mark of its own.
   const marks =
     shortest === undefined
       ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
       : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEndOffset(shortest, copy))))
-  const unharmed = listSoundCopies(compared)
-  const sound = replicas.length > 1 && unharmed.every(({ broker }) => olderDisks.includes(broker)) ? [] : unharmed
+
+  const withoutSignOfLoss = listSoundCopies(compared)
+  const sound =
+    replicas.length > 1 && withoutSignOfLoss.every(({ broker }) => olderDisks.includes(broker)) ? [] : withoutSignOfLoss
+  // A sound copy that Kafka may elect was in sync, and so has every acknowledged record. The damage to other copies
+  // then hides nothing.
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
-  const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
+  const hasRecordsWithoutMark = marks.length === 0 && copies.some(({ end }) => end > 0)
   const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
-  const starts = copies.flatMap(({ logStart }) => logStart ?? [])
+  const logStarts = copies.flatMap(({ logStart }) => logStart ?? [])
 
   return {
     topicId,
     leaderEpoch,
     diskEpoch,
     marks,
-    logStart: starts.length > 0 ? Math.max(...starts) : null,
+    logStart: logStarts.length > 0 ? Math.max(...logStarts) : null,
     longestEnd: Math.max(0, ...copies.map(({ end }) => end)),
     missing,
-    damaged: unread.length > 0 || unmarked ? null : damaged,
+    damaged: unread.length > 0 || hasRecordsWithoutMark ? null : damaged,
     machinesFailed: didMachinesFail(compared),
   }
 }

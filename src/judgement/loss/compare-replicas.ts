@@ -10,7 +10,8 @@
 // 5. Committed records beyond the longest log are "missing": no disk has them.
 //
 // In a copy, `epoch` is the latest leader epoch that it knows, `written` is the epoch of its last record, and
-// `machineSince` is when its machine last booted.
+// `machineSince` is when its machine last booted. `now` is the survey, which is the latest reading of the cluster's
+// state.
 import { unique } from '../../collections.ts'
 import { buildMissingReplica, type ReplicaCopyFailure, type ReplicaOnDisk } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, type Known, known } from '../../model/known.ts'
@@ -48,17 +49,17 @@ const getAppendTime = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Insta
 /**
  * Indexes the replicas that were found on a broker's disks, and notes the time and the losses of the disks as a whole.
  */
-export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing => {
+export const buildDiskListing = (replicasOnDisks: readonly ReplicaOnDisk[]): DiskListing => {
   const replicas = new Map<string, ReplicaOnDisk>()
   let lastWriteAt: Instant | null = null
-  for (const replica of found) {
+  for (const replica of replicasOnDisks) {
     // After a move between two log directories, the checkpoint of the first one may still name the partition.
     if (replica.missing !== true || !replicas.has(formatPartition(replica)))
       replicas.set(formatPartition(replica), replica)
-    const at = getAppendTime(replica)
-    if (at !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, at)
+    const appendedAt = getAppendTime(replica)
+    if (appendedAt !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, appendedAt)
   }
-  return { replicas, lastWriteAt, hasLostWrites: found.some(isShortened) }
+  return { replicas, lastWriteAt, hasLostWrites: replicasOnDisks.some(isShortened) }
 }
 
 /**
@@ -96,20 +97,21 @@ const isForeignFolder = ({ topicId, end }: ReplicaOnDisk, expectedId: string | n
 export const getReplicaCopy = (
   broker: number,
   { replicas, ...disk }: DiskListing,
-  of: PartitionIdentity,
+  identity: PartitionIdentity,
   kraft: boolean,
 ): ReplicaCopy => {
-  const found = replicas.get(formatPartition(of)) ?? buildMissingReplica(of.topic, of.partition, null)
-  const about = { ...disk, broker, foreignRecords: 0 }
-  if (found.missing === true) return { ...found, ...about, damage: 'missing' }
-  if (isForeignFolder(found, of.topicId, kraft))
+  const onDisk =
+    replicas.get(formatPartition(identity)) ?? buildMissingReplica(identity.topic, identity.partition, null)
+  const diskFacts = { ...disk, broker, foreignRecords: 0 }
+  if (onDisk.missing === true) return { ...onDisk, ...diskFacts, damage: 'missing' }
+  if (isForeignFolder(onDisk, identity.topicId, kraft))
     return {
-      ...buildMissingReplica(of.topic, of.partition, found.highWatermark),
-      ...about,
+      ...buildMissingReplica(identity.topic, identity.partition, onDisk.highWatermark),
+      ...diskFacts,
       damage: 'foreign',
-      foreignRecords: found.end,
+      foreignRecords: onDisk.end,
     }
-  return { ...found, ...about, damage: isShortened(found) ? 'shortened' : null }
+  return { ...onDisk, ...diskFacts, damage: isShortened(onDisk) ? 'shortened' : null }
 }
 
 /** Returns the leader epoch of the last record. If the last segment is empty, the epoch checkpoint may still tell. */
@@ -121,8 +123,8 @@ export const getLastRecordEpoch = ({ written, epoch, epochStart, end }: ReplicaC
  * Logs of the same epoch are prefixes of each other.
  */
 export const compareLogEnds = (a: ReplicaCopy, b: ReplicaCopy): number => {
-  const [ofA, ofB] = [getLastRecordEpoch(a), getLastRecordEpoch(b)]
-  return (ofA === null || ofB === null ? 0 : ofA - ofB) || a.end - b.end
+  const [epochOfA, epochOfB] = [getLastRecordEpoch(a), getLastRecordEpoch(b)]
+  return (epochOfA === null || epochOfB === null ? 0 : epochOfA - epochOfB) || a.end - b.end
 }
 
 /**
@@ -130,8 +132,9 @@ export const compareLogEnds = (a: ReplicaCopy, b: ReplicaCopy): number => {
  * the logs differ (KIP-101).
  */
 const findDivergence = (later: ReplicaCopy, earlier: ReplicaCopy): number => {
-  const last = getLastRecordEpoch(earlier)
-  const isNewer = last !== null && later.epoch !== null && later.epochStart !== null && later.epoch > last
+  const lastEpochOfEarlier = getLastRecordEpoch(earlier)
+  const isNewer =
+    lastEpochOfEarlier !== null && later.epoch !== null && later.epochStart !== null && later.epoch > lastEpochOfEarlier
   return isNewer ? later.epochStart : Number.POSITIVE_INFINITY
 }
 
@@ -175,52 +178,54 @@ const REMOTE_FETCH_DELAY_MS = seconds(30)
 const areOnOneMachine = (a: ReplicaCopy, b: ReplicaCopy): boolean =>
   a.machineSince !== null && b.machineSince !== null && Math.abs(a.machineSince - b.machineSince) < LOCAL_FETCH_DELAY_MS
 
-/** Whether a program other than Kafka has cut the log of `last`: its segment is shorter, but was changed later. */
-const wasTruncatedExternally = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
-  copy.modifiedAt !== undefined &&
-  last.modifiedAt !== undefined &&
-  last.modifiedAt > copy.modifiedAt + (areOnOneMachine(copy, last) ? LOCAL_FETCH_DELAY_MS : REMOTE_FETCH_DELAY_MS)
+/** Whether a program other than Kafka has cut the log of `shorter`: its segment is shorter, but was changed later. */
+const wasTruncatedExternally = (longer: ReplicaCopy, shorter: ReplicaCopy): boolean =>
+  longer.modifiedAt !== undefined &&
+  shorter.modifiedAt !== undefined &&
+  shorter.modifiedAt >
+    longer.modifiedAt + (areOnOneMachine(longer, shorter) ? LOCAL_FETCH_DELAY_MS : REMOTE_FETCH_DELAY_MS)
 
 /**
  * Whether the broker of the second copy was only killed, while its machine kept running. That is so if the machine
- * booted before the extra records of `copy` were written. The broker then still has everything that it received, so the
- * records that it lacks were never committed. Its last write must also be from about that time, which rules out a disk
- * restored from a snapshot.
+ * booted before the extra records of `longer` were written. The broker then still has everything that it received, so
+ * the records that it lacks were never committed. Its last write must also be from about that time, which rules out a
+ * disk restored from a snapshot.
  */
-const wasKilledWithPowerOn = (copy: ReplicaCopy, { machineSince, lastWriteAt }: ReplicaCopy): boolean => {
-  const at = getAppendTime(copy)
+const wasKilledWithPowerOn = (longer: ReplicaCopy, { machineSince, lastWriteAt }: ReplicaCopy): boolean => {
+  const appendedAt = getAppendTime(longer)
   return (
-    at !== null &&
+    appendedAt !== null &&
     machineSince !== null &&
     lastWriteAt !== null &&
-    machineSince + MAX_CLOCK_SKEW_MS < at &&
-    lastWriteAt + MAX_REPLICA_LAG_MS >= at
+    machineSince + MAX_CLOCK_SKEW_MS < appendedAt &&
+    lastWriteAt + MAX_REPLICA_LAG_MS >= appendedAt
   )
 }
 
 /**
- * Whether there is a sign that `last` once had the extra records of `copy`: its segment was cut, its disk has lost
+ * Whether there is a sign that `shorter` once had the extra records of `longer`: its segment was cut, its disk has lost
  * other writes, or its machine has rebooted since.
  */
-const mayHaveLostRecords = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
-  wasTruncatedExternally(copy, last) ||
-  last.hasLostWrites ||
-  (last.machineSince !== null && last.machineSince > (getAppendTime(copy) ?? Number.POSITIVE_INFINITY))
+const mayHaveLostRecords = (longer: ReplicaCopy, shorter: ReplicaCopy): boolean =>
+  wasTruncatedExternally(longer, shorter) ||
+  shorter.hasLostWrites ||
+  (shorter.machineSince !== null && shorter.machineSince > (getAppendTime(longer) ?? Number.POSITIVE_INFINITY))
 
 /**
- * Whether the records that `copy` has and `last` lacks were never acknowledged with acks=all. The caller must make sure
- * that `last` was in sync, and that unclean election was off. An unclean election leaves the same traces as a clean one
- * (PartitionChangeBuilder.electAnyLeader).
+ * Whether the records that `longer` has and `shorter` lacks were never acknowledged with acks=all. The caller must make
+ * sure that `shorter` was in sync, and that unclean election was off. An unclean election leaves the same traces as a
+ * clean one (PartitionChangeBuilder.electAnyLeader).
  */
-const wasNeverCommitted = (copy: ReplicaCopy, last: ReplicaCopy, kraft: boolean): boolean =>
-  last.damage === null &&
-  (isDirectSuccessor(copy, last, kraft) ||
-    (wasKilledWithPowerOn(copy, last) && !mayHaveLostRecords(copy, last) && copy.highWatermark !== null))
+const wasNeverCommitted = (longer: ReplicaCopy, shorter: ReplicaCopy, kraft: boolean): boolean =>
+  shorter.damage === null &&
+  (isDirectSuccessor(longer, shorter, kraft) ||
+    (wasKilledWithPowerOn(longer, shorter) && !mayHaveLostRecords(longer, shorter) && longer.highWatermark !== null))
 
 // The rest of this file judges a partition that has no running in-sync replica, by the disks of all its replicas. Kafka
 // elects by the last known ISR, not by the disk, and the followers then delete what the leader lacks. So kdr finds out
 // first which brokers may lead, and which have every record.
 
+/** A failed attempt of kdr to copy a partition's folder `from` one broker `to` another. */
 export interface FailedReplicaCopy extends ReplicaCopyFailure {
   readonly from: number
   readonly to: number
@@ -296,14 +301,14 @@ export interface ReplicaComparison extends PartitionIdentity {
  * (KIP-966, ReplicationControlManager.handleBrokerUncleanShutdown).
  */
 const findLastLeader = (row: PartitionRow): number | null => {
-  const [last, ...others] = row.leader < 0 && row.isr.length === 0 ? (row.lastKnownElr ?? []) : []
-  return others.length === 0 ? (last ?? null) : null
+  const [lastLeader, ...others] = row.leader < 0 && row.isr.length === 0 ? (row.lastKnownElr ?? []) : []
+  return others.length === 0 ? (lastLeader ?? null) : null
 }
 
 /** Lists the brokers that Kafka may elect without an unclean election. Returns null if they are not known. */
 const listEligible = (row: PartitionRow): readonly number[] | null => {
-  const [lastKnownIsr, last] = [listElectableReplicas(row), findLastLeader(row)]
-  return lastKnownIsr === null || last === null ? lastKnownIsr : unique([...lastKnownIsr, last])
+  const [lastKnownIsr, lastLeader] = [listElectableReplicas(row), findLastLeader(row)]
+  return lastKnownIsr === null || lastLeader === null ? lastKnownIsr : unique([...lastKnownIsr, lastLeader])
 }
 
 /**
@@ -320,6 +325,7 @@ export const buildRunningIsrLookup = (
 interface ComparedPartition
   extends PartitionIdentity,
     Pick<ReplicaComparison, 'replicas' | 'leaderEpoch' | 'eligible'> {
+  /** The result of `findLastLeader`. */
   readonly lastLeader: number | null
   /** Unclean election is known to be off, and was off when the run began. */
   readonly clean: boolean
@@ -366,25 +372,32 @@ const compareCopies = (
     .filter((copy) => copy.missing !== true || mayBeElected(copy))
     .map(({ highWatermark }) => highWatermark ?? 0)
   const committed = Math.max(0, ...checkpoints)
+
+  // Whether `other` has committed records that `copy` lacks. If `other` reaches further, its records count as committed
+  // up to the highest checkpoint of any disk. Otherwise they count only up to its own checkpoint.
   const lacksCommitted = (copy: ReplicaCopy, other: ReplicaCopy): boolean =>
     Math.min(other.end, compareLogEnds(other, copy) > 0 ? committed : (other.highWatermark ?? 0)) >
     findCommonEndOffset(copy, other)
 
   // If the ISR is not known, kdr checks all copies against each other. If none has lost anything, whichever copy Kafka
   // elects cleanly has every acknowledged record.
-  const noneHarmed =
+  const hasNoCopyLostRecords =
     eligible === null &&
     copies.every((copy) =>
       copies.every((other) => compareLogEnds(other, copy) <= 0 || wasNeverCommitted(other, copy, kraft)),
     )
-  const wasInTransit = (copy: ReplicaCopy, other: ReplicaCopy): boolean =>
-    noneHarmed || (clean && eligible?.includes(copy.broker) === true && wasNeverCommitted(other, copy, kraft))
+  const lacksOnlyUnacknowledged = (copy: ReplicaCopy, other: ReplicaCopy): boolean =>
+    hasNoCopyLostRecords || (clean && eligible?.includes(copy.broker) === true && wasNeverCommitted(other, copy, kraft))
 
   const listAhead = (copy: ReplicaCopy): readonly ReplicaCopy[] =>
     copies
-      .filter((other) => lacksCommitted(copy, other) || (compareLogEnds(other, copy) > 0 && !wasInTransit(copy, other)))
+      .filter(
+        (other) =>
+          lacksCommitted(copy, other) || (compareLogEnds(other, copy) > 0 && !lacksOnlyUnacknowledged(copy, other)),
+      )
       .sort((a, b) => compareLogEnds(b, a))
 
+  // Whether electing `copy` would delete records of `other` that were probably acknowledged.
   const isHarmful = (copy: ReplicaCopy, other: ReplicaCopy): boolean => {
     if (failures.some(({ to, diverged }) => to === copy.broker && (diverged || mayHaveLostRecords(other, copy))))
       return true
@@ -398,11 +411,11 @@ const compareCopies = (
   }
 
   const behind = copies.filter(mayBeElected).flatMap((copy): IncompleteReplica[] => {
-    const others = listAhead(copy)
-    const harmful = others.find((other) => isHarmful(copy, other))
-    const ahead = harmful ?? others[0]
-    const mayBeCut = others.some((other) => mayHaveLostRecords(other, copy))
-    const lost = mayBeCut || others.some((other) => lacksCommitted(copy, other))
+    const copiesAhead = listAhead(copy)
+    const harmful = copiesAhead.find((other) => isHarmful(copy, other))
+    const ahead = harmful ?? copiesAhead[0]
+    const mayBeCut = copiesAhead.some((other) => mayHaveLostRecords(other, copy))
+    const lost = mayBeCut || copiesAhead.some((other) => lacksCommitted(copy, other))
     const mayLead = !leavesElrAtStart(now, subject, copy)
     return ahead === undefined
       ? []
@@ -422,6 +435,7 @@ const compareCopies = (
     copies,
     unread: replicas.filter((broker) => disks.get(broker)?.known !== true && !isLost(broker)),
     copyFailures: failures,
+    // If an attempt to copy has found different records at one offset, no copy has every record.
     whole: failures.some(({ diverged }) => diverged) ? [] : copies.filter((copy) => listAhead(copy).length === 0),
     behind,
     committed,
@@ -444,19 +458,25 @@ export const compareReplicas = (now: Survey, facts: ReplicaFacts, row: Partition
 
 /** Compares all partitions that the disks have. Without a quorum, the disks alone say which partitions exist. */
 const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly ReplicaComparison[] => {
-  const found = new Map<string, { topic: string; partition: number; replicas: number[] }>()
+  const partitionsByName = new Map<string, { topic: string; partition: number; replicas: number[] }>()
   for (const [broker, listing] of facts.disks)
     for (const [name, { topic, partition }] of listing.known ? listing.value.replicas : []) {
-      const entry = found.get(name) ?? { topic, partition, replicas: [] }
+      const entry = partitionsByName.get(name) ?? { topic, partition, replicas: [] }
       entry.replicas.push(broker)
-      found.set(name, entry)
+      partitionsByName.set(name, entry)
     }
 
   const unread = [...facts.disks].flatMap(([broker, listing]) => (listing.known ? [] : [broker]))
   const unknowns = { leaderEpoch: null, eligible: null, lastLeader: null, clean: false }
   const inferTopicId = buildTopicIdInference(facts.disks)
-  return [...found.values()].map(({ replicas, ...at }) =>
-    compareCopies(now, facts, { ...at, ...unknowns, topicId: inferTopicId(at), replicas: [...replicas, ...unread] }),
+  // A disk that could not be read may have any partition, so its broker counts as a replica of each.
+  return [...partitionsByName.values()].map(({ replicas, ...identity }) =>
+    compareCopies(now, facts, {
+      ...identity,
+      ...unknowns,
+      topicId: inferTopicId(identity),
+      replicas: [...replicas, ...unread],
+    }),
   )
 }
 
@@ -480,14 +500,15 @@ export const compareOfflinePartitions = (
  */
 export const applyDiskEpochs = (now: Survey, { disks }: ReplicaFacts): Survey => {
   if (!now.logs.known || disks.size === 0) return now
-  const exact = (name: string, copy: LogEndOffsets['local'][number]) => {
+  const withDiskEpoch = (name: string, copy: LogEndOffsets['local'][number]) => {
     const listing = disks.get(copy.broker)
-    const own = listing?.known === true ? listing.value.replicas.get(name) : undefined
-    return own?.end === copy.end && own.written !== null ? { ...copy, epoch: own.written } : copy
+    const onDisk = listing?.known === true ? listing.value.replicas.get(name) : undefined
+    return onDisk?.end === copy.end && onDisk.written !== null ? { ...copy, epoch: onDisk.written } : copy
   }
   const logs = new Map(now.logs.value)
   for (const [name, ends] of logs)
-    if (ends.highWatermark === null) logs.set(name, { ...ends, local: ends.local.map((copy) => exact(name, copy)) })
+    if (ends.highWatermark === null)
+      logs.set(name, { ...ends, local: ends.local.map((copy) => withDiskEpoch(name, copy)) })
   return { ...now, logs: known(logs, now.logs.by) }
 }
 

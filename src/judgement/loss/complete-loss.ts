@@ -1,6 +1,8 @@
 // Decides whether a cluster is really lost, or was already rebuilt by an earlier run of kdr, by checking every node and
 // volume. kdr rebuilds a cluster only after this check. An unmounted path, a released volume or a stopped container is
 // no proof of loss: the data is still there, and a rebuilt cluster would not have it.
+//
+//
 
 import type { StepResolution } from '../../engine/step.ts'
 import { advise, adviseDoctor, asNext, formatGoneCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'
@@ -53,12 +55,13 @@ const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: D
  * Advises one command that gives up all nodes whose disks kdr cannot see, so the operator is not refused once per node.
  */
 const adviseGivingUp = (now: Survey, declared: DeclaredLosses): Message => {
-  const unseen = listDataNodes(now)
+  const unseenNodes = listDataNodes(now)
     .filter(({ volumes }) => volumes.length === 0 || volumes.some(({ state }) => !state.known))
     .filter((node) => !isDeclaredGone(node, declared))
     .map(({ name, id, roles }) => (roles.includes('broker') && id.known ? id.value : name))
-  const subject = unseen.length === 1 ? 'its data is' : `the data of all ${unseen.length} nodes that kdr cannot see is`
-  return advise`if ${subject} lost for good: ${formatGoneCommand([...declared.gone, ...declared.goneNodes, ...unseen])}`
+  const subject =
+    unseenNodes.length === 1 ? 'its data is' : `the data of all ${unseenNodes.length} nodes that kdr cannot see is`
+  return advise`if ${subject} lost for good: ${formatGoneCommand([...declared.gone, ...declared.goneNodes, ...unseenNodes])}`
 }
 
 /** Returns why the volume does not count as lost, or null if it is lost. */
@@ -102,16 +105,18 @@ const checkUnusedVolumes = (now: Survey, { gone, goneNodes }: DeclaredLosses): C
   if (!now.volumes.known)
     return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, adviseDoctor())
 
-  const left = now.volumes.value.filter(({ name, state }) =>
+  const mayHaveData = now.volumes.value.filter(({ name, state }) =>
     state.known ? state.value === 'intact' : !goneNodes.includes(name),
   )
-  const [first] = left.filter(({ state }) => state.known).concat(left)
+  // A volume that is proven to have data is reported before those that could not be read.
+  const [first] = mayHaveData.filter(({ state }) => state.known).concat(mayHaveData)
   if (first === undefined) return null
 
-  const others = left.length === 1 ? '' : `, and ${left.length - 1} more`
+  const others = mayHaveData.length === 1 ? '' : `, and ${mayHaveData.length - 1} more`
   const goneHint = first.state.known
     ? ''
     : advise`; if it has no data: ${formatGoneCommand([...gone, ...goneNodes, first.name])}`
+  // `outlivedCluster` marks a volume whose Strimzi cluster was deleted, and `giveBack` says how to bind a volume again.
   const advice =
     first.outlivedCluster === true
       ? `${REBIND_ADVICE}${first.state.known ? '' : `. If Strimzi did not run it: ${first.giveBack}`}`
@@ -137,24 +142,27 @@ const listServingNodes = (now: Survey): ReadonlySet<string> => {
 
 /** Returns a sign that an earlier run has rebuilt the existing cluster, or null if there is none. */
 const findRebuildSign = (now: Survey): string | null => {
-  const held = valueOr(now.applications, []).filter((each) => each.savedReplicas !== null)
-  if (held.length > 0) return `kdr still has ${joinTruncatedNames(held)} stopped`
+  // kdr sets `savedReplicas` on an application for as long as it keeps the application stopped.
+  const stoppedByKdr = valueOr(now.applications, []).filter((each) => each.savedReplicas !== null)
+  if (stoppedByKdr.length > 0) return `kdr still has ${joinTruncatedNames(stoppedByKdr)} stopped`
   const topics = now.contents.known ? [...now.contents.value.topics] : []
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))
   if (loading !== undefined) return `topic ${loading[0]} has the settings of a running restore`
 
   const acls = now.rights.known ? [...valueOr(now.rights.value.acls, [])] : []
+  // A restore keeps clients out with DENY ACLs, and labels each of those with a marker ACL.
   if (acls.map(parseAclKey).some(isFenceMarker)) return 'it has the DENY ACLs of a running restore'
-  const names = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
-  if (names?.every(isInfrastructureTopic) === true) return 'it has no topics yet'
+  const topicNames = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
+  if (topicNames?.every(isInfrastructureTopic) === true) return 'it has no topics yet'
 
+  // A Kubernetes operator creates the declared topics by itself, so a rebuilt cluster may have topics without records.
   const unwritten = new Set(
     topics.flatMap(([name, { partitions }]) =>
-      partitions.every((at) => at.known && at.value.end === 0n) ? [name] : [],
+      partitions.every((extent) => extent.known && extent.value.end === 0n) ? [name] : [],
     ),
   )
-  const areDeclared = now.deployment.known && now.deployment.value.createsTopics === true
-  return areDeclared && names?.every((name) => isInfrastructureTopic(name) || unwritten.has(name)) === true
+  const areTopicsDeclared = now.deployment.known && now.deployment.value.createsTopics === true
+  return areTopicsDeclared && topicNames?.every((name) => isInfrastructureTopic(name) || unwritten.has(name)) === true
     ? 'no record was ever written to its topics'
     : null
 }
@@ -165,14 +173,18 @@ const adviseIfNotLost = (): Message =>
     topics since, stop them, then run ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')},
     which deletes their new records. ${kdr('recover', 'topic', 'TOPIC', '--backup', 'NAME')} keeps them`
 
-/** Judges a cluster that has quorum with `count` nodes. `metadata` is the result of `checkMetadataLeft`. */
-const checkRunningCluster = (now: Survey, count: number, metadata: CompleteLossVerdict | null): CompleteLossVerdict => {
+/** Judges a cluster that has quorum with `count` nodes. `metadataLeft` is the result of `checkMetadataLeft`. */
+const checkRunningCluster = (
+  now: Survey,
+  count: number,
+  metadataLeft: CompleteLossVerdict | null,
+): CompleteLossVerdict => {
   const mismatch = findClusterMismatch(now, null)
   if (mismatch !== null) return dataKept(mismatch, adviseRecovery(now))
   const because = findRebuildSign(now)
   if (because !== null)
     return { state: 'built', because: `there is already a cluster here, and ${because}`, instead: null }
-  if (metadata !== null) return metadata
+  if (metadataLeft !== null) return metadataLeft
   if (!now.partitions.known)
     return dataUnseen(
       `${count} nodes have quorum, but their topics could not be read: ${now.partitions.why}`,
@@ -193,11 +205,14 @@ const checkMetadataLeft = (
   isLost: (node: ClusterNode) => boolean,
 ): CompleteLossVerdict | null => {
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
-  const left = joinTruncated(nodes.filter((node) => !isLost(node)).map(({ name }) => name))
-  if (brokers.length === 0 || !brokers.every(isLost) || left === '') return null
-  const preparation = `stop ${left}, move their data aside, give each an empty disk`
+  const nodesWithData = joinTruncated(nodes.filter((node) => !isLost(node)).map(({ name }) => name))
+  if (brokers.length === 0 || !brokers.every(isLost) || nodesWithData === '') return null
+  const preparation = `stop ${nodesWithData}, move their data aside, give each an empty disk`
   const instead = advise`${preparation}, then run ${kdr('recover', 'complete-loss')} again`
-  return dataKept(`every broker disk is lost, but the metadata of the old cluster is still on ${left}`, instead)
+  return dataKept(
+    `every broker disk is lost, but the metadata of the old cluster is still on ${nodesWithData}`,
+    instead,
+  )
 }
 
 /**
@@ -209,23 +224,27 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
 
   const unusedVolumes = builds ? checkUnusedVolumes(now, declared) : null
   if (unusedVolumes !== null) return unusedVolumes
-  const roles = findDoubtfulRoles(now, (node) => isDeclaredGone(node, declared))
-  if (roles !== null) return dataUnseen(roles.why, formatRolesHint(roles))
+  const doubtfulRoles = findDoubtfulRoles(now, (node) => isDeclaredGone(node, declared))
+  if (doubtfulRoles !== null) return dataUnseen(doubtfulRoles.why, formatRolesHint(doubtfulRoles))
 
   const serving = listServingNodes(now)
-  const begun = now.deployment.known && now.deployment.value.begun === true
+  // After an interrupted rebuild, any data on the disks belongs to the new cluster. So the disks are not checked.
+  const hasRebuildBegun = now.deployment.known && now.deployment.value.begun === true
   const nodes = listDataNodes(now)
-  const judged = begun
+  const judged = hasRebuildBegun
     ? []
     : nodes.filter(({ name }) => !serving.has(name)).map((node) => checkNodeLost(now, node, declared))
-  const left = judged.filter((each) => each !== null)
-  const [first] = left.filter(({ state }) => state === 'kept').concat(left)
-  const metadata = begun
+  const obstacles = judged.filter((each) => each !== null)
+  // Data that is proven to exist is reported before data that kdr cannot see.
+  const [obstacle] = obstacles.filter(({ state }) => state === 'kept').concat(obstacles)
+  const metadataLeft = hasRebuildBegun
     ? null
     : checkMetadataLeft(nodes, (node) => !serving.has(node.name) && checkNodeLost(now, node, declared) === null)
-  if (first !== undefined) return (first.state === 'kept' ? metadata : null) ?? first
-  if (serving.size > 0) return checkRunningCluster(now, serving.size, metadata)
-  if (begun) return { state: 'built', because: 'an earlier run has started to rebuild the cluster', instead: null }
+  // If only the metadata is left, the verdict of `checkMetadataLeft` has the more precise advice.
+  if (obstacle !== undefined) return (obstacle.state === 'kept' ? metadataLeft : null) ?? obstacle
+  if (serving.size > 0) return checkRunningCluster(now, serving.size, metadataLeft)
+  if (hasRebuildBegun)
+    return { state: 'built', because: 'an earlier run has started to rebuild the cluster', instead: null }
 
   const resources = builds ? 'no node and no volume' : 'no node'
   const because = nodes.length === 0 ? `${resources} is left` : `all disks of ${joinTruncatedNames(nodes)} are lost`

@@ -3,6 +3,8 @@
 //
 // The proof of such a loss is a high watermark checkpoint beyond the end of every log, and a broker overwrites its
 // checkpoint when it starts. So a loss in an old baseline still counts, unless a later one shows the records again.
+//
+//
 import { compact, joinTruncated, pushToGroup } from '../../collections.ts'
 import { buildLossFinding, type LossFinding } from '../../model/loss.ts'
 import type { PartitionBaseline, RecordLossBaseline } from './baseline.ts'
@@ -15,6 +17,7 @@ export const getLongestEnd = (baseline: PartitionBaseline): number => {
   return 'longestEnd' in baseline ? baseline.longestEnd : Math.max(0, ...marks.map(({ end }) => end))
 }
 
+/** Whether every in-sync replica may have lost its page cache. Older releases did not record this. */
 export const haveMachinesFailed = (baseline: PartitionBaseline): boolean =>
   'machinesFailed' in baseline && baseline.machinesFailed
 
@@ -26,15 +29,20 @@ const discountRepaired = (recorded: readonly PartitionBaseline[]): readonly Part
   recorded.map((earlier, at) => {
     // A disk that was not read may have the records.
     if (earlier.damaged === null) return { ...earlier, missing: 0 }
+
     const end = getLongestEnd(earlier)
-    const since = recorded.slice(at)
-    const epoch = since.find((each) => each.leaderEpoch !== null && getLongestEnd(each) === end)?.leaderEpoch
-    const withoutNewLeader = since.filter(({ diskEpoch }) => diskEpoch <= (epoch ?? earlier.diskEpoch))
+    const fromThenOn = recorded.slice(at)
+    const leaderEpochThen = fromThenOn.find(
+      (each) => each.leaderEpoch !== null && getLongestEnd(each) === end,
+    )?.leaderEpoch
+    // A disk that knows a later epoch has had a leader since, so its log may have grown by new records.
+    const withoutNewLeader = fromThenOn.filter(({ diskEpoch }) => diskEpoch <= (leaderEpochThen ?? earlier.diskEpoch))
     const regained = Math.max(end, ...withoutNewLeader.map(getLongestEnd)) - end
     const missing = Math.max(0, earlier.missing - regained)
     return regained === 0 ? earlier : { ...earlier, missing, damaged: missing === 0 ? 0 : earlier.damaged }
   })
 
+/** Returns the time of a baseline. One from an older release has no time, and counts as the oldest. */
 const getTakenAt = (baseline: RecordLossBaseline): number => ('takenAt' in baseline ? baseline.takenAt : 0)
 
 export const sortBaselines = (baselines: readonly RecordLossBaseline[]): readonly RecordLossBaseline[] =>
@@ -44,10 +52,10 @@ export const sortBaselines = (baselines: readonly RecordLossBaseline[]): readonl
 export const groupBaselines = (
   baselines: readonly RecordLossBaseline[],
 ): ReadonlyMap<string, readonly PartitionBaseline[]> => {
-  const all = new Map<string, PartitionBaseline[]>()
+  const byPartition = new Map<string, PartitionBaseline[]>()
   for (const { ends } of sortBaselines(baselines))
-    for (const [name, baseline] of Object.entries(ends)) pushToGroup(all, name, baseline)
-  return new Map([...all].map(([name, recorded]) => [name, discountRepaired(recorded)]))
+    for (const [name, baseline] of Object.entries(ends)) pushToGroup(byPartition, name, baseline)
+  return new Map([...byPartition].map(([name, recorded]) => [name, discountRepaired(recorded)]))
 }
 
 const describeFailedMachines = (partitions: readonly string[]): string | null =>
@@ -68,11 +76,13 @@ export const findDiskLoss = (
   baselines: readonly RecordLossBaseline[],
   isOwnTopic: (topic: string) => boolean,
 ): LossFinding => {
-  const all = [...groupBaselines(baselines)].filter(([name]) => !isOwnTopic(name.slice(0, name.lastIndexOf('-'))))
-  const counts = all
+  const ofClientTopics = [...groupBaselines(baselines)].filter(
+    ([name]) => !isOwnTopic(name.slice(0, name.lastIndexOf('-'))),
+  )
+  const counts = ofClientTopics
     .map(([name, recorded]) => [name, Math.max(...recorded.map(countProvenMissing))] as const)
     .filter(([, records]) => records > 0)
-  const unflushed = all.flatMap(([name, recorded]) => (recorded.some(haveMachinesFailed) ? name : []))
+  const unflushed = ofClientTopics.flatMap(([name, recorded]) => (recorded.some(haveMachinesFailed) ? name : []))
   return buildLossFinding('disks', 'the checkpoints of the brokers', {
     partitions: Object.fromEntries(counts),
     isLowerBound: counts.length > 0,

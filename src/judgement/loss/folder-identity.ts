@@ -22,23 +22,29 @@ const listMostFrequent = (ids: readonly string[], count: (id: string) => number)
  */
 export const buildTopicIdInference = (
   disks: ListingsByBroker,
-): ((of: Pick<ReplicaOnDisk, 'topic' | 'partition'>) => string | null) => {
+): ((partition: Pick<ReplicaOnDisk, 'topic' | 'partition'>) => string | null) => {
   const listings = [...disks].flatMap(([broker, listing]) => (listing.known ? [{ broker, ...listing.value }] : []))
   const brokersByTopicId = new Map<string, Map<string, Set<number>>>()
   for (const { broker, replicas } of listings)
     for (const { topic, topicId } of replicas.values()) {
       if (topicId === null) continue
-      const byId = brokersByTopicId.get(topic) ?? new Map<string, Set<number>>()
-      brokersByTopicId.set(topic, byId.set(topicId, (byId.get(topicId) ?? new Set<number>()).add(broker)))
+      const brokersById = brokersByTopicId.get(topic) ?? new Map<string, Set<number>>()
+      brokersByTopicId.set(topic, brokersById.set(topicId, (brokersById.get(topicId) ?? new Set<number>()).add(broker)))
     }
 
-  return (of) => {
-    const name = formatPartition(of)
-    const own = compact(listings.map(({ replicas }) => replicas.get(name)?.topicId))
-    if (own.length === 0 || (unique(own).length === 1 && listings.length === disks.size)) return own[0] ?? null
-    const byId = brokersByTopicId.get(of.topic)
-    const widest = listMostFrequent([...(byId?.keys() ?? [])], (id) => byId?.get(id)?.size ?? 0)
-    const [id = null, ...tied] = listMostFrequent(widest, (each) => own.filter((other) => other === each).length)
+  return (partition) => {
+    const name = formatPartition(partition)
+    const idsOfFolders = compact(listings.map(({ replicas }) => replicas.get(name)?.topicId))
+    if (idsOfFolders.length === 0 || (unique(idsOfFolders).length === 1 && listings.length === disks.size))
+      return idsOfFolders[0] ?? null
+
+    const brokersById = brokersByTopicId.get(partition.topic)
+    const idsOnMostBrokers = listMostFrequent([...(brokersById?.keys() ?? [])], (id) => brokersById?.get(id)?.size ?? 0)
+    // If several ids are on equally many brokers, the partition's own folders break the tie.
+    const [id = null, ...tied] = listMostFrequent(
+      idsOnMostBrokers,
+      (each) => idsOfFolders.filter((other) => other === each).length,
+    )
     return tied.length === 0 ? id : null
   }
 }

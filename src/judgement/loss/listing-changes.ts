@@ -10,16 +10,17 @@ import type { DiskListing } from './compare-replicas.ts'
  * first wrong checksum (LogSegment.recover). `crashed` only means that the disk has no clean-shutdown file. That is
  * also true of a running broker, so it counts only if `isStopped` is set.
  */
-export const applyLogRecovery = (found: ReplicaOnDisk, isStopped: boolean): ReplicaOnDisk => {
-  const { crashed, ...replica } = found
+export const applyLogRecovery = (onDisk: ReplicaOnDisk, isStopped: boolean): ReplicaOnDisk => {
+  const { crashed, ...replica } = onDisk
   if (!crashed || !isStopped) return replica
-  return found.corruptFrom === undefined
-    ? found
-    : { ...found, end: found.corruptFrom, written: found.lastValidBatch?.epoch ?? null }
+  return onDisk.corruptFrom === undefined
+    ? onDisk
+    : { ...onDisk, end: onDisk.corruptFrom, written: onDisk.lastValidBatch?.epoch ?? null }
 }
 
 /**
  * Shortens a log in the listing if an attempt to copy it has found a corrupt batch. Kafka would cut the log off there.
+ * `sourceEndsWith` is the last valid batch before the corrupt one.
  */
 export const applyFoundCorruption = (
   source: DiskListing,
@@ -34,13 +35,18 @@ export const applyFoundCorruption = (
 /** Returns the replica after a copy. The target keeps its high watermark if that is higher and of the same topic. */
 const projectCopiedReplica = (copied: ReplicaOnDisk, replaced: ReplicaOnDisk | undefined): ReplicaOnDisk => {
   const isOtherTopic = replaced?.topicId != null && copied.topicId !== null && replaced.topicId !== copied.topicId
-  const kept = isOtherTopic ? null : (replaced?.highWatermark ?? null)
+  const targetHighWatermark = isOtherTopic ? null : (replaced?.highWatermark ?? null)
   const highWatermark =
-    copied.highWatermark === null ? kept : Math.max(kept ?? 0, Math.min(copied.highWatermark, copied.end))
+    copied.highWatermark === null
+      ? targetHighWatermark
+      : Math.max(targetHighWatermark ?? 0, Math.min(copied.highWatermark, copied.end))
   return { ...copied, highWatermark }
 }
 
-/** Returns the listings of the brokers as they will be after these copies. */
+/**
+ * Returns the listings of the brokers as they will be after these copies. A dry run uses this, because it only plans
+ * the copies and does not make them.
+ */
 export const projectCopiedReplicas = (
   disks: ReadonlyMap<number, Known<DiskListing>>,
   copies: Survey['projectedCopies'] = [],

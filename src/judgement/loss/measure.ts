@@ -7,6 +7,8 @@
 //    Comparing within one epoch keeps new records from hiding a loss.
 // 3. Add the records that already were on no disk, and those that a tiered log has lost at its start.
 // 4. Note a "doubt", a reason why more may be lost, wherever the evidence is incomplete.
+//
+//
 import { compact, unique } from '../../collections.ts'
 import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
@@ -40,10 +42,10 @@ export const toEpochKey = (name: string, epoch: number): string => `${name} ${ep
  * Returns the offset up to which the leader has the records of a mark. Returns null if the leader lacks their epoch,
  * and kdr does not know where that epoch began.
  */
-const findKeptOffset = ({ epoch, start, committed }: BaselineLogMark, after: LeaderEpochEnd): number | null => {
-  if (after.epoch >= epoch) return after.end
-  if (start !== null) return Math.min(after.end, start)
-  return after.end < committed ? after.end : null
+const findKeptOffset = ({ epoch, start, committed }: BaselineLogMark, leaderAnswer: LeaderEpochEnd): number | null => {
+  if (leaderAnswer.epoch >= epoch) return leaderAnswer.end
+  if (start !== null) return Math.min(leaderAnswer.end, start)
+  return leaderAnswer.end < committed ? leaderAnswer.end : null
 }
 
 /** Lost records, or why their number is not known. */
@@ -57,15 +59,15 @@ type PartitionLossCount = { readonly lost: number; readonly isLowerBound: boolea
 const countLostRecords = (
   name: string,
   baseline: PartitionBaseline,
-  after: LeaderEpochEnds,
+  epochEnds: LeaderEpochEnds,
   { isServed, kraft }: Readonly<Record<'isServed' | 'kraft', boolean>>,
 ): PartitionLossCount => {
   const { marks, missing } = baseline
-  let [lost, cut] = [0, 0]
+  let [lost, lostAboveCommitted] = [0, 0]
   for (const mark of marks) {
-    const answer = after.get(toEpochKey(name, mark.epoch))
-    const kept = answer === undefined ? null : findKeptOffset(mark, answer)
-    if (kept === null)
+    const answer = epochEnds.get(toEpochKey(name, mark.epoch))
+    const keptUpTo = answer === undefined ? null : findKeptOffset(mark, answer)
+    if (keptUpTo === null)
       return {
         lost: missing,
         isLowerBound: true,
@@ -73,17 +75,19 @@ const countLostRecords = (
       }
     // If the baseline's epoch now covers the records that were missing, they have come back. This holds only with
     // KRaft: with ZooKeeper, a leader whose death went unnoticed writes new records in its old epoch.
-    if (kraft && missing > 0 && kept >= getLongestEnd(baseline) + missing)
+    if (kraft && missing > 0 && keptUpTo >= getLongestEnd(baseline) + missing)
       return { lost: 0, isLowerBound: false, doubt: `${name} has ${plural(missing, 'record')} again that no disk had` }
-    lost = Math.max(lost, mark.committed - kept)
-    cut = Math.max(cut, mark.end - Math.max(kept, mark.committed))
+    lost = Math.max(lost, mark.committed - keptUpTo)
+    lostAboveCommitted = Math.max(lostAboveCommitted, mark.end - Math.max(keptUpTo, mark.committed))
   }
 
   return {
     lost: lost + missing,
     isLowerBound: missing > 0 || (isServed && lost > 0),
     doubt:
-      cut > 0 && !isServed ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null,
+      lostAboveCommitted > 0 && !isServed
+        ? `${name} lost its last ${plural(lostAboveCommitted, 'record')}, which may have been acknowledged`
+        : null,
   }
 }
 
@@ -108,8 +112,10 @@ export interface EarlierBaseline {
 }
 
 export interface LossFacts {
+  /** The baselines of this run. */
   readonly baselines: readonly RecordLossBaseline[]
   readonly earlier: readonly EarlierBaseline[]
+  /** Where today's leaders say that the epochs of the baselines end. */
   readonly after: LeaderEpochEnds
   /** Topics that had unclean election on after the first baseline. */
   readonly uncleanSeen: readonly string[]
@@ -128,15 +134,16 @@ const addDiskDoubt = (
   outcome: PartitionLossCount,
 ): PartitionLossCount => {
   const name = formatPartition(row)
-  const damaged = recorded.flatMap((each) => each.damaged ?? [])
-  if (damaged.length === 0)
+  const damagedCounts = recorded.flatMap((each) => each.damaged ?? [])
+  if (damagedCounts.length === 0)
     return {
       ...outcome,
       doubt: `no replica in sync of ${name} served throughout, and kdr could not read all its disks before`,
     }
 
   const minIsr = getEffectiveMinIsr(table, row)
-  if (Math.max(...damaged) < valueOr(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
+  // Failed machines need no doubt here, because `findDiskLoss` reports them.
+  if (Math.max(...damagedCounts) < valueOr(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
   return {
     ...outcome,
     doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them`,
@@ -171,12 +178,13 @@ const buildServedThroughout = (
   now: Survey,
   { processes }: RecordLossBaseline,
 ): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
-  const same = listSurveyedBrokerIds(now).filter((id) => {
+  const neverRestarted = listSurveyedBrokerIds(now).filter((id) => {
     const node = findBrokerNode(now, id)
     return processes.some((before) => before.member === node?.name && node.uid.known && node.uid.value === before.uid)
   })
   return (row, brokers) =>
-    row.leader >= 0 && brokers.some((id) => same.includes(id) && (row.isr.includes(id) || !row.replicas.includes(id)))
+    row.leader >= 0 &&
+    brokers.some((id) => neverRestarted.includes(id) && (row.isr.includes(id) || !row.replicas.includes(id)))
 }
 
 const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionLossCount => ({
@@ -190,22 +198,29 @@ const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionL
  * Judges the loss when there is no partition to examine. The result is "nothing lost" only if the cluster had no topic.
  * Topics may be hidden from kdr, so the disks must confirm that.
  */
-const judgeUnexaminedLoss = (now: Survey, before: IsrBaseline, isOwnTopic: LossFacts['isOwnTopic']): LossFinding => {
+const judgeUnexaminedLoss = (
+  now: Survey,
+  isrBaseline: IsrBaseline,
+  isOwnTopic: LossFacts['isOwnTopic'],
+): LossFinding => {
   const doubt = (why: string) =>
     buildLossFinding('leaders', 'survey', { doubts: [`kdr could examine no partition: ${why}`] })
-  if (before.topics.some(({ name }) => !isOwnTopic(name))) return doubt('none has had a leader since before the run')
+  if (isrBaseline.topics.some(({ name }) => !isOwnTopic(name)))
+    return doubt('none has had a leader since before the run')
 
   const volumes = filterNodesByRole(now.members, 'broker').flatMap((node) => node.volumes)
   const evidence = toEvidence(volumes.length, 'disk')
   if (evidence === null || volumes.some(({ state }) => !state.known))
     return doubt('it saw no topic before the run, and could not read every disk')
 
-  const isShown = (folder: string): boolean =>
+  const isListedByCluster = (folder: string): boolean =>
     !isStrayFolder(folder) && valueOr(now.partitions, null)?.topic(parseFolderTopic(folder) ?? '') !== undefined
-  const other = volumes.flatMap(({ partitionFolders = [] }) => partitionFolders).find((folder) => !isShown(folder))
-  return other === undefined
+  const unlistedFolder = volumes
+    .flatMap(({ partitionFolders = [] }) => partitionFolders)
+    .find((folder) => !isListedByCluster(folder))
+  return unlistedFolder === undefined
     ? buildLossFinding('leaders', `the cluster had no topic, and kdr saw no other on ${describeEvidence(evidence)}`)
-    : doubt(`it saw no topic before the run, but a disk has ${other}`)
+    : doubt(`it saw no topic before the run, but a disk has ${unlistedFolder}`)
 }
 
 /**
@@ -218,34 +233,40 @@ const wasOfflineEarlier = (now: Survey, row: PartitionRow, earlier: readonly Ear
     const recorded = ends[formatPartition(row)]
     if (recorded === undefined || (recorded.damaged === null && !hasChanged)) return false
     const wasRunning = (id: number) => processes.some(({ member }) => member === findBrokerNode(now, id)?.name)
+    // A baseline has a leader epoch only if the metadata showed the partition as offline. Without one, the partition
+    // counts as offline if none of its brokers was running.
     return recorded.leaderEpoch !== null || !row.replicas.some(wasRunning)
   })
 
 export const listAllBaselines = ({ earlier, baselines }: Pick<LossFacts, 'earlier' | 'baselines'>) =>
   sortBaselines([...earlier.map(({ baseline }) => baseline), ...baselines])
 
-/** Measures the loss of each partition that has had a leader since the run began. */
+/**
+ * Measures the loss of each partition that has had a leader since the run began. `first` is the first baseline of the
+ * run, and `before` has the ISRs from before the run.
+ */
 const measurePartitions = (
   now: Survey,
   table: PartitionTable,
   { first, before }: { readonly first: RecordLossBaseline; readonly before: IsrBaseline },
   facts: LossFacts,
 ) => {
-  const served = buildServedThroughout(now, first)
-  const inSync = new Map(
-    before.groups.flatMap(({ brokers, partitions }) =>
-      partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, brokers]),
+  const hasServedThroughout = buildServedThroughout(now, first)
+  const isrByPartition = new Map(
+    before.groups.flatMap(({ brokers: inSyncBefore, partitions }) =>
+      partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, inSyncBefore]),
     ),
   )
-  const unclean = listUncleanElectionTopics(table, before, facts.uncleanSeen)
+  const uncleanTopics = listUncleanElectionTopics(table, before, facts.uncleanSeen)
   const tiered = new Map(listTieredLogs(now).map((log) => [formatPartition(log), log]))
   const [byPartition, kraft] = [groupBaselines(listAllBaselines(facts)), usesKraft(now)]
 
   return [...table.rows()].flatMap((row) => {
     const name = formatPartition(row)
-    const brokers = inSync.get(name)
+    const inSyncBefore = isrByPartition.get(name)
     // A partition that has had no leader since before the run has not changed.
-    if (brokers === undefined || facts.isOwnTopic(row.topic) || (row.leader < 0 && brokers.length === 0)) return []
+    if (inSyncBefore === undefined || facts.isOwnTopic(row.topic) || (row.leader < 0 && inSyncBefore.length === 0))
+      return []
 
     const { id } = table.topic(row.topic) ?? { id: null }
     const recorded = (byPartition.get(name) ?? []).filter(
@@ -255,15 +276,15 @@ const measurePartitions = (
     // With unclean election on, a broker that ran throughout proves nothing unless it still leads. It may have been
     // disconnected for a moment, lost the leadership to a stale replica, and then joined the ISR again.
     const isServed =
-      served(row, brokers) &&
-      (!unclean.has(row.topic) || brokers.includes(row.leader)) &&
+      hasServedThroughout(row, inSyncBefore) &&
+      (!uncleanTopics.has(row.topic) || inSyncBefore.includes(row.leader)) &&
       (recorded.length === 0 || !wasOfflineEarlier(now, row, facts.earlier))
-    const subtracted = recorded
-      .map((ends) => countLostRecords(name, ends, facts.after, { isServed, kraft }))
+    const counted = recorded
+      .map((baseline) => countLostRecords(name, baseline, facts.after, { isServed, kraft }))
       .reduce(pickWorseLoss, { lost: 0, isLowerBound: false, doubt: null })
-    const { lost, isLowerBound, doubt } = isServed ? subtracted : addDiskDoubt(table, row, recorded, subtracted)
+    const { lost, isLowerBound, doubt } = isServed ? counted : addDiskDoubt(table, row, recorded, counted)
     const doubts = compact([
-      !isServed && unclean.has(row.topic) && `unclean election may have been on for ${row.topic}`,
+      !isServed && uncleanTopics.has(row.topic) && `unclean election may have been on for ${row.topic}`,
       doubt,
     ])
     const lostAtStart = countLostAtStart(tiered.get(name), recorded)
@@ -275,6 +296,7 @@ const measurePartitions = (
 /** Counts the acknowledged records that were lost since the baselines of the incident. */
 export const measureRecordLoss = (now: Survey, facts: LossFacts): LossFinding => {
   const { baselines, isOwnTopic } = facts
+  // The `witness` of a finding names its source of evidence.
   const onDisks: LossFinding = { ...findDiskLoss(listAllBaselines(facts), isOwnTopic), witness: 'leaders' }
   const [first] = baselines
   const before = baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
@@ -289,9 +311,9 @@ export const measureRecordLoss = (now: Survey, facts: LossFacts): LossFinding =>
     ...compact([describeMissingEpochs(now), now.tiered?.known === false && now.tiered.why]),
     ...measured.flatMap((each) => each.doubts),
   ])
-  const served = measured.filter(({ isServed }) => isServed).length
-  const by = `${plural(measured.length, 'partition')}: ${served} served throughout, ${measured.length - served} compared with the disks`
-  const base =
+  const servedCount = measured.filter(({ isServed }) => isServed).length
+  const by = `${plural(measured.length, 'partition')}: ${servedCount} served throughout, ${measured.length - servedCount} compared with the disks`
+  const finding =
     measured.length === 0 && doubts.length === 0
       ? judgeUnexaminedLoss(now, before, isOwnTopic)
       : buildLossFinding('leaders', by, { doubts: doubts.length === 0 ? [] : [joinTruncated(doubts, 3)] })
@@ -301,10 +323,10 @@ export const measureRecordLoss = (now: Survey, facts: LossFacts): LossFinding =>
   ])
 
   return {
-    ...base,
+    ...finding,
     partitions: Object.fromEntries([...counts].filter(([, lost]) => lost > 0)),
     isLowerBound: onDisks.isLowerBound || measured.some(({ isLowerBound }) => isLowerBound),
-    doubts: [...onDisks.doubts, ...base.doubts],
+    doubts: [...onDisks.doubts, ...finding.doubts],
   }
 }
 
@@ -327,10 +349,14 @@ export const getLastEpoch = ({ leaderEpoch, diskEpoch, marks }: PartitionBaselin
  * result is capped at the end of the longest log that the disks had. Baselines that show damage are preferred, because
  * the others may be from an earlier, harmless outage.
  */
-const findLogEnd = (name: string, recorded: readonly PartitionBaseline[], after: LeaderEpochEnds): number | null => {
+const findLogEnd = (
+  name: string,
+  recorded: readonly PartitionBaseline[],
+  epochEnds: LeaderEpochEnds,
+): number | null => {
   const harmed = recorded.filter((each) => each.missing > 0 || each.damaged !== 0 || haveMachinesFailed(each))
   const ends = (harmed.length > 0 ? harmed : recorded).flatMap((each) =>
-    compact([after.get(toEpochKey(name, getLastEpoch(each)))?.end, each.damaged !== null && getLongestEnd(each)]),
+    compact([epochEnds.get(toEpochKey(name, getLastEpoch(each)))?.end, each.damaged !== null && getLongestEnd(each)]),
   )
   return ends.length === 0 ? null : Math.min(...ends)
 }

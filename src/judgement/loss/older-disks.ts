@@ -21,8 +21,8 @@ interface LedEpoch {
 /**
  * Lists the last leader epochs that stopped brokers have led, in partitions that another broker leads now. `offline`
  * are the partitions without a running in-sync replica. Only the brokers on whose disks kdr relies to count the loss of
- * those partitions (their "witnesses") are covered.  Kafka does not record which broker led an epoch, so kdr assumes
- * the preferred leader. If that guess is wrong for all witnesses of a partition, kdr reports its loss as "not known"
+ * those partitions (their "witnesses") are covered. Kafka does not record which broker led an epoch, so kdr assumes the
+ * preferred leader. If that guess is wrong for all witnesses of a partition, kdr reports its loss as "not known"
  * although it could have been counted.
  */
 export const listLedEpochs = (
@@ -33,11 +33,20 @@ export const listLedEpochs = (
   const running = listSurveyedBrokerIds(now).filter((id) => !isOutOfService(now, id))
   const witnesses = unique(offline.flatMap(listWitnesses)).filter((id) => !running.includes(id))
   if (witnesses.length === 0) return []
+
   return listPartitionRows(now).flatMap(({ topic, partition, leader, leaderEpoch, replicas: [broker = -1] }) => {
     const listing = witnesses.includes(broker) && running.includes(leader) ? disks.get(broker) : undefined
-    const own = listing?.known ? listing.value.replicas.get(formatPartition({ topic, partition })) : undefined
-    if (own === undefined || own.epoch === null || own.epoch !== own.written || own.epoch === leaderEpoch) return []
-    return { broker, topic, partition, epoch: own.epoch, end: own.end }
+    const replica = listing?.known ? listing.value.replicas.get(formatPartition({ topic, partition })) : undefined
+    // `epoch` is the latest epoch that the replica knows, and `written` is that of its last record. The epoch counts
+    // only if the log ends in it, and it is no longer the current one.
+    if (
+      replica === undefined ||
+      replica.epoch === null ||
+      replica.epoch !== replica.written ||
+      replica.epoch === leaderEpoch
+    )
+      return []
+    return { broker, topic, partition, epoch: replica.epoch, end: replica.end }
   })
 }
 
@@ -49,10 +58,12 @@ export const listOlderDisks = (
   led: readonly LedEpoch[],
   leaderEnds: LeaderEpochEnds,
 ): readonly number[] => {
-  const isShort = (own: LedEpoch) => (leaderEnds.get(toEpochKey(formatPartition(own), own.epoch))?.end ?? 0) > own.end
+  const endsLaterOnLeader = (ledEpoch: LedEpoch) =>
+    (leaderEnds.get(toEpochKey(formatPartition(ledEpoch), ledEpoch.epoch))?.end ?? 0) > ledEpoch.end
+  // If kdr does not know which brokers were in sync (`eligible`), a shorter log may just be that of a stale replica.
   const incomplete = offline.flatMap(({ eligible, behind }) => (eligible === null ? [] : behind))
   return unique([
-    ...led.filter(isShort).map(({ broker }) => broker),
+    ...led.filter(endsLaterOnLeader).map(({ broker }) => broker),
     ...incomplete.flatMap(({ copy, lost }) => (lost && copy.damage === null ? copy.broker : [])),
   ])
 }

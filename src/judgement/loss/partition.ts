@@ -3,6 +3,8 @@
 //
 // Normally the loss is a difference of offsets. That does not work for a recreated topic, whose log starts over. There
 // kdr uses the report of the restore that filled the topic, or else the timestamps of the records.
+//
+//
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { isLogRecreated, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
@@ -190,14 +192,17 @@ const assessRestored = (
       `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`,
     )
 
-  const after = countFrom(history.was, restored.through)
-  const lost = after + restored.lacking
-  const from = Math.max(restored.until ?? 0, restored.backedUpAt)
+  const writtenAfterBackup = countFrom(history.was, restored.through)
+  const lost = writtenAfterBackup + restored.lacking
+  const keptUntil = Math.max(restored.until ?? 0, restored.backedUpAt)
   const cut = restored.end
   const source = `restored from ${restored.backup}`
   const completeness = lost === 0 ? 'has all records' : `lacks ${formatLostCount(history, lost)}`
   if (history.against.kind !== 'backup')
-    return buildFinding('recreated', `${source}, which ${completeness}`, { ...describeLoss(history, lost, from), cut })
+    return buildFinding('recreated', `${source}, which ${completeness}`, {
+      ...describeLoss(history, lost, keptUntil),
+      cut,
+    })
 
   const span = { from: restored.backedUpAt, to: Math.max(restored.restoredAt, restored.backedUpAt) }
   const backupTime = formatTime(restored.backedUpAt)
@@ -219,10 +224,10 @@ const assessRecreated = (history: PartitionHistory, now: SavedPartition): Partit
       `the topic was recreated; its records could not be read: ${trace?.why ?? 'kdr did not read them'}`,
     )
 
-  const kept = Number(maxOffset(trace.end - now.logStart, 0n))
-  const had = countFrom(was, now.logStart)
+  const keptCount = Number(maxOffset(trace.end - now.logStart, 0n))
+  const expected = countFrom(was, now.logStart)
   const cut = trace.end
-  if (kept === 0 || countFrom(was, 0n) === 0) {
+  if (keptCount === 0 || countFrom(was, 0n) === 0) {
     const lost = countFrom(was, 0n)
     return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, {
       ...describeLoss(history, lost),
@@ -230,8 +235,9 @@ const assessRecreated = (history: PartitionHistory, now: SavedPartition): Partit
     })
   }
 
-  const lost = isCompacted(history) ? 0 : had - kept
-  const because = `the topic was recreated; by their timestamps, it has ${plural(kept, 'record')} from before`
+  // Compaction leaves fewer records than offsets, so the difference shows no loss in a compacted topic.
+  const lost = isCompacted(history) ? 0 : expected - keptCount
+  const because = `the topic was recreated; by their timestamps, it has ${plural(keptCount, 'record')} from before`
   if (lost > 0)
     return buildFinding('recreated', because, { lost, sure: false, span: computeLossWindow(trace.until, history), cut })
 
@@ -265,31 +271,32 @@ const assessComplete = (history: PartitionHistory, now: SavedPartition): Partiti
 
 /** Returns the offset at which the earlier log ends in the current one, or a text that says why it is not known. */
 const findEarlierEnd = ({ was, trace }: PartitionHistory, now: SavedPartition): bigint | string => {
-  const high = was.highWatermark ?? 0n
+  const highWatermarkBefore = was.highWatermark ?? 0n
   // An empty partition has lost nothing, whichever brokers led it since.
-  if (countFrom(was, 0n) === 0) return high
+  if (countFrom(was, 0n) === 0) return highWatermarkBefore
   if (was.topic.id === null || now.topic.id === null)
     return 'without topic ids, kdr cannot tell whether the topic was recreated'
-  if (trace === null && isLogUnbroken({ was, now })) return high
+  // A log that has kept its leader cannot have been truncated.
+  if (trace === null && isLogUnbroken({ was, now })) return highWatermarkBefore
   return trace?.end ?? `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`
 }
 
 /** Judges a partition whose topic was not recreated, by its offsets. */
 const assessSameTopic = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was, trace, against } = history
-  const high = was.highWatermark ?? 0n
+  const highWatermarkBefore = was.highWatermark ?? 0n
   const end = findEarlierEnd(history, now)
   if (typeof end === 'string') return buildUnknownFinding('not-comparable', end)
-  if (end < high) {
-    const because = `the log ended at ${high}, but a later leader had records only up to ${end}`
+  if (end < highWatermarkBefore) {
+    const because = `the log ended at ${highWatermarkBefore}, but a later leader had records only up to ${end}`
     return buildFinding('truncated', because, { ...describeLoss(history, countFrom(was, end), trace?.until), cut: end })
   }
 
-  const whole = assessComplete(history, now)
+  const completeFinding = assessComplete(history, now)
   // A backup knows nothing of later records. If the leader has changed since, some of those may be lost unnoticed.
-  if (against.kind !== 'backup' || trace === null) return whole
-  const because = `${whole.because}; the leader changed since the backup, so later records may be lost`
-  return buildUnknownFinding(whole.state, because, { span: computeWindowSinceBackup(history) })
+  if (against.kind !== 'backup' || trace === null) return completeFinding
+  const because = `${completeFinding.because}; the leader changed since the backup, so later records may be lost`
+  return buildUnknownFinding(completeFinding.state, because, { span: computeWindowSinceBackup(history) })
 }
 
 /**

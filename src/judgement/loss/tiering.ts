@@ -23,7 +23,8 @@ export const isTopicTiered = ({ partitions }: Survey, topic: string): boolean | 
 
 /**
  * Whether this copy lacks its leader epochs, and so would delete the remote segments as leader. If the topic's settings
- * are not known, the disk tells whether the topic is tiered.
+ * are not known, the disk tells whether the topic is tiered: `logStart` is set only if the log begins before its first
+ * local segment.
  */
 export const lacksTieredEpochs = (now: Survey, { topic, epoch, end, logStart }: ReplicaOnDisk): boolean =>
   epoch === null && end > (logStart ?? 0) && (isTopicTiered(now, topic) ?? logStart !== undefined)
@@ -47,12 +48,14 @@ export const describeMissingEpochs = (now: Survey): string | null => {
 const judgeLogStarts = (now: Survey, logs: readonly TieredLog[]): CheckOutcome => {
   const missing = describeMissingEpochs(now)
   if (missing !== null) return failCheck(missing)
-  const unread = logs.flatMap(({ firstRecord, ...at }) =>
-    firstRecord?.known === false ? [`${formatPartition(at)} (${firstRecord.why})`] : [],
+  const unread = logs.flatMap(({ firstRecord, ...partition }) =>
+    firstRecord?.known === false ? [`${formatPartition(partition)} (${firstRecord.why})`] : [],
   )
   if (unread.length > 0) return unknownCheck(`the first record of ${joinTruncated(unread, 3)}`)
-  const { length } = logs.filter(({ firstRecord }) => firstRecord !== undefined && isKnownTrue(firstRecord))
-  const text = `checked the leader epochs of ${plural(logs.length, 'partition')}, and read the first record of ${length}`
+  const { length: readableCount } = logs.filter(
+    ({ firstRecord }) => firstRecord !== undefined && isKnownTrue(firstRecord),
+  )
+  const text = `checked the leader epochs of ${plural(logs.length, 'partition')}, and read the first record of ${readableCount}`
   return passCheck(toEvidence(logs.length, 'partition'), text, skipCheck('no tiered partition has a leader'))
 }
 

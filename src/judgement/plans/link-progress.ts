@@ -14,26 +14,30 @@ import { createStallDetector, findRow, type ReplicaStall } from './stalled-repli
  */
 export const createLinkWatch = () => {
   const watched = new Map<string, { partition: string; broker: number; leader: number; end: number | null }>()
-  const moved = new Set<string>()
+  const linksWithProgress = new Set<string>()
 
   return (now: Survey): ((follower: number, leader: number) => boolean) => {
     for (const { partition, broker, end } of valueOr(now.lagging, [])) {
       const leader = findRow(now, parsePartition(partition))?.leader ?? -1
       const key = `${partition} ${broker} ${leader}`
-      const before = watched.get(key)?.end ?? null
-      if (before !== null && end !== null && end !== before) moved.add(`${broker} ${leader}`)
-      watched.set(key, { partition, broker, leader, end: end ?? before })
+      const previousEnd = watched.get(key)?.end ?? null
+      if (previousEnd !== null && end !== null && end !== previousEnd) linksWithProgress.add(`${broker} ${leader}`)
+      watched.set(key, { partition, broker, leader, end: end ?? previousEnd })
     }
 
     for (const { partition, broker, leader } of watched.values()) {
       const row = findRow(now, parsePartition(partition))
-      if (row?.leader === leader && row.isr.includes(broker)) moved.add(`${broker} ${leader}`)
+      if (row?.leader === leader && row.isr.includes(broker)) linksWithProgress.add(`${broker} ${leader}`)
     }
-    return (follower, leader) => moved.has(`${follower} ${leader}`)
+    return (follower, leader) => linksWithProgress.has(`${follower} ${leader}`)
   }
 }
 
-/** Whether restarting the follower may end this stall. It does not help against a throttle or a damaged leader. */
+/**
+ * Whether restarting the follower may end this stall. It does not help against a throttle or a damaged leader.
+ * `unopened` and `other-topic-id` mean that the follower has not opened the replica. With other causes, the replica's
+ * log end offset must be known.
+ */
 const mayRestartHelp = ({ cause, end }: ReplicaStall): boolean =>
   cause === 'unopened' ||
   cause === 'other-topic-id' ||
@@ -44,6 +48,7 @@ const mayRestartHelp = ({ cause, end }: ReplicaStall): boolean =>
  * replicas stands still, and either its fetcher has failed or nothing has moved on its link.
  */
 export const createFollowerStallCheck = (follower: number): ((now: Survey) => boolean) => {
+  // With `false`, the detector reports a replica only after it has watched it for a while, even if its cause is proven.
   const [detectStalls, watchLinks] = [createStallDetector(false), createLinkWatch()]
   return (now) => {
     const hasMoved = watchLinks(now)

@@ -59,11 +59,11 @@ export const placeReplica = (
   candidates: Iterable<number>,
   kept: readonly number[],
 ): number | undefined => {
-  const taken = new Set(compact(kept.map((id) => racks.get(id))))
-  const sameRack = (id: number): number => (taken.has(racks.get(id) ?? '') ? 1 : 0)
+  const usedRacks = new Set(compact(kept.map((id) => racks.get(id))))
+  const rackPenalty = (id: number): number => (usedRacks.has(racks.get(id) ?? '') ? 1 : 0)
   const [next] = [...candidates]
     .filter((id) => !kept.includes(id))
-    .sort((a, b) => sameRack(a) - sameRack(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)
+    .sort((a, b) => rackPenalty(a) - rackPenalty(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)
   if (next !== undefined) load.set(next, (load.get(next) ?? 0) + 1)
   return next
 }
@@ -97,8 +97,8 @@ export const listRunningMovesAway = (
   valueOr(reassigning, []).flatMap((each) => {
     const after = getTargetReplicas(each)
     const leaves = each.removing.some((id) => gone.includes(id)) && !after.some((id) => gone.includes(id))
-    const led = partitions.known && (partitions.value.find(each)?.leader ?? -1) >= 0
-    return leaves && led ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
+    const hasLeader = partitions.known && (partitions.value.find(each)?.leader ?? -1) >= 0
+    return leaves && hasLeader ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
 
 const describeTooFewLeft = (replicas: number, minIsr: number): string =>
@@ -222,22 +222,22 @@ export const planMovesOffFullDisk = (
   sizes: readonly PartitionSize[],
   share: number,
 ): readonly ReplicaMove[] => {
-  const left = new Map(findOverfullDisks(now, broker, share))
-  if (left.size === 0 || !now.partitions.known || !now.brokers.known || !now.reassigning.known) return []
+  const bytesToFreeByPath = new Map(findOverfullDisks(now, broker, share))
+  if (bytesToFreeByPath.size === 0 || !now.partitions.known || !now.brokers.known || !now.reassigning.known) return []
   const table = now.partitions.value
   const brokers = now.brokers.value
   const moving = new Set(now.reassigning.value.map(formatPartition))
-  const spaces = new Map(
+  const fullestDiskByBroker = new Map(
     brokers
       .flatMap(({ id }) => (id === broker ? [] : [[id, findFullestDisk(now, id)] as const]))
-      .flatMap(([id, at]) => (at === null ? [] : [[id, at]])),
+      .flatMap(([id, disk]) => (disk === null ? [] : [[id, disk]])),
   )
   const moves: ReplicaMove[] = []
 
   for (const replica of [...sizes].sort((one, other) => other.bytes - one.bytes)) {
     const row = table.find(replica)
-    const over = left.get(replica.path) ?? 0
-    if (over <= 0 || replica.bytes === 0) continue
+    const bytesToFree = bytesToFreeByPath.get(replica.path) ?? 0
+    if (bytesToFree <= 0 || replica.bytes === 0) continue
     if (
       row === undefined ||
       moving.has(formatPartition(replica)) ||
@@ -245,19 +245,23 @@ export const planMovesOffFullDisk = (
       !isInSyncElsewhere(table, row, broker)
     )
       continue
-    const alone = { ...now.partitions, value: PartitionTable.of(table.topics, [row]) }
+
+    // `planReassignment` chooses the new broker. It gets a cluster with only this partition, in which this broker
+    // counts as lost and the brokers without space count as unregistered.
+    const onlyThisPartition = { ...now.partitions, value: PartitionTable.of(table.topics, [row]) }
     const candidates = {
       ...now.brokers,
-      value: brokers.map((each) => excludeIfFull(each, spaces.get(each.id), replica.bytes, share)),
+      value: brokers.map((each) => excludeIfFull(each, fullestDiskByBroker.get(each.id), replica.bytes, share)),
     }
-    const [move] = planReassignment({ ...now, partitions: alone, brokers: candidates }, [broker]).moves
+    const [move] = planReassignment({ ...now, partitions: onlyThisPartition, brokers: candidates }, [broker]).moves
     // Skip the move if no broker can take the replica, because the partition would end up with one replica fewer.
     if (move === undefined || move.after.length < move.before.length) continue
+
     const [receiver] = move.after.filter((id) => !move.before.includes(id))
-    const space = receiver === undefined ? undefined : spaces.get(receiver)
+    const space = receiver === undefined ? undefined : fullestDiskByBroker.get(receiver)
     if (receiver === undefined || space === undefined) continue
-    spaces.set(receiver, { ...space, usable: space.usable - replica.bytes })
-    left.set(replica.path, over - replica.bytes)
+    fullestDiskByBroker.set(receiver, { ...space, usable: space.usable - replica.bytes })
+    bytesToFreeByPath.set(replica.path, bytesToFree - replica.bytes)
     moves.push(move)
   }
   return moves
@@ -277,6 +281,7 @@ export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): b
       findOverfullDisks(now, broker, diskUsed).size > 0
     )
   const { freeSpace, because } = getDiskSpaceStatus(now, broker)
+  // `because` is also set if the broker died of a full disk that has space again.
   return freeSpace !== 'enough' || because !== null
 }
 
@@ -310,12 +315,12 @@ export const listNonPreferredLeaders = (survey: Survey, broker?: number): readon
 
 /** The share of led partitions whose leader is not the preferred one, 0 to 1. */
 export const computeLeaderImbalance = (rows: Iterable<PartitionRow>): number => {
-  let led = 0
-  let skewed = 0
+  let withLeader = 0
+  let ledByOther = 0
   for (const row of rows) {
     if (row.leader < 0) continue
-    led += 1
-    if (row.leader !== row.replicas[0]) skewed += 1
+    withLeader += 1
+    if (row.leader !== row.replicas[0]) ledByOther += 1
   }
-  return led === 0 ? 0 : skewed / led
+  return withLeader === 0 ? 0 : ledByOther / withLeader
 }

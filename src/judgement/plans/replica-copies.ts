@@ -3,6 +3,7 @@
 // partitions without their last records. Copying the longest log to that broker prevents the loss.
 //
 // A replica is "whole" if it lacks no record of any other replica. A broker is "eligible" if Kafka may elect it.
+// `isStopped` tells whether a broker is stopped and stays so, which a copy needs at both ends.
 import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, parsePodOrdinal } from '../../model/node.ts'
 import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
@@ -42,7 +43,7 @@ export const hasSafeLeader = (live: ReadonlySet<number>, { whole, eligible, cras
 /**
  * Whether the copy must not be made because the target's folder, or a disk that kdr could not read, may have more
  * records than the source. After a copy the target would look complete, and the safety checks before its start would
- * miss that risk.
+ * miss that risk. A `foreign` folder lacks the id of this topic, and copies are "contested" if their topic ids differ.
  */
 const wouldHideDoubt = (compared: ReplicaComparison, to: ReplicaCopy, from: ReplicaCopy): boolean =>
   (to.damage !== null && compared.unread.length > 0) ||
@@ -67,6 +68,7 @@ export const planReplicaCopy = (
     : { name, from, to, isRequired: harmful || mayBeCut }
 }
 
+/** Lists the copies that kdr can make for the replicas of this partition that lack records. */
 const listPossibleCopies = (now: Survey, compared: ReplicaComparison, isStopped: typeof staysStopped) =>
   compared.behind.flatMap((behind) => planReplicaCopy(now, compared, behind, isStopped) ?? [])
 
@@ -75,16 +77,17 @@ const listPossibleCopies = (now: Survey, compared: ReplicaComparison, isStopped:
  * between two others, and a Kubernetes operator creates all pods when its pause ends.
  */
 const isStartedAlong = (now: Survey, broker: number, started: readonly number[]): boolean => {
-  const getSet = (node: ClusterNode | undefined) => {
+  const getStatefulSet = (node: ClusterNode | undefined) => {
     const workload = node === undefined ? null : valueOr(node.workload, null)
     return workload?.kind === 'StatefulSet' ? workload.name : null
   }
-  const own = findBrokerNode(now, broker)
-  if (own === undefined || getSet(own) === null) return own?.operator?.heldDown === 'together'
+  const ownNode = findBrokerNode(now, broker)
+  // `heldDown` is `together` if the operator's pause keeps the node stopped.
+  if (ownNode === undefined || getStatefulSet(ownNode) === null) return ownNode?.operator?.heldDown === 'together'
   const distances = started
     .flatMap((id) => findBrokerNode(now, id) ?? [])
-    .filter((node) => getSet(node) === getSet(own))
-    .map(({ name }) => parsePodOrdinal(name) - parsePodOrdinal(own.name))
+    .filter((node) => getStatefulSet(node) === getStatefulSet(ownNode))
+    .map(({ name }) => parsePodOrdinal(name) - parsePodOrdinal(ownNode.name))
   return distances.some((each) => each < 0) && distances.some((each) => each > 0)
 }
 
@@ -118,14 +121,16 @@ export const planCopiesForOrder = (
 const listEarlyBrokers = (now: Survey, lateNodes: readonly string[]): readonly number[] => {
   const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
   const voters = members.filter(({ disk }) => disk === 'intact').map(({ name }) => name)
-  const waiting = lateNodes
+  const votersThatCanWait = lateNodes
     .filter((name) => voters.includes(name))
     .reverse()
     .slice(0, Math.max(0, voters.length - majority))
   const ids = listSurveyedBrokerIds(now)
   const early = ids.filter((id) => {
     const node = findBrokerNode(now, id)
-    return !staysStopped(now, id) || (node?.roles.includes('controller') === true && !waiting.includes(node.name))
+    return (
+      !staysStopped(now, id) || (node?.roles.includes('controller') === true && !votersThatCanWait.includes(node.name))
+    )
   })
   return ids.filter((id) => early.includes(id) || isStartedAlong(now, id, early))
 }

@@ -10,6 +10,8 @@
 //    carry records.
 // 3. It deletes one copy first, and no other until that one receives records, which proves that its link works. Each
 //    further link is tried with one copy too.
+//
+//
 import { compact, groupBy, unique } from '../../collections.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -75,27 +77,31 @@ const planPartition = (
   earlier: Pick<ReplicaRepairPlan, 'moves' | 'refetches'>,
 ): LeaderMove | ReplicaRefetch | null => {
   const { topic, partition, leader } = row
+  // A move of leadership reorders the replicas, so the first move has their original order.
   const replicas = (earlier.moves[0] ?? row).replicas
-  const isNew = (broker: number) => !earlier.refetches.some(({ brokers }) => brokers.includes(broker))
+  const isNotRefetchedYet = (broker: number) => !earlier.refetches.some(({ brokers }) => brokers.includes(broker))
   const damaged = [
     ...earlier.moves.map(({ from, because }) => ({ broker: from, because })),
     ...stalls.filter(({ cause }) => cause === 'uncleanable'),
-  ].filter(({ broker }) => isNew(broker) && row.replicas.includes(broker))
-  const whole = listOtherCopies(now, row, [leader, ...damaged.map(({ broker }) => broker)])
-  const blocked = stalls.find(({ cause }) => cause === 'damaged-leader')
-  const because = (blocked ?? damaged.find(({ broker }) => broker === leader))?.because
+  ].filter(({ broker }) => isNotRefetchedYet(broker) && row.replicas.includes(broker))
+  const undamagedFollowers = listOtherCopies(now, row, [leader, ...damaged.map(({ broker }) => broker)])
+
+  const stuckFollower = stalls.find(({ cause }) => cause === 'damaged-leader')
+  // `because` is set only if the leader's copy is damaged.
+  const because = (stuckFollower ?? damaged.find(({ broker }) => broker === leader))?.because
   if (because !== undefined) {
     // Prefer an undamaged copy as the new leader. If a follower is stuck, another damaged copy will do: its damage may
     // be at a different offset, so the follower can get past the first one.
-    const [to] = blocked === undefined ? whole : [...whole, ...listOtherCopies(now, row, [leader])]
-    const offset = blocked?.end ?? null
+    const [to] =
+      stuckFollower === undefined ? undamagedFollowers : [...undamagedFollowers, ...listOtherCopies(now, row, [leader])]
+    const offset = stuckFollower?.end ?? null
     const wasTried = earlier.moves.some((move) => move.from === leader && move.offset === offset)
     return to === undefined || wasTried ? null : { topic, partition, replicas, because, from: leader, to, offset }
   }
 
-  const failed = stalls.filter(({ cause, broker }) => cause === 'failed-fetcher' && isNew(broker))
+  const failedFetchers = stalls.filter(({ cause, broker }) => cause === 'failed-fetcher' && isNotRefetchedYet(broker))
   // Delete one copy of a partition at a time, and those that are out of sync first.
-  const chosen = [...failed, ...damaged].slice(0, 1)
+  const chosen = [...failedFetchers, ...damaged].slice(0, 1)
   const brokers = chosen.map(({ broker }) => broker)
   const [first] = chosen
   // kdr deletes a copy by a reassignment, and Kafka completes that only if all remaining replicas are in sync.
@@ -103,12 +109,12 @@ const planPartition = (
 
   const isUncleanable = stalls.some(({ cause, broker }) => cause === 'uncleanable' && brokers.includes(broker))
   const damage = isUncleanable ? 'uncleanable' : 'damaged'
-  const cause = failed.length > 0 ? 'behind' : damage
+  const cause = failedFetchers.length > 0 ? 'behind' : damage
 
   // The original order of replicas is restored only with the last damaged copy. Before that, it could make a damaged
   // copy the leader.
-  const isLast = damaged.every(({ broker }) => brokers.includes(broker))
-  const refetch = { topic, partition, replicas: isLast ? replicas : row.replicas, because: first.because }
+  const isLastDamagedCopy = damaged.every(({ broker }) => brokers.includes(broker))
+  const refetch = { topic, partition, replicas: isLastDamagedCopy ? replicas : row.replicas, because: first.because }
   return { ...refetch, brokers, cause, damaged: damaged.map(({ broker }) => broker) }
 }
 
@@ -137,34 +143,36 @@ const limitDeletions = (
   now: Survey,
   wanted: readonly ReplicaRefetch[],
   stalls: readonly ReplicaStall[],
-  earlier: readonly ReplicaRefetch[],
-  lifted: ReadonlySet<string>,
+  earlierRefetches: readonly ReplicaRefetch[],
+  liftedTopics: ReadonlySet<string>,
 ): Pick<ReplicaRepairPlan, 'refetches' | 'postponed'> => {
   if (wanted.length === 0) return { refetches: [], postponed: 0 }
   const lagging = explainLaggingReplicas(now)
   const byReplica = new Map(lagging.map((stall) => [toReplicaKey(stall), stall]))
-  if (!earlier.every((refetch) => hasReceivedRecords(now, refetch, byReplica))) return { refetches: [], postponed: 0 }
+  if (!earlierRefetches.every((refetch) => hasReceivedRecords(now, refetch, byReplica)))
+    return { refetches: [], postponed: 0 }
 
   // A single reading of the cluster cannot show that a replica which a reassignment is filling stands still. `stalls`
   // can, because it comes from watching over time. So a link is blocked by either source.
   const listStalledOnLink = indexStalledLinks(now, lagging)
-  const standing = new Set(stalls.filter(mayBeCutOff).map(({ broker, row }) => `${[broker, row.leader]}`))
-  const leftovers = lagging.filter(
-    ({ cause, instead, row }) => cause === 'throttle' && instead === null && !lifted.has(row.topic),
+  const stillLinks = new Set(stalls.filter(mayBeCutOff).map(({ broker, row }) => `${[broker, row.leader]}`))
+  const leftoverThrottles = lagging.filter(
+    ({ cause, instead, row }) => cause === 'throttle' && instead === null && !liftedTopics.has(row.topic),
   )
   const possible = wanted.filter((refetch) =>
     listLinks(now, refetch).every(
       (link) =>
         listStalledOnLink(...link).length === 0 &&
-        !standing.has(`${link}`) &&
-        listThrottledOnLink(leftovers, ...link).length === 0,
+        !stillLinks.has(`${link}`) &&
+        listThrottledOnLink(leftoverThrottles, ...link).length === 0,
     ),
   )
 
-  const proven = new Set(earlier.flatMap((refetch) => listLinks(now, refetch)).map(String))
+  // The earlier deletions have all received records, so their links work. Any other link gets one deletion as a trial.
+  const provenLinks = new Set(earlierRefetches.flatMap((refetch) => listLinks(now, refetch)).map(String))
   const byLink = groupBy(possible, (refetch) => String(listLinks(now, refetch)))
-  const allowed = [...byLink].flatMap(([link, own]) => (proven.has(link) ? own : own.slice(0, 1)))
-  const refetches = earlier.length === 0 ? allowed.slice(0, 1) : allowed
+  const allowed = [...byLink].flatMap(([link, onLink]) => (provenLinks.has(link) ? onLink : onLink.slice(0, 1)))
+  const refetches = earlierRefetches.length === 0 ? allowed.slice(0, 1) : allowed
   return { refetches, postponed: possible.length - refetches.length }
 }
 
@@ -221,7 +229,7 @@ interface DeletionCheck {
 export const createDeletionCheck = (now: Survey) => {
   const lagging = explainLaggingReplicas(now)
   const listStalledOnLink = indexStalledLinks(now, lagging)
-  const shown = {
+  const replicasByCause = {
     behind: new Set(lagging.filter(({ cause }) => cause === 'failed-fetcher').map(toReplicaKey)),
     uncleanable: new Set(listUncleanableReplicas(now).map(toReplicaKey)),
   }
@@ -233,7 +241,8 @@ export const createDeletionCheck = (now: Survey) => {
     if (row === undefined || !brokers.some((id) => row.replicas.includes(id)))
       return { hasCause: true, stalled: [], throttled: [] }
     return {
-      hasCause: cause === 'damaged' || brokers.every((broker) => shown[cause].has(toReplicaKey({ row, broker }))),
+      hasCause:
+        cause === 'damaged' || brokers.every((broker) => replicasByCause[cause].has(toReplicaKey({ row, broker }))),
       stalled: listLinks(now, refetch).flatMap((link) => listStalledOnLink(...link)),
       throttled: listLinks(now, refetch).flatMap((link) => listThrottledOnLink(lagging, ...link)),
     }

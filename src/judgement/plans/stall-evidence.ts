@@ -10,6 +10,7 @@ import { joinTruncated } from '../findings.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { adviseNetworkCheck, describeStalledLinks, listStalledFollowers, type StalledReplica } from './stalled-links.ts'
 
+/** An error that a follower repeats in its log. Its `leader` is null unless a fetcher has logged it. */
 interface FollowerError extends RepeatedError {
   readonly broker: number
 }
@@ -53,10 +54,10 @@ const LIKELY_CAUSE_NAMES: Readonly<Record<LikelyCause, string>> = {
  * setting of a broker does.
  */
 const adviseOnVersions = (now: Survey): string => {
-  const newer = joinTruncated(groupBrokersByVersion(now).flatMap(({ brokers }, at) => (at === 0 ? [] : brokers)))
+  const newerBrokers = joinTruncated(groupBrokersByVersion(now).flatMap(({ brokers }, at) => (at === 0 ? [] : brokers)))
   return getZooKeeperView(now) === null
-    ? `finish the upgrade, or roll broker ${newer} back`
-    : `set inter.broker.protocol.version on broker ${newer} to the version of the oldest broker, or roll the upgrade back`
+    ? `finish the upgrade, or roll broker ${newerBrokers} back`
+    : `set inter.broker.protocol.version on broker ${newerBrokers} to the version of the oldest broker, or roll the upgrade back`
 }
 
 const adviseFirstCheck = (now: Survey, cause: LikelyCause, error: FollowerError | undefined): string | null => {
@@ -84,18 +85,20 @@ export const explainStalledLinks = (
   stalls: readonly StalledReplica[],
   isStandstillSeen: boolean,
 ): StalledLinksExplanation => {
-  const [error, versions] = [findFollowerError(now, stalls), describeMixedVersions(now)]
-  const cause = pickLikelyCause(error, versions !== null)
+  const [error, mixedVersions] = [findFollowerError(now, stalls), describeMixedVersions(now)]
+  const cause = pickLikelyCause(error, mixedVersions !== null)
 
   const likely = `likely cause is ${LIKELY_CAUSE_NAMES[cause]}`
   const because = compact([
-    versions === null ? describeStalledLinks(stalls) : `${describeStalledLinks(stalls)}; ${versions}`,
+    mixedVersions === null ? describeStalledLinks(stalls) : `${describeStalledLinks(stalls)}; ${mixedVersions}`,
     error && `The log of broker ${error.broker} repeats: "${error.text}"`,
     isStandstillSeen || error?.leader != null ? `The ${likely}` : `If they make no progress, the ${likely}`,
   ]).join('. ')
 
-  const [first, network] = [adviseFirstCheck(now, cause, error), adviseNetworkCheck(stalls)]
+  const [firstCheck, networkCheck] = [adviseFirstCheck(now, cause, error), adviseNetworkCheck(stalls)]
   const checks =
-    first === null ? `${network}. If the network works` : `${first}. Also ${network}. If the cause is repaired`
+    firstCheck === null
+      ? `${networkCheck}. If the network works`
+      : `${firstCheck}. Also ${networkCheck}. If the cause is repaired`
   return { because, checks }
 }

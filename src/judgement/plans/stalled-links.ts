@@ -13,14 +13,14 @@ export interface StalledReplica {
   readonly row: { readonly leader: number }
 }
 
-const listEnds = ({ broker, row }: StalledReplica): readonly number[] => [broker, row.leader]
+const listLinkEnds = ({ broker, row }: StalledReplica): readonly number[] => [broker, row.leader]
 
 /** Returns the broker that is at one end of every link, or null. If both ends are, it returns the follower. */
 export const findCommonBroker = (stalls: readonly StalledReplica[]): number | null =>
   stalls
     .slice(0, 1)
-    .flatMap(listEnds)
-    .find((id) => stalls.every((stall) => listEnds(stall).includes(id))) ?? null
+    .flatMap(listLinkEnds)
+    .find((id) => stalls.every((stall) => listLinkEnds(stall).includes(id))) ?? null
 
 /** Lists the followers of the stalled replicas. The broker that all links have in common comes first, if it is one. */
 export const listStalledFollowers = (stalls: readonly StalledReplica[]): readonly number[] => {
@@ -31,7 +31,7 @@ export const listStalledFollowers = (stalls: readonly StalledReplica[]): readonl
 }
 
 const listOtherEnds = (stalls: readonly StalledReplica[], common: number | null): readonly number[] =>
-  sortIds(unique(stalls.flatMap(listEnds))).filter((id) => id !== common)
+  sortIds(unique(stalls.flatMap(listLinkEnds))).filter((id) => id !== common)
 
 /** Returns a sentence that says which broker the stalled links have in common. */
 export const describeStalledLinks = (stalls: readonly StalledReplica[]): string => {

@@ -4,7 +4,8 @@
 // waits for replicas to catch up, it polls surveys and passes them to `createStallDetector`, which finds the replicas
 // that stand still. replica-repairs.ts plans the repairs. The end of this file plans the removal of throttles.
 //
-// A "copy" is the log of a partition on one broker.
+// A "copy" is the log of a partition on one broker. A "link" is the connection over which one follower fetches from one
+// leader.
 
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import type { StepProgress } from '../../engine/step.ts'
@@ -93,13 +94,13 @@ export const listOtherCopies = (
   except: readonly number[],
 ): readonly number[] => replicas.filter((id) => isr.includes(id) && !except.includes(id) && isBrokerUp(now, id))
 
-export const findRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
-  valueOr(partitions, null)?.find(at)
+export const findRow = ({ partitions }: Survey, partition: TopicPartition): PartitionRow | undefined =>
+  valueOr(partitions, null)?.find(partition)
 
 export const toReplicaKey = ({ row, broker }: Pick<ReplicaStall, 'row' | 'broker'>): string =>
   `${formatPartition(row)} ${broker}`
 
-const listMoving = ({ reassigning }: Survey): ReadonlySet<string> =>
+const listReassigningPartitions = ({ reassigning }: Survey): ReadonlySet<string> =>
   new Set(valueOr(reassigning, []).map(formatPartition))
 
 /**
@@ -108,6 +109,7 @@ const listMoving = ({ reassigning }: Survey): ReadonlySet<string> =>
  */
 const CANCEL_ADVICE = 'cancel its reassignment (kafka-reassign-partitions --cancel)'
 
+/** Advises the repair by hand of a leader's damaged copy. Returns null if kdr can repair it. */
 const adviseOnDamagedLeader = (now: Survey, row: PartitionRow, isMoving: boolean): string | null => {
   const [other] = listOtherCopies(now, row, [row.leader])
   const name = formatPartition(row)
@@ -123,6 +125,7 @@ const adviseOnDamagedLeader = (now: Survey, row: PartitionRow, isMoving: boolean
   )
 }
 
+/** Advises the repair by hand of a follower's copy. Returns null if kdr can repair it. */
 const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMoving: boolean): string | null => {
   if (isMoving) return `${formatPartition(row)}: ${CANCEL_ADVICE}, and start it again`
   const down = row.replicas.filter((id) => !isBrokerUp(now, id))
@@ -130,7 +133,9 @@ const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMovi
 }
 
 interface ReplicaCircumstances {
+  /** What the broker has last logged about this replica. */
   readonly logged: ReplicaLogEvent | undefined
+  /** The partition is being reassigned. */
   readonly isMoving: boolean
 }
 
@@ -142,7 +147,8 @@ const adviseMovingCopyAside = (name: string, broker: number): Message =>
 
 /**
  * Explains a replica that its broker has not opened. With ZooKeeper, a broker logs the reason once, often only in
- * state-change.log, and does not try again.
+ * state-change.log, and does not try again. `refusal` is the error that the broker answers with, and `isLogged` means
+ * that it has logged another topic id.
  */
 const explainUnopened = (row: PartitionRow, broker: number, refusal: string, isLogged: boolean): ReplicaStall => {
   const [name, stall] = [formatPartition(row), { row, broker, end: null, isProven: isLogged }]
@@ -178,6 +184,7 @@ const explainReplica = (
     const because = `${subject} cannot catch up: the copy of its leader, broker ${row.leader}, is damaged (${proof})`
     return { ...stall, cause: 'damaged-leader', because, instead: adviseOnDamagedLeader(now, row, isMoving) }
   }
+
   if (event?.kind === 'fetcher-failed') {
     const because = `${subject} cannot catch up: its fetcher has marked the partition as failed${quoteError(event)}`
     const failed = { ...stall, because, hasFetcherFailed: true } as const
@@ -186,6 +193,7 @@ const explainReplica = (
     const instead = advise`repair the cause that the log of broker ${broker} shows, then ${adviseFollowerRestart(broker)}`
     return { ...failed, cause: 'fetch-error', instead }
   }
+
   if (throttledTo !== undefined) {
     const throttle = `${subject} is held back by a replication throttle of ${formatBytes(throttledTo)}/s`
     if (!now.reassigning.known) {
@@ -197,6 +205,7 @@ const explainReplica = (
     const raise = 'wait, or raise the throttle (kafka-reassign-partitions --execute --additional --throttle)'
     return { ...stall, cause: 'throttle', because: `${throttle}, for its reassignment`, instead: raise }
   }
+
   if (event !== undefined) {
     const because = `${subject} gets an error from its leader, broker ${row.leader}${quoteError(event)}`
     return { ...stall, cause: 'fetch-error', because, instead: `read the log of broker ${row.leader}` }
@@ -267,7 +276,7 @@ const withholdDeletions = (now: Survey, lagging: readonly ReplicaStall[]): reado
 export const explainLaggingReplicas = (now: Survey): readonly ReplicaStall[] => {
   if (valueOr(now.lagging, []).length === 0) return []
 
-  const moving = listMoving(now)
+  const moving = listReassigningPartitions(now)
   const lagging = [...groupBy(valueOr(now.lagging, []), ({ broker }) => broker)].flatMap(([broker, replicas]) => {
     if (listFailedLogDirs(now, broker).length > 0) return []
     const events = new Map(
@@ -285,15 +294,15 @@ export const explainLaggingReplicas = (now: Survey): readonly ReplicaStall[] => 
 
 /** Lists the copies that the log cleaner skips from now on. They grow until the disk is full. */
 export const listUncleanableReplicas = (now: Survey): readonly ReplicaStall[] => {
-  const found = listSurveyedBrokerIds(now).flatMap((broker) =>
+  const uncleanable = listSurveyedBrokerIds(now).flatMap((broker) =>
     listEvents(now, broker).flatMap((event) => {
       const row = event.kind === 'uncleanable' ? findRow(now, parsePartition(event.partition ?? '')) : undefined
       return row?.replicas.includes(broker) === true ? [{ broker, event, row }] : []
     }),
   )
-  const moving = listMoving(now)
+  const moving = listReassigningPartitions(now)
 
-  return [...groupBy(found, ({ row }) => formatPartition(row))].flatMap(([name, copies]) => {
+  return [...groupBy(uncleanable, ({ row }) => formatPartition(row))].flatMap(([name, copies]) => {
     const brokers = copies.map(({ broker }) => broker)
     return copies.map(({ broker, event, row }): ReplicaStall => {
       const isCurable = DAMAGE_PATTERN.test(event.error ?? '') && listOtherCopies(now, row, brokers).length > 0
@@ -355,17 +364,17 @@ const THROTTLED_FETCH_BYTES = 20 * MIB
  * `timeout`, each with that time. A throttled replica gets extra time for the pause after a fetch.
  */
 const createProgressTimer = (timeout: Millis) => {
-  let unmoved = new Map<string, { readonly end: number | null; readonly since: Instant }>()
+  let lastChanges = new Map<string, { readonly end: number | null; readonly since: Instant }>()
   return ({ lagging, takenAt }: Survey): ReadonlyMap<string, Millis> => {
-    const [before, timedOut] = [unmoved, new Map<string, Millis>()]
-    unmoved = new Map()
+    const [previousChanges, timedOut] = [lastChanges, new Map<string, Millis>()]
+    lastChanges = new Map()
     for (const { partition, broker, end, refusal, throttledTo } of valueOr(lagging, [])) {
       // Without an answer of the broker, kdr cannot tell whether the replica copies.
       if (end === null && refusal === undefined) continue
       const key = `${partition} ${broker}`
-      const earlier = before.get(key)
-      const since = earlier?.end === end ? earlier.since : takenAt
-      unmoved.set(key, { end, since })
+      const previous = previousChanges.get(key)
+      const since = previous?.end === end ? previous.since : takenAt
+      lastChanges.set(key, { end, since })
       const pause = throttledTo === undefined ? 0 : seconds(THROTTLED_FETCH_BYTES / throttledTo)
       if (takenAt - since >= timeout + pause) timedOut.set(key, timeout + pause)
     }
@@ -373,6 +382,7 @@ const createProgressTimer = (timeout: Millis) => {
   }
 }
 
+/** The lagging replicas at one moment. `ends` has their log end offsets, by `toReplicaKey`. */
 interface StallSample {
   readonly at: Instant
   readonly ends: ReadonlyMap<string, number | null>
@@ -399,37 +409,42 @@ const takeStallSample = ({ takenAt }: Survey, lagging: readonly LaggingReplica[]
 export const createStallDetector = (isSuspected: boolean): ((now: Survey) => readonly ReplicaStall[]) => {
   let samples: readonly StallSample[] = []
   const listTimedOut = createProgressTimer(NO_PROGRESS_TIMEOUT_MS[isSuspected ? 'suspected' : 'other'])
-  let last: { readonly lagging: Survey['lagging']; readonly stalls: readonly ReplicaStall[] } | null = null
+  let lastResult: { readonly lagging: Survey['lagging']; readonly stalls: readonly ReplicaStall[] } | null = null
 
   return (now) => {
     // If this survey has not read the lagging replicas again, it has the same object as the last one. It is no new
     // sample.
-    if (last?.lagging === now.lagging) return last.stalls
+    if (lastResult?.lagging === now.lagging) return lastResult.stalls
 
     const sample = takeStallSample(now, valueOr(now.lagging, []))
-    const [slow, hopeless] = [STALL_TIMEOUT_MS.slow, STALL_TIMEOUT_MS.hopeless].map((age) =>
+    // For each timeout, find the newest sample that is at least that old. Older samples are no longer needed.
+    const [slowSample, hopelessSample] = [STALL_TIMEOUT_MS.slow, STALL_TIMEOUT_MS.hopeless].map((age) =>
       samples.findLast(({ at }) => sample.at - at >= age),
     )
-    samples = [...samples.filter(({ at }) => at >= (slow?.at ?? 0)), sample]
-    const all = explainLaggingReplicas(now)
+    samples = [...samples.filter(({ at }) => at >= (slowSample?.at ?? 0)), sample]
+
+    const explained = explainLaggingReplicas(now)
     const getEndBefore = (stall: ReplicaStall, before: StallSample | undefined) => before?.ends.get(toReplicaKey(stall))
     const standsStill = (stall: ReplicaStall, before: StallSample | undefined) =>
       getEndBefore(stall, before) === stall.end
 
     // A fetcher serves its partitions in turn, so one of thousands may stand still for a while.
-    const busy = new Set(all.flatMap((stall) => (standsStill(stall, slow) ? [] : [stall.broker])))
-    const stalls = all.filter((stall) => {
+    const brokersThatCopy = new Set(
+      explained.flatMap((stall) => (standsStill(stall, slowSample) ? [] : [stall.broker])),
+    )
+    const stalls = explained.filter((stall) => {
       if (stall.isProven && isSuspected) return true
-      if (stall.isProven && isHopeless(stall)) return standsStill(stall, hopeless)
-      if (stall.cause !== 'throttle') return standsStill(stall, slow) && !busy.has(stall.broker)
-      const isSlow = (sample.left.get(stall.broker) ?? 0) * 2 > (slow?.left.get(stall.broker) ?? 0)
-      return getEndBefore(stall, slow) !== undefined && isSlow
+      if (stall.isProven && isHopeless(stall)) return standsStill(stall, hopelessSample)
+      if (stall.cause !== 'throttle') return standsStill(stall, slowSample) && !brokersThatCopy.has(stall.broker)
+      const isSlow = (sample.left.get(stall.broker) ?? 0) * 2 > (slowSample?.left.get(stall.broker) ?? 0)
+      return getEndBefore(stall, slowSample) !== undefined && isSlow
     })
 
-    // The other replicas that stand still are only reported: no repair begins, and the wait goes on.
+    // The other replicas that stand still are only reported: no repair begins, and the wait goes on. So each gets an
+    // `instead`, which keeps kdr from repairing it, and loses a cause that would end the wait.
     const stalled = new Set(stalls)
-    const waiting = all
-      .filter((stall) => !stalled.has(stall) && stall.cause !== 'throttle' && standsStill(stall, slow))
+    const onlyReported = explained
+      .filter((stall) => !stalled.has(stall) && stall.cause !== 'throttle' && standsStill(stall, slowSample))
       .map(
         (stall): ReplicaStall => ({
           ...stall,
@@ -443,8 +458,8 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
       const timedOutAfter = timedOut.get(toReplicaKey(stall))
       return timedOutAfter === undefined ? stall : { ...stall, timedOutAfter }
     }
-    last = { lagging: now.lagging, stalls: [...stalls.map(withTimeout), ...waiting] }
-    return last.stalls
+    lastResult = { lagging: now.lagging, stalls: [...stalls.map(withTimeout), ...onlyReported] }
+    return lastResult.stalls
   }
 }
 
@@ -480,9 +495,9 @@ export const reportStalls = (
 ): StepProgress => {
   if (stalls.length === 0 || progress.state === 'done') return progress
   const hopeless = stalls.filter(isHopeless)
-  const named = unique([...hopeless, ...stalls])
-  const advice = named[0]?.cause === 'unopened' && named[0].instead
-  const detail = joinAdvice(compact([progress.detail, describeFindings(named), advice]), '; ')
+  const hopelessFirst = unique([...hopeless, ...stalls])
+  const advice = hopelessFirst[0]?.cause === 'unopened' && hopelessFirst[0].instead
+  const detail = joinAdvice(compact([progress.detail, describeFindings(hopelessFirst), advice]), '; ')
 
   const givenUp = stalls.filter((stall) => isHopeless(stall) || stall.timedOutAfter !== undefined)
   if (givenUp.length < explainLaggingReplicas(now).filter(isAwaited).length) return { ...progress, detail }
@@ -503,34 +518,35 @@ export interface ThrottleRemoval extends Pick<ReplicationThrottle, 'type' | 'nam
  * and `reassigning.known` first.
  */
 export const planThrottleRemoval = (now: Survey, topics: readonly string[] | null): readonly ThrottleRemoval[] => {
-  const moving = groupBy(valueOr(now.reassigning, []), ({ topic }) => topic)
-  const all = valueOr(now.throttles, [])
+  const movesByTopic = groupBy(valueOr(now.reassigning, []), ({ topic }) => topic)
+  const throttles = valueOr(now.throttles, [])
   const isChosen = (name: string) => topics === null || topics.includes(name)
-  const lists = all.filter(({ type }) => type === 'topic')
+  const topicThrottles = throttles.filter(({ type }) => type === 'topic')
 
+  // Reduces a list of throttled replicas (`partition:broker,…` or `*`) to those that a reassignment needs.
   const keepNeeded = (topic: string, list: string): string | null => {
-    const needed = (moving.get(topic) ?? []).flatMap(({ partition, replicas }) =>
+    const needed = (movesByTopic.get(topic) ?? []).flatMap(({ partition, replicas }) =>
       replicas.map((id) => `${partition}:${id}`),
     )
     const kept = list === '*' ? needed : list.split(/\s*,\s*/).filter((entry) => needed.includes(entry))
     return kept.length === 0 ? null : kept.join(',')
   }
 
-  const ofTopics = lists.flatMap(({ type, name, values }) => {
+  const topicRemovals = topicThrottles.flatMap(({ type, name, values }) => {
     // A topic that is being reassigned may throttle all replicas with `*`. That is narrowed to the moving replicas only
     // if the caller has named the topic.
     const changed = Object.entries(values)
-      .filter(([, list]) => isChosen(name) && !(topics === null && list === '*' && moving.has(name)))
+      .filter(([, list]) => isChosen(name) && !(topics === null && list === '*' && movesByTopic.has(name)))
       .flatMap(([key, list]) => (keepNeeded(name, list) === list ? [] : [[key, keepNeeded(name, list)] as const]))
     return changed.length === 0 ? [] : [{ type, name, changes: Object.fromEntries(changed) }]
   })
-  if (moving.size > 0 || !lists.every(({ name }) => isChosen(name))) return ofTopics
+  if (movesByTopic.size > 0 || !topicThrottles.every(({ name }) => isChosen(name))) return topicRemovals
 
-  const rates = all.filter(({ type }) => type === 'broker')
+  const brokerThrottles = throttles.filter(({ type }) => type === 'broker')
   const toRemoval = ({ type, name, values }: ReplicationThrottle): ThrottleRemoval => ({
     type,
     name,
     changes: Object.fromEntries(Object.keys(values).map((key) => [key, null])),
   })
-  return [...ofTopics, ...rates.map(toRemoval)]
+  return [...topicRemovals, ...brokerThrottles.map(toRemoval)]
 }

@@ -1,6 +1,8 @@
 // Decides when and in which order dead brokers start, so that no election loses records. The order follows the last
 // known ISRs, because the controller may elect only their live replicas (PartitionStateMachine), and what kdr has read
 // on the disks. `planStartOrder` describes the algorithm.
+//
+//
 import { compact } from '../../collections.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'
@@ -32,11 +34,12 @@ const SESSION_TIMEOUT_SETTINGS = {
  * configurations, and at least the default.
  */
 export const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
-  const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
+  const { key, otherwise: defaultTimeout } =
+    SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
   const timeouts = valueOr(nodes, []).flatMap(({ configured }) =>
     configured?.known === true ? Number(configured.value[key]) : [],
   )
-  return Math.max(otherwise, ...timeouts.filter((length) => Number.isFinite(length)))
+  return Math.max(defaultTimeout, ...timeouts.filter((timeout) => Number.isFinite(timeout)))
 }
 
 /** The shortest time that kdr waits for the sessions of dead brokers to expire. */
@@ -79,6 +82,7 @@ interface WaitingPartition {
 interface StartOrderState {
   readonly survey: Survey
   readonly leaderless: readonly WaitingPartition[]
+  /** The brokers that are up, and those that the order has started so far. */
   readonly live: Set<number>
   /** Partitions for which a broker that may lead lacks records of another disk. */
   readonly uneven: readonly ReplicaComparison[]
@@ -146,28 +150,31 @@ const explainStart = (state: StartOrderState, broker: number): string => {
     )
 
   const missing = listMissingRecords(state, broker, true)
-  const lacked = missing.flatMap(({ detail, canCopy }) => (canCopy ? [] : [detail]))
-  if (lacked.length > 0) return `no broker with every record can start before it: ${joinTruncated(lacked, 3)}`
+  const notCopyable = missing.flatMap(({ detail, canCopy }) => (canCopy ? [] : [detail]))
+  if (notCopyable.length > 0) return `no broker with every record can start before it: ${joinTruncated(notCopyable, 3)}`
   if (missing.length > 0) return `kdr first copies ${joinTruncatedNames(missing)} to it from other brokers`
 
   const rescued = listRescuedBy(state, broker)
   if (rescued.length > 0)
     return `it has the records of ${joinTruncatedNames(rescued)} that another broker would lead without`
 
-  const settled = new Set(
+  const alreadySafe = new Set(
     state.uneven
       .filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state.live, each))
       .map(({ name }) => name),
   )
-  const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !settled.has(name))
+  const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !alreadySafe.has(name))
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
 
   const crashed = unlocked.filter((each) => each.crashed)
-  const clean = unlocked.filter((each) => !each.crashed)
-  const only = clean.filter(({ lastKnownIsr }) => lastKnownIsr.length === 1)
+  const notCrashed = unlocked.filter((each) => !each.crashed)
+  const withThisBrokerOnly = notCrashed.filter(({ lastKnownIsr }) => lastKnownIsr.length === 1)
   const text = compact([
-    only.length > 0 && `it is the only broker in the last known ISR of ${joinTruncatedNames(only)}`,
-    only.length === 0 && clean.length > 0 && `it can lead ${joinTruncatedNames(clean)} without an unclean election`,
+    withThisBrokerOnly.length > 0 &&
+      `it is the only broker in the last known ISR of ${joinTruncatedNames(withThisBrokerOnly)}`,
+    withThisBrokerOnly.length === 0 &&
+      notCrashed.length > 0 &&
+      `it can lead ${joinTruncatedNames(notCrashed)} without an unclean election`,
     crashed.length > 0 &&
       `it was the last leader of ${joinTruncatedNames(crashed)} before all replicas crashed, ` +
         'and may lack unflushed records',
@@ -203,13 +210,14 @@ const findStartBlocker = (survey: Survey, broker: number): Message | null => {
  * 3. Add the brokers with empty disks, but only if other brokers can lead all partitions that they could lead.
  * 4. Add the brokers that run but accept no new connection.
  *
- * This describes `blank: 'too'`. With `blank: 'postpone'`, the brokers of steps 3 and 4, and any whose start would
- * lose records, are postponed instead. `compared` is the comparison of the replicas on the disks, if kdr has read them.
+ * This describes `riskyStarts: 'too'`, which means that they start too. With `'postpone'`, the brokers of steps 3 and
+ * 4, and any whose start would lose records, are postponed instead. `compared` is the comparison of the replicas on the
+ * disks, if kdr has read them.
  */
 export const planStartOrder = (
   survey: Survey,
   dead: readonly number[],
-  blank: 'postpone' | 'too',
+  riskyStarts: 'postpone' | 'too',
   compared: readonly ReplicaComparison[] = [],
 ): BrokerStartOrder => {
   const leaderless = listPartitionRows(survey)
@@ -230,21 +238,21 @@ export const planStartOrder = (
   }
   const order: PlannedBrokerStart[] = []
   const postponed: PlannedBrokerStart[] = []
-  const left = new Set<number>()
+  const startable = new Set<number>()
   for (const broker of dead) {
     const because = findStartBlocker(survey, broker)
-    if (because === null) left.add(broker)
+    if (because === null) startable.add(broker)
     else postponed.push({ broker, because })
   }
 
   // Brokers that accept no new connection still replicate over their old ones. So they are restarted last.
-  const unreachable = [...left].filter((broker) => findConnectionFailure(survey, broker) !== null)
-  for (const broker of unreachable) left.delete(broker)
-  const whole = [...left].filter((broker) => getDiskFitness(findBrokerNode(survey, broker)).fit)
+  const unreachable = [...startable].filter((broker) => findConnectionFailure(survey, broker) !== null)
+  for (const broker of unreachable) startable.delete(broker)
+  const withIntactDisks = [...startable].filter((broker) => getDiskFitness(findBrokerNode(survey, broker)).fit)
   const atRisk: string[] = []
 
-  for (const { broker, because, lacked } of pickBestBrokers(state, whole)) {
-    if (lacked.length > 0 && blank === 'postpone') {
+  for (const { broker, because, lacked } of pickBestBrokers(state, withIntactDisks)) {
+    if (lacked.length > 0 && riskyStarts === 'postpone') {
       postponed.push({ broker, because })
       continue
     }
@@ -253,20 +261,21 @@ export const planStartOrder = (
     state.live.add(broker)
   }
 
-  for (const broker of [...left].filter((id) => !whole.includes(id)).sort((a, b) => a - b)) {
+  for (const broker of [...startable].filter((id) => !withIntactDisks.includes(id)).sort((a, b) => a - b)) {
     const names = listEndangered(state, broker)
     const disk = 'its disk may have lost the data'
     const risk =
       `it is the only one left of the last known ISR of ${joinTruncated(names)}: ` +
       'it would lead with an empty log (G2)'
-    if (blank === 'postpone') postponed.push({ broker, because: `${disk}: it starts last, when the others lead` })
+    if (riskyStarts === 'postpone') postponed.push({ broker, because: `${disk}: it starts last, when the others lead` })
     else if (names.length === 0)
       order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
     else postponed.push({ broker, because: `${disk}, and ${risk}` })
   }
 
-  const last = blank === 'postpone' ? postponed : order
-  for (const broker of unreachable) last.push({ broker, because: 'it accepts no new connection: kdr restarts it last' })
+  const postponedOrOrder = riskyStarts === 'postpone' ? postponed : order
+  for (const broker of unreachable)
+    postponedOrOrder.push({ broker, because: 'it accepts no new connection: kdr restarts it last' })
   return { order, held: postponed, atRisk }
 }
 
@@ -278,19 +287,28 @@ export const listWaitingBrokers = (survey: Survey): readonly number[] => {
   const down = listSurveyedBrokerIds(survey).filter((id) => !isBrokerUp(survey, id))
   const leaderless = listPartitionRows(survey).filter(({ leader }) => leader < 0)
   return planStartOrder(survey, down, 'too').held.flatMap(({ broker }) => {
-    const own = leaderless.filter(({ replicas }) => replicas.includes(broker))
-    return own.length > 0 && own.every(({ replicas }) => replicas.every((id) => down.includes(id))) ? [broker] : []
+    const leaderlessOnBroker = leaderless.filter(({ replicas }) => replicas.includes(broker))
+    return leaderlessOnBroker.length > 0 &&
+      leaderlessOnBroker.every(({ replicas }) => replicas.every((id) => down.includes(id)))
+      ? [broker]
+      : []
   })
 }
 
-/** Yields the best broker to start next, given the brokers that are live at that moment. */
+/**
+ * Yields the best broker to start next, given the brokers that are live at that moment. The caller adds each broker
+ * that it starts to `state.live`. `lacked` are the partitions whose lacking records kdr cannot copy to the broker.
+ */
 function* pickBestBrokers(
   state: StartOrderState,
   brokers: readonly number[],
 ): Generator<PlannedBrokerStart & { readonly lacked: readonly string[] }> {
-  const left = new Set(brokers)
-  while (left.size > 0) {
-    const ranked = [...left].map((broker) => ({
+  const remaining = new Set(brokers)
+  while (remaining.size > 0) {
+    // `copies` counts the partitions of which the broker lacks probably acknowledged records, and `shorter` those of
+    // which it lacks any. `stale` counts those that it could lead by an unclean election, and `unlocked` those that
+    // wait for it.
+    const ranked = [...remaining].map((broker) => ({
       broker,
       lacked: listMissingRecords(state, broker, true).flatMap(({ name, canCopy }) => (canCopy ? [] : [name])),
       copies: listMissingRecords(state, broker, true).length,
@@ -308,7 +326,7 @@ function* pickBestBrokers(
         a.broker - b.broker,
     )
     if (next === undefined) return
-    left.delete(next.broker)
+    remaining.delete(next.broker)
     yield { broker: next.broker, because: explainStart(state, next.broker), lacked: next.lacked }
   }
 }

@@ -1,7 +1,7 @@
 // Judges the partitions that have no leader: which brokers could lead them, why those brokers are missing, and what an
 // unclean election would lose. kdr permits such an election only if every broker of the last known ISR has provably
-// lost its disk, or was given up by the operator with `--gone`. The parameter `given` has the brokers that were given
-// up.
+// lost its disk, or was given up by the operator with `--gone`. `now` is the survey, which is the latest reading of the
+// cluster's state.
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import {
@@ -71,10 +71,10 @@ export type LeaderlessVerdict =
  * (adapters report `gone` and `blank` only for these), or if the operator has given the broker up with `--gone`. A
  * released volume can still be given back, and data that kdr has seen outweighs what the operator typed.
  */
-export const isDataProvenLost = (now: Survey, id: number, given: readonly number[] = []): boolean => {
+export const isDataProvenLost = (now: Survey, id: number, givenUp: readonly number[] = []): boolean => {
   const volumes = findBrokerNode(now, id)?.volumes ?? []
   if (volumes.some(({ state }) => isKnownAs(state, 'intact'))) return false
-  if (given.includes(id)) return true
+  if (givenUp.includes(id)) return true
   return volumes.length > 0 && volumes.every(({ state, backing }) => state.known && backing?.phase !== 'Released')
 }
 
@@ -84,11 +84,11 @@ const describeUnreadDisk = (now: Survey, id: number): string => {
 }
 
 /** Names the brokers that could lead but do not, each with the reason. */
-const describeMissingBrokers = (now: Survey, lastKnownIsr: readonly number[], given: readonly number[]): string =>
+const describeMissingBrokers = (now: Survey, lastKnownIsr: readonly number[], givenUp: readonly number[]): string =>
   lastKnownIsr
     .map((id) => {
-      if (isDataProvenLost(now, id, given))
-        return given.includes(id) ? `broker ${id} (given up)` : `broker ${id} (its disk is lost)`
+      if (isDataProvenLost(now, id, givenUp))
+        return givenUp.includes(id) ? `broker ${id} (given up)` : `broker ${id} (its disk is lost)`
       const { status, because } = getBrokerStatus(now, id)
       const { restart, kind, because: cause } = classifyFailure(now, id)
       // The repair that the broker needs before it can start is what brings a leader back.
@@ -115,11 +115,13 @@ const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean =>
  * other partitions, which shows that it still has its old disk.
  */
 const countInformativeLogs = ({ logs }: Survey, candidates: readonly ElectionCandidate[]): number => {
-  const most = Math.max(0, ...candidates.map(({ end }) => end ?? 0))
-  if (most > 0) return candidates.filter(({ end }) => (end ?? 0) > 0).length
-  const all = logs.known ? [...logs.value.values()] : []
-  const holding = new Set(all.flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)))
-  return candidates.filter(({ broker }) => holding.has(broker)).length
+  const longestEnd = Math.max(0, ...candidates.map(({ end }) => end ?? 0))
+  if (longestEnd > 0) return candidates.filter(({ end }) => (end ?? 0) > 0).length
+  const allLogs = logs.known ? [...logs.value.values()] : []
+  const brokersWithRecords = new Set(
+    allLogs.flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)),
+  )
+  return candidates.filter(({ broker }) => brokersWithRecords.has(broker)).length
 }
 
 /**
@@ -132,15 +134,15 @@ const estimateAcknowledgedLoss = (
   { now, table, row, before }: LeaderlessFacts,
   { end }: ElectionCandidate,
   candidates: readonly ElectionCandidate[],
-  sure: boolean,
+  hasLongestLog: boolean,
 ) => {
   const committed = before?.highWatermark ?? 0
   const minIsr = getEffectiveMinIsr(table, row)
   const unreadable = row.replicas.length - countInformativeLogs(now, candidates)
   // That argument fails if the candidate lacks a record that was committed. Then min.insync.replicas was lower at some
   // time, or a replica has lost unflushed records.
-  const bounded = sure && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
-  return bounded
+  const hasEveryAcknowledged = hasLongestLog && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
+  return hasEveryAcknowledged
     ? { atLeast: 0, atMost: 0 }
     : { atLeast: end === null ? 0 : Math.max(0, committed - end), atMost: null }
 }
@@ -156,8 +158,11 @@ type LeaderlessFacts = {
   readonly now: Survey
   readonly table: PartitionTable
   readonly row: PartitionRow
+  /** The partition's log end offsets now. */
   readonly ends: LogEndOffsets | undefined
+  /** The partition's log end offsets when the run began. */
   readonly before: LogEndOffsets | undefined
+  /** The brokers that the operator has given up. */
   readonly given: readonly number[]
 }
 
@@ -165,32 +170,35 @@ type LeaderlessFacts = {
  * Lists the brokers that are not live and whose disks may have the most records. An election before they are back would
  * lose those records.
  */
-const listAbsentReplicas = ({ now, row, given }: LeaderlessFacts, live: readonly number[]): readonly number[] =>
-  row.replicas.filter((id) => !live.includes(id) && !isDataProvenLost(now, id, given) && !given.includes(id))
+const listAbsentReplicas = (
+  { now, row, given: givenUp }: LeaderlessFacts,
+  live: readonly number[],
+): readonly number[] =>
+  row.replicas.filter((id) => !live.includes(id) && !isDataProvenLost(now, id, givenUp) && !givenUp.includes(id))
 
 const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
-  const { now, row, given } = facts
+  const { now, row, given: givenUp } = facts
   const name = formatPartition(row)
   const lastKnownIsr = listElectableReplicas(row)
   const unelectable = (because: string): LeaderlessVerdict => ({ can: 'nobody', name, because })
   if (lastKnownIsr === null)
     return unelectable('its last known ISR could not be read: until then no broker may be elected')
-  if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, given))) {
+  if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, givenUp))) {
     const reason = findCrashedLastLeader(row) === null ? ' without loss' : ': it was the last leader'
     return {
       can: 'wait',
       name,
-      because: `only ${describeMissingBrokers(now, lastKnownIsr, given)} may lead this partition${reason}`,
+      because: `only ${describeMissingBrokers(now, lastKnownIsr, givenUp)} may lead this partition${reason}`,
     }
   }
 
   const live = listLiveReplicas(now, row)
-  const first = live[0]
-  if (first === undefined) return unelectable(`none of its replicas (${row.replicas.join(', ')}) is live`)
+  const firstLive = live[0]
+  if (firstLive === undefined) return unelectable(`none of its replicas (${row.replicas.join(', ')}) is live`)
 
-  const away = listAbsentReplicas(facts, live)
-  if (away.length > 0) {
-    const text = describeMissingBrokers(now, away, given)
+  const absent = listAbsentReplicas(facts, live)
+  if (absent.length > 0) {
+    const text = describeMissingBrokers(now, absent, givenUp)
     return unelectable(
       `the log end offset of ${text} could not be read, and it may have the most records: ` +
         'bring it back first, or name it with --gone',
@@ -201,19 +209,21 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   const unreadable = live.filter(
     (id) => !candidates.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)),
   )
-  const isProjected = (id: number): boolean => findBrokerById(now, id)?.registered.by === 'projected'
-  if (unreadable.length > 0 && unreadable.every(isProjected))
-    return planUncleanElection(facts, { broker: first, end: null, epoch: null }, [], lastKnownIsr)
+  // In a dry run, a broker has not really started and cannot be asked. The plan then assumes the first live replica.
+  const isStartOnlyPredicted = (id: number): boolean => findBrokerById(now, id)?.registered.by === 'projected'
+  if (unreadable.length > 0 && unreadable.every(isStartOnlyPredicted))
+    return planUncleanElection(facts, { broker: firstLive, end: null, epoch: null }, [], lastKnownIsr)
   if (unreadable.length > 0)
     return unelectable(
       `the log end offset or last epoch of ${nameBrokers(unreadable)} could not be read: ` +
         'it may have the most records',
     )
 
+  // The controller picks the first live replica. If that is as good as the best, the assignment need not be reordered.
   const best = candidates[0] as ElectionCandidate
   return planUncleanElection(
     facts,
-    candidates.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best,
+    candidates.find((one) => one.broker === firstLive && isEquallyGood(one, best)) ?? best,
     candidates,
     lastKnownIsr,
   )
@@ -226,7 +236,7 @@ const planUncleanElection = (
   lastKnownIsr: readonly number[],
 ): LeaderlessVerdict => {
   const { now, row, ends, before } = facts
-  const highest = Math.max(
+  const highestOffset = Math.max(
     0,
     ...[before, ends].flatMap((logs) =>
       logs === undefined ? [] : [logs.highWatermark ?? 0, ...logs.local.map(({ end }) => end)],
@@ -252,20 +262,20 @@ const planUncleanElection = (
     longer,
     record: lastKnownIsr,
     acknowledged: estimateAcknowledgedLoss(facts, candidate, candidates, longer.length === 0),
-    unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highest - candidate.end), atMost: null },
+    unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highestOffset - candidate.end), atMost: null },
   }
   return { can: 'unclean', election }
 }
 
 /**
- * Judges every partition without a leader. `before` gives the log end offsets from when the run began, and `given` are
- * the brokers that were given up. The list is also empty if the partitions could not be read, so check
- * `partitions.known` first.
+ * Judges every partition without a leader. `before` gives the log end offsets from when the run began, and `givenUp`
+ * are the brokers of `--gone`. The list is also empty if the partitions could not be read, so check `partitions.known`
+ * first.
  */
 export const assessLeaderless = (
   now: Survey,
   before: (name: string) => LogEndOffsets | undefined,
-  given: readonly number[] = [],
+  givenUp: readonly number[] = [],
 ): readonly LeaderlessVerdict[] => {
   if (!now.partitions.known) return []
   const table = now.partitions.value
@@ -274,7 +284,7 @@ export const assessLeaderless = (
     .filter(({ leader }) => leader < 0)
     .map((row) => {
       const name = formatPartition(row)
-      return classifyLeaderless({ now, table, row, ends: ends.get(name), before: before(name), given })
+      return classifyLeaderless({ now, table, row, ends: ends.get(name), before: before(name), given: givenUp })
     })
 }
 

@@ -21,9 +21,9 @@ import { getZooKeeperView } from '../survey-views.ts'
  * just deleted. With ZooKeeper, brokers rename nothing, so kdr compares the folders with all topics in ZooKeeper.
  */
 const buildOrphanTest = (now: Survey, served: readonly string[]): ((folder: string) => boolean) => {
-  const unserved = getZooKeeperView(now)?.unservedTopics
-  if (unserved === undefined) return isStrayFolder
-  const existing = new Set([...served, ...unserved])
+  const onlyInZooKeeper = getZooKeeperView(now)?.unservedTopics
+  if (onlyInZooKeeper === undefined) return isStrayFolder
+  const existing = new Set([...served, ...onlyInZooKeeper])
   return (folder) => isStrayFolder(folder) || !existing.has(parseFolderTopic(folder) ?? '')
 }
 
@@ -35,23 +35,25 @@ const buildOrphanTest = (now: Survey, served: readonly string[]): ((folder: stri
 export const findOrphanedFolders = (now: Survey): string | null => {
   if (!now.partitions.known) return null
 
+  // Probe topics are kdr's own, which it creates and deletes all the time.
   const served = now.partitions.value.topics.map(({ name }) => name).filter((name) => !isProbeTopic(name))
   const isOrphan = buildOrphanTest(now, served)
   const brokers = filterNodesByRole(now.members, 'broker')
-  const orphans = brokers
+  const orphansPerBroker = brokers
     .filter(({ state }) => isKnownAs(state, 'running'))
     .map(({ volumes }) => volumes.flatMap(({ partitionFolders = [] }) => partitionFolders))
     .filter((folders) => folders.length > 0)
     .map((folders) => folders.filter(isOrphan))
-  if (orphans.length === 0 || orphans.some((folders) => folders.length === 0)) return null
+  if (orphansPerBroker.length === 0 || orphansPerBroker.some((folders) => folders.length === 0)) return null
 
-  const sightings = orphans.flatMap((folders) => unique(compact(folders.map(parseFolderTopic))))
+  const sightings = orphansPerBroker.flatMap((folders) => unique(compact(folders.map(parseFolderTopic))))
   const topics = unique(sightings)
+  // Each broker adds a topic once to `sightings`, so a longer list means that some topic is on several brokers.
   const isShared = brokers.length === 1 || sightings.length > topics.length
   if (!isShared || topics.length * 2 < served.length) return null
   return (
     `the brokers' disks have folders of ${joinTruncated(topics, 3)} that the metadata does not know, ` +
-    `such as ${orphans[0]?.[0]}. If these topics were deleted or restored, move such folders out of the log directories`
+    `such as ${orphansPerBroker[0]?.[0]}. If these topics were deleted or restored, move such folders out of the log directories`
   )
 }
 

@@ -2,6 +2,8 @@
 // metadata and its cluster id. A quorum that came back on empty disks elects a leader and looks healthy, but brokers
 // that join it lose their topics. The last part of this file finds leftovers of a scale-down that only look like quorum
 // nodes.
+//
+//
 
 import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
@@ -55,11 +57,13 @@ const describeTruncationExit = ({ name, signals }: ClusterNode): string | null =
     ? `${name} exited because its metadata log is longer`
     : null
 
+/** Returns a sign that this broker once had a topic, or null. */
 const findTopicTrace = (node: ClusterNode): string | null => {
   const folder = node.volumes.flatMap(({ partitionFolders = [] }) => partitionFolders)[0]
   return folder === undefined ? describeTruncationExit(node) : `the disk of ${node.name} has ${folder}`
 }
 
+/** Whether the cluster is known to have no topic, apart from kdr's own. */
 const hasNoTopic = ({ partitions }: Survey): boolean =>
   partitions.known && partitions.value.topics.every(({ name }) => isProbeTopic(name))
 
@@ -87,6 +91,7 @@ const findLostTopicsSign = (now: Survey): string | null => {
  */
 const findLostTopicsProof = (now: Survey): string | null => {
   const trace = findLostTopicsSign(now)
+  // The text of `trace` ends with the folder's name, so `isStrayFolder` can test it.
   if (listServingBrokers(now).length === 0 || isStrayFolder(trace ?? '')) return trace
   const [exit] = compact(filterNodesByRole(now.members, 'broker').filter(isNodeDown).map(describeTruncationExit))
   return exit !== undefined && hasNoTopic(now) ? `there is no topic, but ${exit}` : null
@@ -183,18 +188,20 @@ const listDiskClusterIds = ({ members: nodes }: Survey): readonly { readonly nam
  */
 export const findBrokersClusterId = (now: Survey): string | null => {
   const brokers = new Set(filterNodesByRole(now.members, 'broker').map(({ name }) => name))
-  const [id, other] = new Set(listDiskClusterIds(now).flatMap((disk) => (brokers.has(disk.name) ? [disk.id] : [])))
-  return other === undefined ? (id ?? valueOr(now.clusterId, null)) : null
+  const [id, secondId] = new Set(listDiskClusterIds(now).flatMap((disk) => (brokers.has(disk.name) ? [disk.id] : [])))
+  return secondId === undefined ? (id ?? valueOr(now.clusterId, null)) : null
 }
 
 /** Returns a text if the controllers with the brokers' cluster id are no majority any more, and null otherwise. */
 const findReformattedControllers = (now: Survey): string | null => {
-  const own = findBrokersClusterId(now)
+  const brokersClusterId = findBrokersClusterId(now)
   const controllers = filterNodesByRole(now.members, 'controller')
-  const others = listDiskClusterIds(now).filter(({ id }) => own !== null && id !== own)
-  const names = controllers.filter(({ name }) => others.some((disk) => disk.name === name)).map(({ name }) => name)
-  return names.length > controllers.length - countMajority(controllers.length) && names.length > 0
-    ? `${joinTruncated(names)} was formatted for cluster ${others[0]?.id}, but this cluster is ${own}`
+  const foreignDisks = listDiskClusterIds(now).filter(({ id }) => brokersClusterId !== null && id !== brokersClusterId)
+  const reformatted = controllers
+    .filter(({ name }) => foreignDisks.some((disk) => disk.name === name))
+    .map(({ name }) => name)
+  return reformatted.length > controllers.length - countMajority(controllers.length) && reformatted.length > 0
+    ? `${joinTruncated(reformatted)} was formatted for cluster ${foreignDisks[0]?.id}, but this cluster is ${brokersClusterId}`
     : null
 }
 
@@ -202,32 +209,32 @@ const findReformattedControllers = (now: Survey): string | null => {
 export const explainForgetfulQuorum = (now: Survey): string | null =>
   usesKraft(now) ? (findMetadataLossProof(now) ?? findReformattedControllers(now)) : null
 
-/** Describes a disk that belongs to another cluster than `own`, or returns null if there is none. */
-export const findForeignDisk = (now: Survey, own: string): string | null => {
-  const other = listDiskClusterIds(now).find(({ id }) => id !== own)
+/** Describes a disk that belongs to another cluster than `clusterId`, or returns null if there is none. */
+export const findForeignDisk = (now: Survey, clusterId: string): string | null => {
+  const other = listDiskClusterIds(now).find(({ id }) => id !== clusterId)
   return other === undefined
     ? null
-    : `the disk of ${other.name} belongs to cluster ${other.id}, but this cluster is ${own}`
+    : `the disk of ${other.name} belongs to cluster ${other.id}, but this cluster is ${clusterId}`
 }
 
-/** Describes a ZooKeeper ensemble that lacks the cluster id `own`. Returns null if it has that id or was not read. */
-const describeForeignEnsemble = (now: Survey, own: string): string | null => {
+/** Describes a ZooKeeper ensemble that lacks the id `clusterId`. Returns null if it has that id or was not read. */
+const describeForeignEnsemble = (now: Survey, clusterId: string): string | null => {
   const view = getZooKeeperView(now)
-  if (view === null || !view.clusterId.known || view.clusterId.value === own) return null
+  if (view === null || !view.clusterId.known || view.clusterId.value === clusterId) return null
   const has =
     view.clusterId.value === null
       ? 'has no cluster.id: its metadata is empty'
       : `has cluster.id ${view.clusterId.value}`
-  return `ZooKeeper ${has}, but this cluster is ${own}`
+  return `ZooKeeper ${has}, but this cluster is ${clusterId}`
 }
 
 const findClusterIdMismatch = (now: Survey, expected: string | null): string | null => {
-  const own = expected ?? listDiskClusterIds(now)[0]?.id ?? valueOr(now.clusterId, null)
-  if (own === null) return null
-  const problem = describeForeignEnsemble(now, own) ?? findForeignDisk(now, own)
+  const clusterId = expected ?? listDiskClusterIds(now)[0]?.id ?? valueOr(now.clusterId, null)
+  if (clusterId === null) return null
+  const problem = describeForeignEnsemble(now, clusterId) ?? findForeignDisk(now, clusterId)
   if (problem !== null) return problem
-  return now.clusterId.known && now.clusterId.value !== own
-    ? `the current cluster.id is ${now.clusterId.value}, but this cluster is ${own}`
+  return now.clusterId.known && now.clusterId.value !== clusterId
+    ? `the current cluster.id is ${now.clusterId.value}, but this cluster is ${clusterId}`
     : null
 }
 
@@ -272,15 +279,15 @@ const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): 
 export const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
 
 /**
- * Lists which of the scaled-down nodes in `left` have no vote, given that `missingVotes` of them do have one.
+ * Lists which of the scaled-down nodes in `leftovers` have no vote, given that `missingVotes` of them do have one.
  * Kubernetes scales a StatefulSet down from the highest ordinal, so the lowest ordinals have the votes. If the nodes
  * belong to several StatefulSets, kdr cannot tell, and the list is empty.
  */
-const listAboveOrdinals = (left: readonly ClusterNode[], missingVotes: number): readonly ClusterNode[] => {
-  const statefulSets = new Set(left.map(getWorkloadName))
+const listAboveOrdinals = (leftovers: readonly ClusterNode[], missingVotes: number): readonly ClusterNode[] => {
+  const statefulSets = new Set(leftovers.map(getWorkloadName))
   return statefulSets.size > 1 || statefulSets.has(null)
     ? []
-    : [...left].sort((a, b) => parsePodOrdinal(a.name) - parsePodOrdinal(b.name)).slice(missingVotes)
+    : [...leftovers].sort((a, b) => parsePodOrdinal(a.name) - parsePodOrdinal(b.name)).slice(missingVotes)
 }
 
 /**
@@ -289,10 +296,12 @@ const listAboveOrdinals = (left: readonly ClusterNode[], missingVotes: number): 
 export const listScaledAwayVoters = ({ members: nodes, coordination }: Survey): ReadonlySet<string> => {
   if (!nodes.known || !coordination.known) return new Set()
   const view = coordination.value
-  const own = nodes.value.filter(({ roles }) => roles.includes(view.kind === 'zookeeper' ? 'zookeeper' : 'controller'))
-  const left = own.filter(isScaleDownLeftover)
-  const votes = left.length === 0 ? null : countVotes(view, nodes)
+  const quorumNodes = nodes.value.filter(({ roles }) =>
+    roles.includes(view.kind === 'zookeeper' ? 'zookeeper' : 'controller'),
+  )
+  const leftovers = quorumNodes.filter(isScaleDownLeftover)
+  const votes = leftovers.length === 0 ? null : countVotes(view, nodes)
   if (votes === null) return new Set()
-  const missingVotes = votes - (own.length - left.length)
-  return new Set((missingVotes > 0 ? listAboveOrdinals(left, missingVotes) : left).map(({ name }) => name))
+  const missingVotes = votes - (quorumNodes.length - leftovers.length)
+  return new Set((missingVotes > 0 ? listAboveOrdinals(leftovers, missingVotes) : leftovers).map(({ name }) => name))
 }

@@ -46,16 +46,17 @@ export interface ChosenCopy extends NodeCopy {
 
 export const isController = ({ roles }: ClusterNode): boolean => roles.includes('controller')
 
-export const listReadCopies = (all: readonly NodeMetadata[]): readonly NodeCopy[] =>
-  all.flatMap(({ node, copy }) => (copy.known ? [{ node, copy: copy.value }] : []))
+export const listReadCopies = (allNodes: readonly NodeMetadata[]): readonly NodeCopy[] =>
+  allNodes.flatMap(({ node, copy }) => (copy.known ? [{ node, copy: copy.value }] : []))
 
-const isOwnReplica = ({ topic, missing }: ReplicaOnDisk): boolean =>
+/** Whether the replica has a folder, and belongs neither to the metadata log nor to a topic of kdr. */
+const isClientReplica = ({ topic, missing }: ReplicaOnDisk): boolean =>
   missing !== true && `${topic}-0` !== METADATA_LOG_DIR && !isProbeTopic(topic)
 
-const listReplicas = (all: readonly NodeMetadata[]) =>
-  all.flatMap(({ node, replicas }) =>
+const listReplicas = (allNodes: readonly NodeMetadata[]) =>
+  allNodes.flatMap(({ node, replicas }) =>
     valueOr(replicas, [])
-      .filter(isOwnReplica)
+      .filter(isClientReplica)
       .map((replica) => ({ node, replica })),
   )
 
@@ -85,7 +86,8 @@ export const isInstalledCopy = ({ epoch, electionEpoch, isSealed }: MetadataLogC
 
 /**
  * Whether one of these controllers has log records from a quorum that started empty. These must be removed: Kafka
- * compares logs only by epoch and offset, so it could keep them and append this cluster's records.
+ * compares logs only by epoch and offset, so it could keep them and append this cluster's records. `hasBrokers` means
+ * that a broker has registered in that log.
  */
 export const hasSecondHistory = (now: Survey, controllers: readonly NodeCopy[]): boolean => {
   const isHalfRebuilt = controllers.some(({ copy }) => isInstalledCopy(copy))
@@ -94,6 +96,7 @@ export const hasSecondHistory = (now: Survey, controllers: readonly NodeCopy[]):
   )
 }
 
+/** Sorts the copy with the later epoch first, then the longer one. */
 const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => b.epoch - a.epoch || b.end - a.end
 
 /**
@@ -102,6 +105,7 @@ const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => 
  */
 const RECENT_BATCHES = 64
 
+/** Whether one of `others` has a recent batch of this copy. A batch is a text of the form `offset/epoch/checksum`. */
 const sharesRecentBatch = ({ copy }: NodeCopy, others: readonly NodeCopy[], fromOffset = 0): boolean => {
   const recent = new Set(
     copy.lastBatches.slice(-RECENT_BATCHES).filter((batch) => Number.parseInt(batch, 10) >= fromOffset),
@@ -114,34 +118,37 @@ const sharesRecentBatch = ({ copy }: NodeCopy, others: readonly NodeCopy[], from
  * batches with them. This cluster's topics are taken from the copy that knows the most replicas on the disks. Knowing
  * just some topic is not enough, because a broker that has followed an empty quorum may know topics created there.
  */
-const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy[], clusterId: string) => {
-  const replicas = listReplicas(all).map(({ replica }) => replica)
+const findForeignCopies = (allNodes: readonly NodeMetadata[], nonEmpty: readonly NodeCopy[], clusterId: string) => {
+  const replicas = listReplicas(allNodes).map(({ replica }) => replica)
   const written = replicas.filter(({ end }) => end > 0)
-  const onDisks = compact((written.length > 0 ? written : replicas).map(({ topicId }) => topicId))
-  const [widest = []] = used
-    .map(({ copy }) => onDisks.filter((id) => copy.topics.has(id)))
+  const topicIdsOnDisks = compact((written.length > 0 ? written : replicas).map(({ topicId }) => topicId))
+  const [mostKnownIds = []] = nonEmpty
+    .map(({ copy }) => topicIdsOnDisks.filter((id) => copy.topics.has(id)))
     .sort((a, b) => b.length - a.length)
-  const topicIds = unique(widest)
+  const clusterTopicIds = unique(mostKnownIds)
+
   const knowsCluster = ({ topics, hasBrokers }: MetadataLogCopy): boolean =>
-    onDisks.length > 0 ? topicIds.some((id) => topics.has(id)) : hasBrokers
-  const strangers = used.filter(
+    topicIdsOnDisks.length > 0 ? clusterTopicIds.some((id) => topics.has(id)) : hasBrokers
+  const strangers = nonEmpty.filter(
     ({ copy }) =>
       (copy.identity !== null && copy.identity.clusterId !== clusterId) ||
       (copy.damage === null && !knowsCluster(copy)),
   )
-  const foreign = used.filter((each) => strangers.includes(each) || sharesRecentBatch(each, strangers))
-  if (used.some((each) => !foreign.includes(each) && each.copy.damage === null)) return foreign
+  const foreign = nonEmpty.filter((each) => strangers.includes(each) || sharesRecentBatch(each, strangers))
+  if (nonEmpty.some((each) => !foreign.includes(each) && each.copy.damage === null)) return foreign
 
   // No usable copy is left, so the test may have been too strict. An empty quorum may have truncated a broker's log to
   // before the first topic. In a young cluster, that log shares its batches with every intact copy. So test again, and
   // ignore the batches before the first topic when comparing with a broker.
-  const controllers = strangers.filter(({ node }) => !node.roles.includes('broker'))
+  const strangeControllers = strangers.filter(({ node }) => !node.roles.includes('broker'))
 
   return foreign.filter((each) => {
-    const [firstTopicOffset] = topicIds.flatMap((id) => each.copy.topicOffsets.get(id) ?? []).sort((a, b) => a - b)
+    const [firstTopicOffset] = clusterTopicIds
+      .flatMap((id) => each.copy.topicOffsets.get(id) ?? [])
+      .sort((a, b) => a - b)
     return (
       strangers.includes(each) ||
-      sharesRecentBatch(each, controllers) ||
+      sharesRecentBatch(each, strangeControllers) ||
       sharesRecentBatch(each, strangers, firstTopicOffset)
     )
   })
@@ -158,11 +165,15 @@ const hasForkedFrom = (later: MetadataLogCopy, earlier: MetadataLogCopy): boolea
  * empty controllers. Its log then has the highest epoch, and lacks what the brokers have applied. If no broker has
  * fetched that epoch, the brokers' copy is the cluster that they serve.
  */
-const findForkedControllers = (all: readonly NodeMetadata[], history: readonly NodeCopy[]): readonly NodeCopy[] => {
+const findForkedControllers = (
+  allNodes: readonly NodeMetadata[],
+  history: readonly NodeCopy[],
+): readonly NodeCopy[] => {
   const isBroker = ({ node }: Pick<NodeCopy, 'node'>): boolean => node.roles.includes('broker')
-  const [latest] = history.filter(isBroker).sort(compareCopies)
-  if (latest?.copy.damage !== null || all.some((each) => isBroker(each) && !each.copy.known)) return []
-  return history.filter(({ copy }) => !isInstalledCopy(copy) && hasForkedFrom(copy, latest.copy))
+  const [bestOfBrokers] = history.filter(isBroker).sort(compareCopies)
+  // A fork can be shown only against an undamaged copy, and only if every broker was read.
+  if (bestOfBrokers?.copy.damage !== null || allNodes.some((each) => isBroker(each) && !each.copy.known)) return []
+  return history.filter(({ copy }) => !isInstalledCopy(copy) && hasForkedFrom(copy, bestOfBrokers.copy))
 }
 
 /**
@@ -170,21 +181,22 @@ const findForkedControllers = (all: readonly NodeMetadata[], history: readonly N
  * read yet, `diverged` may name too many brokers.
  */
 export const rankMetadataCopies = (
-  all: readonly NodeMetadata[],
+  allNodes: readonly NodeMetadata[],
   clusterId: string,
 ): Pick<ChosenCopy, 'own' | 'forked' | 'diverged'> => {
-  const used = listReadCopies(all).filter(({ copy }) => copy.end > 0)
-  const foreign = findForeignCopies(all, used, clusterId)
-  const history = used.filter((each) => !foreign.includes(each))
-  const forked = findForkedControllers(all, history)
+  const nonEmpty = listReadCopies(allNodes).filter(({ copy }) => copy.end > 0)
+  const foreign = findForeignCopies(allNodes, nonEmpty, clusterId)
+  const history = nonEmpty.filter((each) => !foreign.includes(each))
+  const forked = findForkedControllers(allNodes, history)
   const own = history.filter((each) => !forked.includes(each) && each.copy.damage === null).sort(compareCopies)
   const [best] = own
+  // A copy that sorts before the best one is ahead of it, and could not follow it.
   const isDiverged = (each: NodeCopy) => foreign.includes(each) || best === undefined || compareCopies(each, best) < 0
 
   return {
     own,
     forked,
-    diverged: used.filter((each) => !isController(each.node) && isDiverged(each)).map(({ node }) => node),
+    diverged: nonEmpty.filter((each) => !isController(each.node) && isDiverged(each)).map(({ node }) => node),
   }
 }
 
@@ -194,8 +206,8 @@ const mayServe = (now: Survey, { name, state }: ClusterNode): boolean =>
     ? state.value === 'running' || state.value === 'paused'
     : valueOr(now.brokers, []).some(({ member, reachable }) => isKnownAs(member, name) && isKnownTrue(reachable))
 
-const findUnreadNode = (now: Survey, all: readonly NodeMetadata[]): StepResolution<never> | null => {
-  for (const { node, copy, replicas } of all) {
+const findUnreadNode = (now: Survey, allNodes: readonly NodeMetadata[]): StepResolution<never> | null => {
+  for (const { node, copy, replicas } of allNodes) {
     const [why] = [copy, replicas].flatMap((each) => (each.known ? [] : [each.why]))
     if (why !== undefined && (isController(node) || mayServe(now, node)))
       return {
@@ -213,10 +225,10 @@ const STRAY_ADVICE =
   'stop the brokers, and rename each folder NAME-0.ID-stray to NAME-0 in place of an empty one; then run this again'
 
 /** Returns the best copy, or why there is none that kdr may use. */
-export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): StepResolution<ChosenCopy> => {
-  const unread = findUnreadNode(now, all)
+export const chooseMetadataCopy = (now: Survey, allNodes: readonly NodeMetadata[]): StepResolution<ChosenCopy> => {
+  const unread = findUnreadNode(now, allNodes)
   if (unread !== null) return unread
-  const copies = listReadCopies(all)
+  const copies = listReadCopies(allNodes)
   const clusterId = findBrokersClusterId(now)
   if (clusterId === null)
     return {
@@ -224,22 +236,25 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
       hint: advise`${kdrNext('diagnose', '-v')} shows each disk`,
     }
 
-  const used = copies.filter(({ copy }) => copy.end > 0)
-  const other = used.filter(({ copy }) => (copy.identity?.clusterId ?? clusterId) !== clusterId && copy.hasBrokers)
-  if (other.length > 0)
+  const nonEmpty = copies.filter(({ copy }) => copy.end > 0)
+  const ofOtherCluster = nonEmpty.filter(
+    ({ copy }) => (copy.identity?.clusterId ?? clusterId) !== clusterId && copy.hasBrokers,
+  )
+  if (ofOtherCluster.length > 0)
     return {
-      blocked: `the disk of ${joinTruncatedNames(other.map(({ node }) => node))} has the metadata of another cluster`,
+      blocked: `the disk of ${joinTruncatedNames(ofOtherCluster.map(({ node }) => node))} has the metadata of another cluster`,
       hint: 'attach its own disk, or an empty one; then run this again',
     }
 
-  const { own, forked, diverged } = rankMetadataCopies(all, clusterId)
+  const { own, forked, diverged } = rankMetadataCopies(allNodes, clusterId)
   const [best] = own
+  // Brokers rename the folders of topics that the metadata lacks to `-stray`. A copy without topics has then lost them.
   const isForgotten = best?.copy.topics.size === 0 && listBrokerFolders(now).some(isStrayFolder)
   if (best === undefined || isForgotten)
     return {
       blocked:
         'no node has a usable copy of the metadata log' +
-        (used.length === 0 ? '' : `: ${joinTruncated(used.map(describeUnusable), 3)}`),
+        (nonEmpty.length === 0 ? '' : `: ${joinTruncated(nonEmpty.map(describeUnusable), 3)}`),
       hint: advise`attach an old disk of a controller or a broker. If there is none, ${adviseRebuildOnNewDisks()}`,
     }
   return { target: { ...best, clusterId, own, forked, diverged } }
@@ -252,13 +267,14 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
  */
 export const checkCopyAgainstDisks = (
   now: Survey,
-  all: readonly NodeMetadata[],
+  allNodes: readonly NodeMetadata[],
   { node: source, copy }: NodeCopy,
   { partitions }: MetadataLogContent,
 ): StepResolution<never> | null => {
   const rows = new Map(partitions.map((row) => [formatPartition(row), row]))
-  const replicas = listReplicas(all).map((each) => {
+  const replicas = listReplicas(allNodes).map((each) => {
     const row = rows.get(formatPartition(each.replica))
+    // The row counts only if it is of the same topic. A folder without a topic id fits any.
     return { ...each, row: row?.topicId === (each.replica.topicId ?? row?.topicId) ? row : undefined }
   })
 
@@ -268,30 +284,34 @@ export const checkCopyAgainstDisks = (
       3,
     )
 
-  const older = `the best copy, of ${source.name}, is older than the brokers' disks`
-  const unknown = replicas.filter(({ replica, row }) => row === undefined && replica.end > 0)
-  if (unknown.length > 0)
+  const olderText = `the best copy, of ${source.name}, is older than the brokers' disks`
+  const unknownToCopy = replicas.filter(({ replica, row }) => row === undefined && replica.end > 0)
+  if (unknownToCopy.length > 0)
     return {
-      blocked: `${older}: it does not know ${describe(unknown)}`,
+      blocked: `${olderText}: it does not know ${describe(unknownToCopy)}`,
       hint:
         'attach the disk of a node with a later copy. ' +
         'If those topics were deleted, or were created after the loss, move their folders away',
     }
 
-  const later = replicas.filter(({ replica, row }) => row !== undefined && (replica.epoch ?? -1) > row.leaderEpoch)
-  if (later.length > 0)
+  const withLaterEpoch = replicas.filter(
+    ({ replica, row }) => row !== undefined && (replica.epoch ?? -1) > row.leaderEpoch,
+  )
+  if (withLaterEpoch.length > 0)
     return {
-      blocked: `${older}: it lacks the last leader of ${describe(later)}`,
+      blocked: `${olderText}: it lacks the last leader of ${describe(withLaterEpoch)}`,
       hint: advise`attach the disk of a node with a later copy. If there is none, ${adviseRebuildOnNewDisks()}`,
     }
 
-  const live = new Set(replicas.flatMap(({ replica, row }) => (row === undefined ? [] : [formatPartition(replica)])))
-  const names = new Set(copy.topics.values())
+  const partitionsInPlace = new Set(
+    replicas.flatMap(({ replica, row }) => (row === undefined ? [] : [formatPartition(replica)])),
+  )
+  const topicNames = new Set(copy.topics.values())
   const stray = listBrokerFolders(now).filter(
     (folder) =>
       isStrayFolder(folder) &&
-      names.has(parseFolderTopic(folder) ?? '') &&
-      !live.has(folder.replace(/\.\w+-stray$/, '')),
+      topicNames.has(parseFolderTopic(folder) ?? '') &&
+      !partitionsInPlace.has(folder.replace(/\.\w+-stray$/, '')),
   )
 
   return stray.length === 0
@@ -303,7 +323,7 @@ export const checkCopyAgainstDisks = (
 }
 
 /** Formats a table with one line for each node's copy, which the run keeps as evidence. */
-export const formatCopyTable = (all: readonly NodeMetadata[], chosen: ChosenCopy | null): string => {
+export const formatCopyTable = (allNodes: readonly NodeMetadata[], chosen: ChosenCopy | null): string => {
   const judge = ({ name }: ClusterNode, { end, damage }: MetadataLogCopy): string => {
     if (name === chosen?.node.name) return 'chosen'
     if (damage !== null) return `damaged: ${damage}`
@@ -312,7 +332,7 @@ export const formatCopyTable = (all: readonly NodeMetadata[], chosen: ChosenCopy
     return chosen?.own.some(({ node }) => node.name === name) === true ? 'usable' : 'not of this cluster'
   }
 
-  const lines = all.map(({ node, copy }) =>
+  const lines = allNodes.map(({ node, copy }) =>
     copy.known
       ? [node.name, copy.value.epoch, copy.value.end, copy.value.electionEpoch, judge(node, copy.value)]
       : [node.name, '-', '-', '-', `not read: ${copy.why}`],

@@ -69,9 +69,11 @@ export const canOutvoteRebuild = (controllers: readonly NodeCopy[], majority: nu
   )
 
 /** Parses `controller.quorum.voters` (`1@host:9093,2@…`) from any node. Brokers have that setting too. */
-const listConfiguredVoters = (all: readonly NodeMetadata[]): readonly MetadataVoter[] => {
+const listConfiguredVoters = (allNodes: readonly NodeMetadata[]): readonly MetadataVoter[] => {
   const [setting = ''] = compact(
-    all.map(({ node: { configured } }) => configured?.known === true && configured.value['controller.quorum.voters']),
+    allNodes.map(
+      ({ node: { configured } }) => configured?.known === true && configured.value['controller.quorum.voters'],
+    ),
   )
   return [...setting.matchAll(/(\d+)@([^,]*):\d+/g)].map(([, id, host = '']) => ({
     id: Number(id),
@@ -89,7 +91,8 @@ const findNodeId = ({ node, copy }: NodeCopy, voters: readonly MetadataVoter[]):
 
 /**
  * Plans the meta.properties of a node. A voter of a dynamic quorum gets the directory id of its lost disk, so the
- * voters in the log stay as they are.
+ * voters in the log stay as they are. An `identity` of null leaves the file unchanged. `formatsAll` means that the
+ * node's other directories are proven empty, and get the file too.
  */
 const planIdentity = (target: NodeCopy, clusterId: string, voters: readonly MetadataVoter[]) => {
   const { node, copy } = target
@@ -105,19 +108,22 @@ const planIdentity = (target: NodeCopy, clusterId: string, voters: readonly Meta
 
 /** Returns why this node cannot get the copy, or null if it can. */
 export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<never> | null => {
-  const [unseen] = node.volumes.flatMap(({ state }) => (state.known ? [] : [state.why]))
-  if (unseen !== undefined && (copy.identity === null || node.volumes.some(({ state }) => mayBeUnmounted(state))))
+  const [whyUnreadable] = node.volumes.flatMap(({ state }) => (state.known ? [] : [state.why]))
+  if (
+    whyUnreadable !== undefined &&
+    (copy.identity === null || node.volumes.some(({ state }) => mayBeUnmounted(state)))
+  )
     return {
-      blocked: `the disk of ${node.name} is not proven lost: ${unseen}`,
+      blocked: `the disk of ${node.name} is not proven lost: ${whyUnreadable}`,
       hint: 'mount it. If it is lost, format the new one with kafka-storage, do not start the node, and run this again',
     }
 
-  const [lost] = compact(node.volumes.map(({ backing }) => backing?.phase === 'Lost' && backing.claim))
+  const [lostClaim] = compact(node.volumes.map(({ backing }) => backing?.phase === 'Lost' && backing.claim))
   // If a Kubernetes operator runs the node, kdr replaces the lost claim itself.
-  if (lost !== undefined && node.operator === undefined)
+  if (lostClaim !== undefined && node.operator === undefined)
     return {
-      blocked: `the volume of claim ${lost} no longer exists, so no pod can mount it`,
-      hint: `kubectl delete pvc ${shellQuote(lost)}; then run this again`,
+      blocked: `the volume of claim ${lostClaim} no longer exists, so no pod can mount it`,
+      hint: `kubectl delete pvc ${shellQuote(lostClaim)}; then run this again`,
     }
   return copy.unwritable === null
     ? null
@@ -135,18 +141,18 @@ const findUnmatchedVoter = (
   controllers: readonly NodeCopy[],
   voters: readonly MetadataVoter[],
 ): StepResolution<never> | null => {
-  const nameless = controllers.filter((each) => findNodeId(each, voters) === null).map(({ node }) => node)
-  if (nameless.length > 0)
+  const withoutId = controllers.filter((each) => findNodeId(each, voters) === null).map(({ node }) => node)
+  if (withoutId.length > 0)
     return {
-      blocked: `kdr cannot tell the node id of ${joinTruncatedNames(nameless)}`,
+      blocked: `kdr cannot tell the node id of ${joinTruncatedNames(withoutId)}`,
       hint: 'format its disk with kafka-storage and the old cluster id, do not start the node, and run this again',
     }
 
-  const absent = voters.filter(({ id }) => !controllers.some((each) => findNodeId(each, voters) === id))
-  return absent.length === 0
+  const votersWithoutNode = voters.filter(({ id }) => !controllers.some((each) => findNodeId(each, voters) === id))
+  return votersWithoutNode.length === 0
     ? null
     : {
-        blocked: `kdr sees no node for voter ${joinTruncatedIds(absent)}, which could come back with a log of its own`,
+        blocked: `kdr sees no node for voter ${joinTruncatedIds(votersWithoutNode)}, which could come back with a log of its own`,
         hint: 'add its node to the platform in the configuration; if its machine is lost, set up a new one first',
       }
 }
@@ -156,17 +162,20 @@ const findUnmatchedVoter = (
  * logs that every possible majority of the old quorum includes one of them.
  *
  * Logs that kdr has installed do not count. If a whole majority has logs, they prove nothing either: the old majority
- * is known to be lost, so some of these logs must have been fetched after the loss.
+ * is known to be lost, so some of these logs must have been fetched after the loss. `own` are the usable copies, and
+ * `forked` are those that lack records of the brokers' copy.
  */
 const hasEveryMajority = ({ own, forked }: ChosenCopy, voters: readonly MetadataVoter[]): boolean => {
-  const { length } = own.filter(
+  const { length: voterLogCount } = own.filter(
     (each) =>
       isController(each.node) &&
       !isInstalledCopy(each.copy) &&
       voters.some(({ id }) => id === findNodeId(each, voters)),
   )
   const majority = countMajority(voters.length)
-  return forked.length === 0 && voters.length > 0 && length > voters.length - majority && length < majority
+  return (
+    forked.length === 0 && voters.length > 0 && voterLogCount > voters.length - majority && voterLogCount < majority
+  )
 }
 
 /** Whether kdr could not read the node. A folder that looks empty counts too, if its disk may only be unmounted. */
@@ -192,38 +201,42 @@ type IsrVerdict = { readonly isr: readonly number[] } | 'fits' | 'lost' | 'outsi
  */
 const judgeIsr = (row: RecordedPartition, disks: ReadonlyMap<number, BrokerDisk>): IsrVerdict => {
   const name = formatPartition(row)
-  const find = (id: number): ReplicaOnDisk | undefined => {
+  const findReplica = (id: number): ReplicaOnDisk | undefined => {
     const replica = disks.get(id)?.replicas.get(name)
     return (replica?.topicId ?? row.topicId) === row.topicId ? replica : undefined
   }
 
-  const getEnd = (id: number): number => (find(id)?.missing === true ? -1 : (find(id)?.end ?? -1))
-  const committed = Math.max(0, ...row.replicas.map((id) => find(id)?.highWatermark ?? 0))
+  // A missing folder gets the end -1, so that it differs from an empty log.
+  const getEnd = (id: number): number => (findReplica(id)?.missing === true ? -1 : (findReplica(id)?.end ?? -1))
+  const committed = Math.max(0, ...row.replicas.map((id) => findReplica(id)?.highWatermark ?? 0))
   const isLacking = (id: number): boolean => disks.get(id)?.isStill === true && getEnd(id) < committed
-  const listed = unique([...row.isr, ...(row.elr ?? []), ...(row.lastKnownElr ?? [])])
-  const lacking = listed.filter(isLacking)
+  const electable = unique([...row.isr, ...(row.elr ?? []), ...(row.lastKnownElr ?? [])])
+  const lacking = electable.filter(isLacking)
   if (lacking.length === 0) return 'fits'
 
-  const eligible = [row.isr, row.elr ?? [], row.lastKnownElr ?? []]
-  const isr = eligible.map((ids) => ids.filter((id) => !isLacking(id))).find((ids) => ids.length > 0)
+  // Keep the brokers of the ISR that have their records. If there are none, take the eligible leader replicas (ELR),
+  // and then the last known ELR.
+  const listsByPriority = [row.isr, row.elr ?? [], row.lastKnownElr ?? []]
+  const isr = listsByPriority.map((ids) => ids.filter((id) => !isLacking(id))).find((ids) => ids.length > 0)
   if (isr !== undefined) return { isr }
   // No combined node is affected, so the ISR can stay. The safety checks before each broker's start handle it later.
   if (!lacking.some((id) => disks.get(id)?.node.roles.includes('controller'))) return 'fits'
   if (row.replicas.some((id) => !disks.has(id))) return 'outside'
 
-  const furthest = Math.max(...row.replicas.map(getEnd))
-  if (furthest < 0) return 'lost'
-  const longest = listed.filter((id) => getEnd(id) === furthest)
+  const longestEnd = Math.max(...row.replicas.map(getEnd))
+  if (longestEnd < 0) return 'lost'
+  const longest = electable.filter((id) => getEnd(id) === longestEnd)
   return longest.length > 0 ? { isr: longest } : 'outside'
 }
 
+/** Returns the readable disks by broker id. `targets` are the nodes that get the copy, which are stopped for that. */
 const indexDisks = (
-  all: readonly NodeMetadata[],
+  allNodes: readonly NodeMetadata[],
   targets: readonly NodeCopy[],
   voters: readonly MetadataVoter[],
 ): ReadonlyMap<number, BrokerDisk> =>
   new Map(
-    all.flatMap(({ node, copy, replicas }) => {
+    allNodes.flatMap(({ node, copy, replicas }) => {
       const id = copy.known ? findNodeId({ node, copy: copy.value }, voters) : valueOr(node.id, null)
       if (id === null || !replicas.known || !node.roles.includes('broker')) return []
       const isStill = isKnownAs(node.state, 'stopped') || targets.some((target) => target.node === node)
@@ -234,11 +247,11 @@ const indexDisks = (
 /** Plans the ISR corrections, and the topics whose unclean election could make a stale combined node the leader. */
 const planIsrs = (now: Survey, content: MetadataLogContent, disks: ReadonlyMap<number, BrokerDisk>) => {
   const corrections: IsrCorrection[] = []
-  const named = { lost: [] as string[], outside: [] as string[] }
-  const exposed = new Set<string>()
+  const uncorrectable = { lost: [] as string[], outside: [] as string[] }
+  const topicsWithStaleCombinedNode = new Set<string>()
   for (const row of content.partitions) {
     const verdict = judgeIsr(row, disks)
-    if (verdict === 'lost' || verdict === 'outside') named[verdict].push(formatPartition(row))
+    if (verdict === 'lost' || verdict === 'outside') uncorrectable[verdict].push(formatPartition(row))
     const { isr } = typeof verdict === 'string' ? row : verdict
     if (typeof verdict !== 'string') {
       const { topicId, partition, elr, lastKnownElr } = row
@@ -246,15 +259,17 @@ const planIsrs = (now: Survey, content: MetadataLogContent, disks: ReadonlyMap<n
       corrections.push({ topicId, partition, leader, isr, clearsElr: [elr, lastKnownElr].some((ids) => ids?.length) })
     }
     if (row.replicas.some((id) => !isr.includes(id) && disks.get(id)?.node.roles.includes('controller')))
-      exposed.add(row.topic)
+      topicsWithStaleCombinedNode.add(row.topic)
   }
 
   const isOffByDefault = isKnownAs(
     findCommonSetting(now.members, 'controller', 'unclean.leader.election.enable', 'false'),
     'false',
   )
-  const uncleanOff = [...exposed].filter((topic) => content.uncleanElection.get(topic) ?? !isOffByDefault)
-  return { corrections, uncleanOff, ...named }
+  const uncleanOff = [...topicsWithStaleCombinedNode].filter(
+    (topic) => content.uncleanElection.get(topic) ?? !isOffByDefault,
+  )
+  return { corrections, uncleanOff, ...uncorrectable }
 }
 
 const LAST_CHANGES_RISK =
@@ -271,21 +286,21 @@ const listReleasedVolumes = (controllers: readonly NodeCopy[]): readonly string[
     compact(node.volumes.map(({ backing }) => backing?.phase === 'Released' && backing.volume)),
   )
 
-/** Plans the rebuild, or says what blocks it. `all` must have a copy for every controller. */
+/** Plans the rebuild, or says what blocks it. `allNodes` must have a copy for every controller. */
 export const planQuorumRebuild = (
   now: Survey,
-  all: readonly NodeMetadata[],
+  allNodes: readonly NodeMetadata[],
   chosen: ChosenCopy,
   content: MetadataLogContent,
 ): StepResolution<QuorumRebuildPlan> => {
-  const copies = listReadCopies(all)
+  const copies = listReadCopies(allNodes)
   const controllers = copies.filter(({ node }) => isController(node))
   const targets = [...copies.filter(({ node }) => chosen.diverged.includes(node)), ...controllers]
-  const voters = chosen.copy.voters ?? listConfiguredVoters(all)
+  const voters = chosen.copy.voters ?? listConfiguredVoters(allNodes)
   const [obstacle] = compact([...targets.map(findInstallObstacle), findUnmatchedVoter(controllers, voters)])
   if (obstacle !== undefined) return obstacle
 
-  const { corrections, uncleanOff, lost, outside } = planIsrs(now, content, indexDisks(all, targets, voters))
+  const { corrections, uncleanOff, lost, outside } = planIsrs(now, content, indexDisks(allNodes, targets, voters))
   if (outside.length > 0)
     return {
       blocked:
@@ -294,7 +309,7 @@ export const planQuorumRebuild = (
       hint: 'stop the nodes, copy the folder of that partition to a node of its ISR, and run this again',
     }
 
-  const unread = all.filter(isUnread).map(({ node }) => node)
+  const unread = allNodes.filter(isUnread).map(({ node }) => node)
   const released = listReleasedVolumes(controllers)
   const isComplete = hasEveryMajority(chosen, voters)
   const doubts = compact([
@@ -336,8 +351,8 @@ export const describeUnwitnessedWrites = (nodes: readonly ClusterNode[]): string
   const isWiped = ({ volumes }: ClusterNode): boolean =>
     volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
   const wiped = brokers.filter((node) => isController(node) && isWiped(node))
-  const hasWitness = brokers.some((node) => !isWiped(node) && isKnownAs(node.state, 'running'))
-  return hasWitness || wiped.length < countMajority(nodes.filter(isController).length)
+  const wasIntactBrokerRunning = brokers.some((node) => !isWiped(node) && isKnownAs(node.state, 'running'))
+  return wasIntactBrokerRunning || wiped.length < countMajority(nodes.filter(isController).length)
     ? null
     : `the other brokers were down, so the last records may have been only on the lost disks of ${joinTruncatedNames(wiped)}`
 }

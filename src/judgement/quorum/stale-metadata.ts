@@ -42,10 +42,10 @@ const TOPIC_PATH_PATTERN = /^\/brokers\/topics\/([^/]+)$/
 
 /** Parses Kafka's znodes, with paths and JSON as in kafka.zk.ZkData. Throws SyntaxError for invalid JSON. */
 export const parseZooKeeperMetadata = (data: ReadonlyMap<string, Buffer>): ZooKeeperMetadata => {
-  const topics = [...data].flatMap(([path, own]) => {
+  const topics = [...data].flatMap(([path, znode]) => {
     const name = TOPIC_PATH_PATTERN.exec(path)?.[1]
     if (name === undefined) return []
-    const { partitions, topic_id: id } = parseZnodeJson(own)
+    const { partitions, topic_id: id } = parseZnodeJson(znode)
     const rows = Object.entries((partitions ?? {}) as Record<string, unknown>).map(
       ([index, replicas]): [number, SnapshotPartition] => {
         const { isr, leader_epoch: epoch } = parseZnodeJson(data.get(`${path}/partitions/${index}/state`))
@@ -81,6 +81,7 @@ export interface SnapshotRestorePlan {
   readonly revived: readonly string[]
 }
 
+/** One partition on all disks: its highest checkpointed high watermark and leader epoch, and each broker's log end. */
 interface PartitionOnDisks {
   readonly topic: string
   readonly partition: number
@@ -91,20 +92,20 @@ interface PartitionOnDisks {
 }
 
 const groupByPartition = (disks: ReplicasByBroker): ReadonlyMap<string, PartitionOnDisks> => {
-  const found = new Map<string, PartitionOnDisks>()
+  const partitions = new Map<string, PartitionOnDisks>()
   for (const [broker, replicas] of disks)
     for (const replica of replicas) {
-      const before = found.get(formatPartition(replica))
-      found.set(formatPartition(replica), {
+      const soFar = partitions.get(formatPartition(replica))
+      partitions.set(formatPartition(replica), {
         topic: replica.topic,
         partition: replica.partition,
-        committed: Math.max(before?.committed ?? 0, replica.highWatermark ?? 0),
-        epoch: Math.max(before?.epoch ?? -1, replica.epoch ?? -1),
-        topicId: before?.topicId ?? replica.topicId,
-        ends: new Map([...(before?.ends ?? []), [broker, replica.end]]),
+        committed: Math.max(soFar?.committed ?? 0, replica.highWatermark ?? 0),
+        epoch: Math.max(soFar?.epoch ?? -1, replica.epoch ?? -1),
+        topicId: soFar?.topicId ?? replica.topicId,
+        ends: new Map([...(soFar?.ends ?? []), [broker, replica.end]]),
       })
     }
-  return found
+  return partitions
 }
 
 /** Returns one line for all partitions with the same problem, with some of their names. Null if there are none. */
@@ -117,34 +118,34 @@ const listStalenessProblems = (
   copies: ReadonlyMap<string, PartitionOnDisks>,
   disks: ReplicasByBroker,
 ): readonly string[] => {
-  const lacking: string[] = []
-  const other: string[] = []
-  const older: string[] = []
+  const notInSnapshot: string[] = []
+  const withOtherTopicId: string[] = []
+  const withLaterEpoch: string[] = []
   for (const [name, { topic, partition, epoch, topicId }] of copies) {
     const recorded = metadata.topics.get(topic)
     const row = recorded?.partitions.get(partition)
-    if (row === undefined) lacking.push(name)
-    else if (topicId !== null && recorded?.id !== null && recorded?.id !== topicId) other.push(name)
-    else if (row.leaderEpoch < epoch) older.push(name)
+    if (row === undefined) notInSnapshot.push(name)
+    else if (topicId !== null && recorded?.id !== null && recorded?.id !== topicId) withOtherTopicId.push(name)
+    else if (row.leaderEpoch < epoch) withLaterEpoch.push(name)
   }
 
-  const highest = [...disks.values()]
+  const highestProducerId = [...disks.values()]
     .flat()
     .reduce<bigint>((most, { producerId }) => (producerId !== null && producerId > most ? producerId : most), -1n)
 
   return compact([
-    describeProblem(lacking, 'the snapshot does not have this partition: no broker would serve it'),
+    describeProblem(notInSnapshot, 'the snapshot does not have this partition: no broker would serve it'),
     describeProblem(
-      other,
+      withOtherTopicId,
       'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)',
     ),
     describeProblem(
-      older,
+      withLaterEpoch,
       'leaders were elected after the snapshot: ' +
         'its leader epochs are lower than those on the disks, and followers could not align their logs (KIP-101)',
     ),
-    highest > (metadata.producerIds ?? -1n) &&
-      `producer id ${highest} was allocated after the snapshot. ` +
+    highestProducerId > (metadata.producerIds ?? -1n) &&
+      `producer id ${highestProducerId} was allocated after the snapshot. ` +
         'If it is allocated again, brokers may drop new records as duplicates (KIP-98)',
   ])
 }
@@ -186,21 +187,22 @@ const buildOrderFrom = (
   canStartNext: StartConstraint,
 ) => {
   const order: number[] = []
-  const waits = (broker: number) =>
+  const mustWait = (broker: number) =>
     elections.some(({ fit, behind }) => behind.includes(broker) && !fit.some((id) => order.includes(id)))
-  const unlocks = (broker: number) =>
+  const countUnlocked = (broker: number) =>
     elections.filter(({ fit }) => fit.includes(broker) && !fit.some((id) => order.includes(id))).length
-  const fits = (broker: number) => elections.filter(({ fit }) => fit.includes(broker)).length
+  const countFit = (broker: number) => elections.filter(({ fit }) => fit.includes(broker)).length
 
-  for (let left = [...brokers].sort((a, b) => a - b); left.length > 0; ) {
-    const [next] = left
+  for (let remaining = [...brokers].sort((a, b) => a - b); remaining.length > 0; ) {
+    const [next] = remaining
       .filter(
-        (broker) => !waits(broker) && canStartNext(order, broker) && (order.length > 0 || broker === (first ?? broker)),
+        (broker) =>
+          !mustWait(broker) && canStartNext(order, broker) && (order.length > 0 || broker === (first ?? broker)),
       )
-      .sort((a, b) => unlocks(b) - unlocks(a) || fits(b) - fits(a))
+      .sort((a, b) => countUnlocked(b) - countUnlocked(a) || countFit(b) - countFit(a))
     if (next === undefined) return order
     order.push(next)
-    left = left.filter((broker) => broker !== next)
+    remaining = remaining.filter((broker) => broker !== next)
   }
   return order
 }
@@ -234,15 +236,17 @@ export const planSnapshotRestore = (
   const copies = groupByPartition(disks)
   const elections = predictElections(metadata, copies)
   const brokers = [...disks.keys()]
-  const safe = findStartOrder(brokers, elections, allowAnyOrder)
+  // The order is planned with and without the platform's constraint, to tell whether the records or the platform
+  // prevent a safe order.
+  const unconstrainedOrder = findStartOrder(brokers, elections, allowAnyOrder)
   const order = findStartOrder(brokers, elections, canStartNext)
-  const left = brokers.filter((broker) => !safe.includes(broker))
-  const hasOrdinalGap = left.length === 0 && order.length < brokers.length
+  const unordered = brokers.filter((broker) => !unconstrainedOrder.includes(broker))
+  const hasOrdinalGap = unordered.length === 0 && order.length < brokers.length
   const withoutFitReplica = elections
     .filter(({ fit, behind }) => fit.length === 0 && behind.length > 0)
     .map(({ name }) => name)
-  const crossed = left.length > 0 && withoutFitReplica.length === 0
-  const topics = new Set([...copies.values()].map(({ topic }) => topic))
+  const waitForEachOther = unordered.length > 0 && withoutFitReplica.length === 0
+  const topicsOnDisks = new Set([...copies.values()].map(({ topic }) => topic))
 
   return {
     problems: compact([
@@ -252,13 +256,14 @@ export const planSnapshotRestore = (
         'no replica that the snapshot would elect has the records that were committed since',
       ),
       hasOrdinalGap &&
-        `the only safe start order is broker ${safe.join(', then ')}, ` +
+        `the only safe start order is broker ${unconstrainedOrder.join(', then ')}, ` +
           'but a StatefulSet can only start an unbroken range of ordinals',
-      crossed && `${nameBrokers(left)}: each one lacks records that another one has, so every start order loses some`,
+      waitForEachOther &&
+        `${nameBrokers(unordered)}: each one lacks records that another one has, so every start order loses some`,
     ]),
     order,
     late: brokers.filter((broker) => elections.some(({ behind }) => behind.includes(broker))),
-    revived: [...metadata.topics.keys()].filter((topic) => !topics.has(topic)),
+    revived: [...metadata.topics.keys()].filter((topic) => !topicsOnDisks.has(topic)),
   }
 }
 
@@ -281,16 +286,16 @@ const findPodOrdinal = (
 export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
   const ordinals = new Map(listSurveyedBrokerIds(now).map((id) => [id, findPodOrdinal(now, id)]))
   return (started, next) => {
-    const own = ordinals.get(next) ?? null
-    if (own === null) return true
+    const nextPod = ordinals.get(next) ?? null
+    if (nextPod === null) return true
     const startedOrdinals = started.flatMap((id) => {
       const pod = ordinals.get(id) ?? null
-      return pod?.statefulSet === own.statefulSet ? [pod.ordinal] : []
+      return pod?.statefulSet === nextPod.statefulSet ? [pod.ordinal] : []
     })
     return (
       startedOrdinals.length === 0 ||
-      startedOrdinals.includes(own.ordinal - 1) ||
-      startedOrdinals.includes(own.ordinal + 1)
+      startedOrdinals.includes(nextPod.ordinal - 1) ||
+      startedOrdinals.includes(nextPod.ordinal + 1)
     )
   }
 }

@@ -1,5 +1,7 @@
 // Judges the metadata quorum (ZooKeeper or KRaft). `getQuorumStatus` says which nodes run, serve, and still have the
 // cluster's metadata on their disks. `classifyQuorumFailure` chooses the recovery that follows from that.
+//
+//
 import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { adviseDoctor, adviseOnUnknown } from '../../model/advice.ts'
@@ -89,8 +91,8 @@ const getMetadataDirState = ({ volumes }: ClusterNode): QuorumDiskState | null =
 }
 
 const getQuorumDiskState = (node: ClusterNode): QuorumDiskState => {
-  const vote = node.roles.includes('controller') ? getMetadataDirState(node) : null
-  if (vote !== null) return vote
+  const metadataDirState = node.roles.includes('controller') ? getMetadataDirState(node) : null
+  if (metadataDirState !== null) return metadataDirState
   const states = node.volumes.map(({ state }) => (state.known ? state.value : 'unknown'))
   if (states.length === 0 || states.includes('unknown')) return 'unknown'
   if (states.every((state) => state === 'intact')) return 'intact'
@@ -132,6 +134,7 @@ const isObserver = (view: ZooKeeperView | KraftView, { name, id }: ClusterNode):
   )
 }
 
+/** Whether the controller has recently fetched as an observer, that is, without a vote. */
 const isVoteless = ({ observers = [] }: KraftView, id: number): boolean =>
   observers.some(
     (observer) => observer.id === id && observer.lastFetchAgo !== null && observer.lastFetchAgo <= MAX_VOTER_SILENCE_MS,
@@ -173,13 +176,13 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   if (!now.coordination.known) return now.coordination
   const view = now.coordination.value
   const role = getQuorumRole({ kind: view.kind })
-  const left = listScaledAwayVoters(now)
-  const own = now.members.value.filter(
-    (node) => node.roles.includes(role) && !isObserver(view, node) && !left.has(node.name),
+  const scaledAway = listScaledAwayVoters(now)
+  const voterNodes = now.members.value.filter(
+    (node) => node.roles.includes(role) && !isObserver(view, node) && !scaledAway.has(node.name),
   )
-  if (own.length === 0) return unknown(`the platform has no node with the role ${role}`, now.members.by)
+  if (voterNodes.length === 0) return unknown(`the platform has no node with the role ${role}`, now.members.by)
 
-  const nodes = own
+  const nodes = voterNodes
     .map((node) => toQuorumNode(view, node))
     .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
   const hasQuorum = valueOr(view.quorum, null)
@@ -209,10 +212,11 @@ export const isQuorumNodeBack = (quorum: QuorumStatus, name: string): boolean =>
 }
 
 const checkAllServe = ({ members: nodes, hasQuorum, synced }: QuorumStatus): CheckOutcome => {
-  const named = (serves: boolean | null) => nodes.filter((node) => node.serves === serves).map(({ name }) => name)
+  const listNamesWith = (serves: boolean | null) =>
+    nodes.filter((node) => node.serves === serves).map(({ name }) => name)
   if (hasQuorum === false) return failCheck('no majority has a leader')
-  if (named(false).length > 0) return failCheck(`${joinTruncated(named(false))} does not serve`)
-  if (named(null).length > 0) return unknownCheck(joinTruncated(named(null)))
+  if (listNamesWith(false).length > 0) return failCheck(`${joinTruncated(listNamesWith(false))} does not serve`)
+  if (listNamesWith(null).length > 0) return unknownCheck(joinTruncated(listNamesWith(null)))
   if (hasQuorum === null) return unknownCheck('whether there is a quorum')
   if (!synced) return { result: 'UNKNOWN', detail: 'not every follower is known to be in sync' }
   return passCheck(toEvidence(nodes.length, 'node'), `${nodes.length} of ${nodes.length}`)
@@ -270,7 +274,10 @@ const DISK_START_ORDER: readonly QuorumDiskState[] = ['intact', 'unknown', 'blan
 /** Sorts later data first, as an election does (FastLeaderElection.totalOrderPredicate). */
 const compareZxids = (a: QuorumNode, b: QuorumNode): number => Number((b.zxid ?? -1n) - (a.zxid ?? -1n))
 
-/** Sorts the nodes that have data first, then those that may have some, then the empty ones. */
+/**
+ * Sorts the nodes that have data first, then those that may have some, then the empty ones. Among equals, nodes that
+ * still have a machine come first, then running ones, then those that would win an election.
+ */
 const sortForStart = (now: Survey, nodes: readonly QuorumNode[]): readonly QuorumNode[] =>
   [...nodes].sort(
     (a, b) =>
@@ -293,8 +300,8 @@ const formatZxids = (nodes: readonly QuorumNode[]): string => {
 
 /** Describes the state of these nodes' disks. Disks that could not be read are counted separately. */
 const describeDisks = (nodes: readonly QuorumNode[]): string => {
-  const of = (disk: QuorumDiskState) => nodes.filter((node) => node.disk === disk)
-  const [intact, blank, unreadable] = [of('intact'), of('blank'), of('unknown')]
+  const listWithDisk = (disk: QuorumDiskState) => nodes.filter((node) => node.disk === disk)
+  const [intact, blank, unreadable] = [listWithDisk('intact'), listWithDisk('blank'), listWithDisk('unknown')]
   const text = compact([
     (intact.length > 0 || unreadable.length === 0) &&
       `${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`,
@@ -346,11 +353,13 @@ const classifyForeignEnsemble = (
   quorum: QuorumStatus,
   { own, because }: ForeignEnsemble,
 ): StepResolution<QuorumFailure> => {
-  const revived = filterNodesByRole(now.members, 'zookeeper').filter(({ restartPolicy }) => restartPolicy === 'always')
+  const restartedByPlatform = filterNodesByRole(now.members, 'zookeeper').filter(
+    ({ restartPolicy }) => restartPolicy === 'always',
+  )
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
-  if (revived.length === 0)
+  if (restartedByPlatform.length === 0)
     return { target: { kind: 'zookeeper', case: QUORUM_CASES.allDataLost, because, broken, foreign: own } }
-  const statefulSets = unique(compact(revived.map(getWorkloadName)))
+  const statefulSets = unique(compact(restartedByPlatform.map(getWorkloadName)))
   return {
     blocked: `${because}: ${joinTruncatedNames(quorum.members)} must not run while kdr replaces the data with a copy`,
     hint: adviseEmptyingEnsemble(statefulSets),
@@ -384,10 +393,10 @@ const explainNoBrokenNode = (now: Survey, quorum: QuorumStatus): StepResolution<
 }
 
 /**
- * Returns the recovery that the quorum needs, or why none can begin. `copy` says whether the operator has supplied a
- * copy of the metadata to restore from. `QUORUM_CASES` lists the possible cases.
+ * Returns the recovery that the quorum needs, or why none can begin. `hasMetadataCopy` says whether the operator has
+ * supplied a copy of the metadata to restore from. `QUORUM_CASES` lists the possible cases.
  */
-export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution<QuorumFailure> => {
+export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): StepResolution<QuorumFailure> => {
   const status = getQuorumStatus(now)
   if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: adviseOnUnknown(status) }
   const quorum = status.value
@@ -398,12 +407,12 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
       hint: 'finish or roll back the migration first',
     }
 
-  const foreign = copy ? findForeignEnsemble(now) : null
+  const foreign = hasMetadataCopy ? findForeignEnsemble(now) : null
   if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
-  const rebuild = explainForgetfulQuorum(now) ?? explainLostMajority(quorum)
-  if (rebuild !== null)
+  const whyRebuild = explainForgetfulQuorum(now) ?? explainLostMajority(quorum)
+  if (whyRebuild !== null)
     return {
-      target: { kind: 'kraft', case: QUORUM_CASES.kraftMajorityEmpty, because: rebuild, broken: quorum.members },
+      target: { kind: 'kraft', case: QUORUM_CASES.kraftMajorityEmpty, because: whyRebuild, broken: quorum.members },
     }
 
   const mismatch = findClusterMismatch(now, null)
@@ -426,9 +435,10 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   )
   if (!quorum.hasQuorum) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
 
-  const stalled = getZooKeeperView(now)?.stalled
-  if (broken.length === 0 && stalled !== undefined)
-    return { target: { kind: quorum.kind, case: QUORUM_CASES.nodeDown, because: stalled.because, broken } }
+  // With ZooKeeper, the controller may still be registered but no longer act, although every server works.
+  const stalledController = getZooKeeperView(now)?.stalled
+  if (broken.length === 0 && stalledController !== undefined)
+    return { target: { kind: quorum.kind, case: QUORUM_CASES.nodeDown, because: stalledController.because, broken } }
   if (broken.length === 0) return explainNoBrokenNode(now, quorum)
   if (broken.every(({ serves }) => serves === null))
     return {
@@ -436,14 +446,15 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
       hint: adviseDoctor(),
     }
 
-  const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
-  if (own.length === 0) return deferToBrokerRecovery(broken)
+  // The recovery for brokers handles a node that is also a broker, unless that node has lost its vote.
+  const toRecover = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
+  if (toRecover.length === 0) return deferToBrokerRecovery(broken)
   return {
     target: {
       kind: quorum.kind,
       case: QUORUM_CASES.nodeDown,
-      because: `there is a quorum, but ${joinTruncatedNames(own)} does not serve`,
-      broken: own,
+      because: `there is a quorum, but ${joinTruncatedNames(toRecover)} does not serve`,
+      broken: toRecover,
     },
   }
 }

@@ -33,8 +33,8 @@ interface RunningClient {
  */
 const listMatches = (pattern: string, topics: readonly string[]): readonly string[] => {
   try {
-    const whole = new RegExp(`^(?:${pattern})$`)
-    return topics.filter((topic) => whole.test(topic))
+    const anchored = new RegExp(`^(?:${pattern})$`)
+    return topics.filter((topic) => anchored.test(topic))
   } catch {
     return []
   }
@@ -46,16 +46,20 @@ const describeGroup = ({ group, clients }: RunningGroup, topics: readonly string
 }
 
 /** Lists the running groups that use the scope, by their subscriptions or their committed offsets. */
-export const listRunningReaders = (groups: readonly RunningGroup[], rights: Survey['rights'], scope: ClientScope) => {
-  const [topics, named] = [new Set(scope.topics), new Set(scope.groups)]
-  const committed = rights.known ? valueOr(rights.value.groups, null) : null
+export const listRunningReaders = (
+  groups: readonly RunningGroup[],
+  accessAndGroups: Survey['rights'],
+  scope: ClientScope,
+) => {
+  const [scopeTopics, scopeGroups] = [new Set(scope.topics), new Set(scope.groups)]
+  const committed = accessAndGroups.known ? valueOr(accessAndGroups.value.groups, null) : null
   return groups.flatMap((running) => {
     const used = unique([
       ...(running.topics ?? []),
       ...running.patterns.flatMap((pattern) => listMatches(pattern, scope.topics)),
       ...Array.from(committed?.get(running.group)?.offsets ?? [], ([{ topic }]) => topic),
-    ]).filter((topic) => topics.has(topic))
-    if (used.length === 0 && !named.has(running.group)) return []
+    ]).filter((topic) => scopeTopics.has(topic))
+    if (used.length === 0 && !scopeGroups.has(running.group)) return []
     return [{ group: running.group, topics: used, description: describeGroup(running, used) }]
   })
 }
@@ -77,17 +81,18 @@ export const listRunningClients = ({ clients, rights }: Survey, scope: ClientSco
 export const describeRunningClients = (running: readonly RunningClient[]): string =>
   joinTruncatedBy(running, ({ description }) => description, 10)
 
+/** The operator may overrule this guard with `--force`, without accepting a loss. */
 const FORCE_AS_CHANGE: GuardRefusal['force'] = { as: 'change', partitions: [] }
 
 const adviseStop = (running: readonly RunningClient[]): string => {
   const groups = running.flatMap(({ group }) => group ?? [])
-  const written = running.flatMap(({ group, topics }) => (group === null ? topics : []))
+  const writtenTopics = running.flatMap(({ group, topics }) => (group === null ? topics : []))
   const clients = [
     ...(groups.length > 0 ? [`the consumers of ${joinTruncated(groups, 10)}`] : []),
-    ...(written.length > 0 ? [`the producers of ${joinTruncated(written, 10)}`] : []),
+    ...(writtenTopics.length > 0 ? [`the producers of ${joinTruncated(writtenTopics, 10)}`] : []),
   ]
-  const lingers = groups.length > 0 ? ' (a killed consumer stays in its group for its session timeout, 45 s)' : ''
-  return `stop ${clients.join(' and ')}, then run the same command again${lingers}`
+  const sessionNote = groups.length > 0 ? ' (a killed consumer stays in its group for its session timeout, 45 s)' : ''
+  return `stop ${clients.join(' and ')}, then run the same command again${sessionNote}`
 }
 
 /** Names the topics of the scope in which kdr cannot see producers. Returns null if there are none. */

@@ -3,6 +3,8 @@
 // - G1: a stop must leave every partition with at least min.insync.replicas.
 // - UNCLEAN: a start must not allow an unclean election.
 // - G2: a broker with a stale or empty disk must not become leader.
+//
+//
 
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
@@ -45,18 +47,19 @@ import {
 } from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
+/** Refuses if another broker is not up, or if a broker node runs no broker that kdr knows. */
 const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
-  const unmatched = listUnmatchedBrokerNodes(now)
+  const nodesWithoutBroker = listUnmatchedBrokerNodes(now)
   const others = listSurveyedBrokerIds(now).filter((id) => id !== target.broker)
-  const missing = others.map((id) => ({ id, ...getBrokerStatus(now, id) })).filter(({ status }) => status !== 'up')
-  if (missing.length === 0 && unmatched.length === 0) return null
+  const notUp = others.map((id) => ({ id, ...getBrokerStatus(now, id) })).filter(({ status }) => status !== 'up')
+  if (notUp.length === 0 && nodesWithoutBroker.length === 0) return null
 
-  const ids = new Set(missing.map((other) => other.id))
+  const notUpIds = new Set(notUp.map((other) => other.id))
   const hosted = listHostedPartitions(table, target.broker)
-  const shared = hosted.filter((row) => row.replicas.some((replica) => ids.has(replica)))
+  const shared = hosted.filter((row) => row.replicas.some((replica) => notUpIds.has(replica)))
   const names = (shared.length > 0 ? shared : hosted).map(formatPartition)
-  const brokers = [...missing.map((other) => `broker ${other.id}`), ...unmatched]
-  const why = missing[0]?.because ?? `kdr cannot see which broker runs in ${joinTruncated(unmatched)}`
+  const brokers = [...notUp.map((other) => `broker ${other.id}`), ...nodesWithoutBroker]
+  const why = notUp[0]?.because ?? `kdr cannot see which broker runs in ${joinTruncated(nodesWithoutBroker)}`
   const because = `another broker is down (${why}): partitions of both would lose a second replica`
 
   return buildRefusal(
@@ -105,28 +108,30 @@ const listOtherBrokers = (ids: readonly number[], excluded: readonly number[]): 
   ids.filter((id) => !excluded.includes(id))
 
 /**
- * Advises how to make the stop of the broker safe if the `short` partitions lack replicas on other brokers that have a
- * failed log directory. Those replicas never catch up by themselves. Returns null if waiting can still help.
+ * Advises how to make the stop of the broker safe if the `belowMinIsr` partitions lack replicas on other brokers that
+ * have a failed log directory. Those replicas never catch up by themselves. Returns null if waiting can still help.
  */
 const adviseOnFailedLogDirs = (
   now: Survey,
   table: PartitionTable,
   { broker }: BrokerTarget,
-  short: readonly PartitionRow[],
+  belowMinIsr: readonly PartitionRow[],
 ): Message | null => {
-  const failed = listSurveyedBrokerIds(now).filter((id) => id !== broker && listFailedLogDirs(now, id).length > 0)
+  const withFailedLogDir = listSurveyedBrokerIds(now).filter(
+    (id) => id !== broker && listFailedLogDirs(now, id).length > 0,
+  )
   const listOffline = ({ replicas, isr }: PartitionRow) =>
-    replicas.filter((id) => failed.includes(id) && !isr.includes(id))
-  const stuck = short.filter(
+    replicas.filter((id) => withFailedLogDir.includes(id) && !isr.includes(id))
+  const stuck = belowMinIsr.filter(
     (row) =>
       listOffline(row).length > 0 &&
       isBelowMinIsr(table, row, listOtherBrokers(row.replicas, [broker, ...listOffline(row)])),
   )
   if (stuck.length === 0) return null
 
-  const others = unique(stuck.flatMap(listOffline))
-  const cause = `waiting does not help, because ${nameBrokers(others, 'has', 'have')} a failed log directory`
-  const restartable = others.find((id) =>
+  const blockingBrokers = unique(stuck.flatMap(listOffline))
+  const cause = `waiting does not help, because ${nameBrokers(blockingBrokers, 'has', 'have')} a failed log directory`
+  const restartable = blockingBrokers.find((id) =>
     listPartitionsAtStake(now, table, { broker: id }).every(
       (row) => !isBelowMinIsr(table, row, listOtherBrokers(row.isr, [id])),
     ),
@@ -138,11 +143,15 @@ const adviseOnFailedLogDirs = (
   }
 
   const blocked = `${cause} and cannot restart either`
-  const left = short.reduce((least, { isr }) => Math.min(least, listOtherBrokers(isr, [broker]).length), Infinity)
-  if (left === 0) return `${blocked}. Give these partitions another replica on a healthy broker, then run this again`
+  const smallestIsr = belowMinIsr.reduce(
+    (least, { isr }) => Math.min(least, listOtherBrokers(isr, [broker]).length),
+    Infinity,
+  )
+  if (smallestIsr === 0)
+    return `${blocked}. Give these partitions another replica on a healthy broker, then run this again`
   return (
     `${blocked}. Give these partitions another replica on a healthy broker, or lower min.insync.replicas of ` +
-    `${joinTruncated(unique(short.map(({ topic }) => topic)))} to ${left} until their replicas are back. ` +
+    `${joinTruncated(unique(belowMinIsr.map(({ topic }) => topic)))} to ${smallestIsr} until their replicas are back. ` +
     'Then run this again'
   )
 }
@@ -154,8 +163,8 @@ const checkMinIsr = (
   target: BrokerTarget,
   absent: readonly number[] = [],
 ): GuardRefusal | null => {
-  const hosted = listPartitionsAtStake(now, table, target)
-  const unread = hosted.filter((row) => getRequiredIsr(table, row) === null)
+  const atStake = listPartitionsAtStake(now, table, target)
+  const unread = atStake.filter((row) => getRequiredIsr(table, row) === null)
   if (unread.length > 0)
     return buildUnknownRefusal(
       MIN_ISR_GUARD,
@@ -163,16 +172,19 @@ const checkMinIsr = (
       unread.map(formatPartition),
     )
 
-  const short = hosted.filter((row) => isBelowMinIsr(table, row, listOtherBrokers(row.isr, [target.broker, ...absent])))
-  const [example] = short
+  const belowMinIsr = atStake.filter((row) =>
+    isBelowMinIsr(table, row, listOtherBrokers(row.isr, [target.broker, ...absent])),
+  )
+  const [example] = belowMinIsr
   if (example === undefined) return null
 
-  const names = short.map(formatPartition)
-  const force = short.every((row) => row.replicas.length === 1) ? forceAsLoss(names) : null
+  const names = belowMinIsr.map(formatPartition)
+  // The operator may overrule the refusal only if all these partitions have a single replica.
+  const force = belowMinIsr.every((row) => row.replicas.length === 1) ? forceAsLoss(names) : null
   const minIsr = getRequiredIsr(table, example)
   const isr = example.isr.filter((id) => !absent.includes(id))
   const detail = `${formatPartition(example)}: ISR [${isr.join(',')}], min ISR ${minIsr}`
-  const instead = short.some((row) => row.replicas.some((id) => !row.isr.includes(id) || absent.includes(id)))
+  const instead = belowMinIsr.some((row) => row.replicas.some((id) => !row.isr.includes(id) || absent.includes(id)))
     ? 'wait until their replicas are in sync again, then run this again'
     : 'give these partitions another replica, or lower their min.insync.replicas for now'
 
@@ -180,7 +192,7 @@ const checkMinIsr = (
     MIN_ISR_GUARD,
     `without broker ${target.broker} the ISR would be below min.insync.replicas (${detail})`,
     names,
-    adviseOnFailedLogDirs(now, table, target, short) ?? instead,
+    adviseOnFailedLogDirs(now, table, target, belowMinIsr) ?? instead,
     { force },
   )
 }
@@ -208,7 +220,7 @@ const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | nul
  * down or replicas move. Its old connections keep it in its ISRs, so these still count. The operator may accept a pause
  * in writes, because no record is lost.
  */
-const checkUselessBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+const checkUnreachableBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   // A dead broker stays in its ISRs until its session has ended and a controller has acted.
   const absent = listSurveyedBrokerIds(now).filter(
     (id) => !isBrokerUp(now, id) && (findConnectionFailure(now, id) === null || isOutOfService(now, id)),
@@ -216,7 +228,7 @@ const checkUselessBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal
   const refusal = now.partitions.known
     ? checkMinIsr(now, now.partitions.value, target, absent)
     : buildUnknownRefusal(MIN_ISR_GUARD, `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
-  // A broker that has just been restarted needs a moment to be in sync.
+  // The refusal is marked as temporary, because a broker that has just been restarted needs a moment to be in sync.
   return refusal && { ...refusal, lacksData: true, force: refusal.force ?? { as: 'stop', partitions: [] } }
 }
 
@@ -225,7 +237,7 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null) return unreadable
   if (isOutOfService(now, target.broker)) return null
-  if (findConnectionFailure(now, target.broker) !== null) return checkUselessBrokerStop(now, target)
+  if (findConnectionFailure(now, target.broker) !== null) return checkUnreachableBrokerStop(now, target)
   if (!now.partitions.known)
     return buildUnknownRefusal(
       MIN_ISR_GUARD,
@@ -233,8 +245,8 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
       labelBroker(target),
     )
 
-  const missing = checkOtherBrokersUp(now, now.partitions.value, target)
-  if (missing !== null) return missing
+  const otherBrokerDown = checkOtherBrokersUp(now, now.partitions.value, target)
+  if (otherBrokerDown !== null) return otherBrokerDown
   if (!now.reassigning.known)
     return buildUnknownRefusal(
       MIN_ISR_GUARD,
@@ -277,7 +289,7 @@ export const checkCombinedNodeMinIsr = (
 export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isOutOfService(now, target.broker)) return unreadable
-  if (findConnectionFailure(now, target.broker) !== null) return checkUselessBrokerStop(now, target)
+  if (findConnectionFailure(now, target.broker) !== null) return checkUnreachableBrokerStop(now, target)
 
   const names = now.partitions.known
     ? listHostedPartitions(now.partitions.value, target.broker).map(formatPartition)
@@ -414,8 +426,8 @@ export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardR
 export const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   // While no broker is up, kdr cannot switch unclean election off, so this check does not demand it. The guard G2 then
   // judges each partition by its last known ISR.
-  const answered = listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
-  const topics = answered && now.partitions.known ? now.partitions.value.topics : []
+  const isAnyBrokerUp = listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
+  const topics = isAnyBrokerUp && now.partitions.known ? now.partitions.value.topics : []
   const enabled = listNames(topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)))
   if (enabled.length === 0) return checkUncleanKnown(now, target)
 
@@ -480,6 +492,7 @@ const adviseAcceptingLoss = (): Message =>
   advise`${kdrNext('recover', 'multi-broker')} shows the loss and asks you to accept it`
 const adviseGivingUp = (): Message => advise`${ATTACH_ADVICE}; if it is lost for good, ${adviseAcceptingLoss()}`
 
+/** Refuses if an unclean election could make the broker the leader of one of these partitions. */
 const checkStaleReplica = (
   table: PartitionTable,
   rows: readonly PartitionRow[],
@@ -496,8 +509,8 @@ const checkStaleReplica = (
   const lacksData = stale.some(
     (row) => listElectableReplicas(row) === null || table.topic(row.topic)?.uncleanElection.known !== true,
   )
-  const first = unique(stale.flatMap((row) => listElectableReplicas(row) ?? []))
-  const order = first.length === 0 ? '' : ` and starts ${nameBrokers(first)} first`
+  const electable = unique(stale.flatMap((row) => listElectableReplicas(row) ?? []))
+  const order = electable.length === 0 ? '' : ` and starts ${nameBrokers(electable)} first`
 
   return buildRefusal(
     BLANK_DISK_GUARD,
@@ -532,6 +545,7 @@ export const startAfterRoomGuard = <T extends BrokerTarget>(): Guard<T> => ({
   check: checkStartAfterRoom,
 })
 
+/** Refuses if the broker could lead with a stale replica, or with a disk that may be empty. */
 const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardRefusal | null => {
   if (!now.partitions.known)
     return disk.fit
@@ -588,8 +602,10 @@ const checkEmptyDisk = (
 
   // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that
   // loss by typing it.
-  const alone = disk.stateKnown && endangered.every(({ replicas }) => replicas.length === 1)
-  return buildRefusal(BLANK_DISK_GUARD, because, partitions, instead, { force: alone ? forceAsLoss(partitions) : null })
+  const isLossAcceptable = disk.stateKnown && endangered.every(({ replicas }) => replicas.length === 1)
+  return buildRefusal(BLANK_DISK_GUARD, because, partitions, instead, {
+    force: isLossAcceptable ? forceAsLoss(partitions) : null,
+  })
 }
 
 export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>

@@ -7,6 +7,8 @@
 //
 // The operator can overrule most of these refusals by giving the id to `--force`, because no records are at risk. That
 // is never possible for CLAIMS.
+//
+//
 
 import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
@@ -45,6 +47,7 @@ export const buildForcibleUnknown = (guard: GuardId, because: string, protects: 
 const checkPlatformKnown = (guard: GuardId, { members: nodes }: Survey): GuardRefusal | null =>
   nodes.known ? null : buildForcibleUnknown(guard, `the platform could not be read: ${nodes.why}`, [])
 
+/** Refuses if a tool would undo kdr's changes. A passive tool, such as Helm, acts only when a person runs it. */
 const checkUnmanaged = ({ name, owner, operator }: ClusterNode): GuardRefusal | null => {
   if (operator !== undefined) return null
   if (!owner.known)
@@ -109,6 +112,7 @@ const REPLICA_SET_KINDS: ReadonlySet<string> = new Set(['ReplicaSet', 'Deploymen
 const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
   const node = findTargetNode(now, target)
   if (node === undefined) return checkPlatformKnown('RETURN', now)
+  // With any other policy, kdr starts the node itself.
   if (node.restartPolicy !== 'always') return null
 
   const { name, workload, nodeTrouble, machine: kubernetesNode } = node
@@ -188,7 +192,7 @@ const buildClaimsRefusal = (
 
 /**
  * Refuses to scale down an application whose volume claims would be deleted. The platform adapter refuses that too, but
- * this check comes before anything is stopped.
+ * this check comes before anything is stopped. `retainCommand` is set only if a scale-down deletes the claims.
  */
 export const checkApplicationClaims = ({ name, replicas, retainCommand }: KafkaApplication): GuardRefusal | null =>
   retainCommand === undefined || replicas === 0 ? null : buildClaimsRefusal(name, 'scaled down', name, retainCommand)

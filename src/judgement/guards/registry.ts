@@ -61,17 +61,21 @@ export const uniqueUrlsGuard = <T>(): Guard<T> => ({
 
 const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): GuardRefusal | null => {
   const view = getRegistryView(now)
-  const own = view?.instances.find((instance) => instance.member === node)
-  if (view === null || own === undefined)
+  const target = view?.instances.find((instance) => instance.member === node)
+  if (view === null || target === undefined)
     return buildUnknownRefusal('READS', `the registry of ${node} could not be read`, [node])
 
-  const others = view.instances.filter((instance) => instance !== own)
-  if (others.length === 0 || (own.reads.known && !own.reads.value) || others.some(({ reads }) => isKnownTrue(reads)))
+  const others = view.instances.filter((instance) => instance !== target)
+  if (
+    others.length === 0 ||
+    (target.reads.known && !target.reads.value) ||
+    others.some(({ reads }) => isKnownTrue(reads))
+  )
     return null
 
   const because = `no other instance serves reads: ${joinTruncated(others.map(({ url }) => url))}`
-  const silent = others.some(({ reads }) => !reads.known)
-  return silent
+  const isAnyUnknown = others.some(({ reads }) => !reads.known)
+  return isAnyUnknown
     ? buildUnknownRefusal('READS', because, [node])
     : buildRefusal('READS', because, [node], 'bring another instance back first')
 }
@@ -82,24 +86,27 @@ export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T>
   check: checkReads,
 })
 
-/** Refuses to restart an instance that has schemas only in its memory, unless the manifest has them too. */
+/**
+ * Refuses to restart an instance that has schemas only in its memory, unless the manifest has them too. `held` are the
+ * schemas in its memory, and `stored` are those in the registry's topic.
+ */
 export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
   manifest: () => readonly SchemaKey[],
 ): Guard<T> => ({
   name: 'MEMORY',
   check: (now, { member: node }) => {
     const view = getRegistryView(now)
-    const own = view?.instances.find((instance) => instance.member === node)
-    if (view === null || own === undefined)
+    const target = view?.instances.find((instance) => instance.member === node)
+    if (view === null || target === undefined)
       return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
     // An instance that serves no reads has no schemas in memory that could still be saved.
-    if (isKnownFalse(own.reads)) return null
-    if (!own.held.known)
-      return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${own.held.why})`, [node])
+    if (isKnownFalse(target.reads)) return null
+    if (!target.held.known)
+      return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${target.held.why})`, [node])
     if (!view.stored.known)
       return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [node])
 
-    const onlyInMemory = subtractSchemas(subtractSchemas(own.held.value, view.stored.value.keys), manifest())
+    const onlyInMemory = subtractSchemas(subtractSchemas(target.held.value, view.stored.value.keys), manifest())
     if (onlyInMemory.length === 0) return null
     const risk = 'a restart would lose them'
     const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: ${risk}`

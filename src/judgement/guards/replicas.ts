@@ -5,7 +5,9 @@
 //
 // The checks work on the files of the brokers' disks, which loss/compare-replicas.ts has compared. A "copy" is the log
 // of a partition on one broker's disk, and a "whole" copy lacks no record of any other. `mayLead` are the offline
-// partitions for which Kafka may elect the starting broker. `checkBroker` lists all checks.
+// partitions for which Kafka may elect the starting broker. `checkBroker` lists all checks. In the comparison of a
+// partition, `behind` are the electable copies that lack records, and `unread` are the brokers whose disks kdr could
+// not read. Such a copy is `harmful` if the records that it lacks were probably acknowledged.
 //
 // Users know this guard as UNCLEAN. They can overrule it only by accepting the loss of each partition.
 import { groupBy, unique } from '../../collections.ts'
@@ -76,20 +78,20 @@ const adviseOnUnreadDisks = (brokers: string): string =>
 /** Refuses if the broker's copy is damaged, and a disk that kdr could not read may have the records that it lacks. */
 const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const found = mayLead.flatMap(({ name, copies, unread, behind }) => {
-    const own = copies.find((copy) => copy.broker === broker && copy.damage !== null)
-    // `isNamed` means that `checkLaggingCopy` already reports this copy, so it is not reported twice.
-    const isNamed = behind.some(({ copy, harmful }) => harmful && copy === own)
-    return own === undefined || unread.length === 0 || isNamed
+    const damagedCopy = copies.find((copy) => copy.broker === broker && copy.damage !== null)
+    // A copy that `checkLaggingCopy` reports is not reported twice.
+    const isReportedAsLagging = behind.some(({ copy, harmful }) => harmful && copy === damagedCopy)
+    return damagedCopy === undefined || unread.length === 0 || isReportedAsLagging
       ? []
-      : [{ name, unread, detail: `${name}: ${describeReplicaDamage(own)}` }]
+      : [{ name, unread, detail: `${name}: ${describeReplicaDamage(damagedCopy)}` }]
   })
   if (found.length === 0) return null
 
-  const others = joinTruncated(unique(found.flatMap(({ unread }) => unread)))
+  const unreadBrokers = joinTruncated(unique(found.flatMap(({ unread }) => unread)))
   const because =
     `broker ${broker} may become the leader of these partitions, ` +
-    `and the disk of broker ${others} may have records that it lacks: ${joinDetails(found)}`
-  const instead = adviseOnUnreadDisks(others)
+    `and the disk of broker ${unreadBrokers} may have records that it lacks: ${joinDetails(found)}`
+  const instead = adviseOnUnreadDisks(unreadBrokers)
   return refuseAsDataLoss(because, listNames(found), instead)
 }
 
@@ -134,7 +136,9 @@ const adviseOnLaggingCopies = (
   if (running.length > 0)
     return `stop broker ${running.join(', ')} so that it stays stopped, then run this again: kdr then copies the records`
 
-  const routes = [...bySource].map(([source, own]) => `${listNames(own).join(', ')} from broker ${source}`)
+  const routes = [...bySource].map(
+    ([source, fromSource]) => `${listNames(fromSource).join(', ')} from broker ${source}`,
+  )
   const byHand = `copy the folder ${routes.join('; ')} to broker ${broker}, with its owner. Then run this again`
   return found.some(({ copyFailures }) => copyFailures.length > 0)
     ? `repair what made the copy fail, or ${byHand}`
@@ -165,10 +169,10 @@ const checkLaggingCopy = (
 
   // Mark the refusal as temporary if another electable broker is already up, because the controller may be about to
   // elect that one.
-  const pending = found.every(
+  const isTemporary = found.every(
     ({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && isBrokerUp(now, id)),
   )
-  return refuseAsDataLoss(because, listNames(found), instead, pending)
+  return refuseAsDataLoss(because, listNames(found), instead, isTemporary)
 }
 
 /**
@@ -177,12 +181,12 @@ const checkLaggingCopy = (
  */
 const checkMissingFolder = (mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const found = mayLead.flatMap(({ name, copies, missing, unread }) => {
-    const own = copies.find((copy) => copy.broker === broker)
-    if (own?.missing !== true || unread.length > 0 || copies.some(({ end }) => end > 0)) return []
-    const records = Math.max(missing, own.foreignRecords)
+    const ownCopy = copies.find((copy) => copy.broker === broker)
+    if (ownCopy?.missing !== true || unread.length > 0 || copies.some(({ end }) => end > 0)) return []
+    const records = Math.max(missing, ownCopy.foreignRecords)
     return records === 0
       ? []
-      : [{ name, detail: `${name}: ${describeReplicaDamage(own)}, and had ${plural(records, 'record')}` }]
+      : [{ name, detail: `${name}: ${describeReplicaDamage(ownCopy)}, and had ${plural(records, 'record')}` }]
   })
   if (found.length === 0) return null
 
@@ -256,20 +260,25 @@ const checkLeaderEnds = (
   { disks, leaderEnds, uncleanTopics }: ReplicaFacts,
   broker: number,
 ): GuardRefusal | null => {
-  const [listing, ends] = [disks.get(broker), leaderEnds.get(broker)]
-  if (listing?.known !== true || ends === undefined || !now.partitions.known) return null
-  const lackedBy = (row: PartitionRow): number => {
-    const [own, end] = [listing.value.replicas.get(formatPartition(row)), ends.get(formatPartition(row))]
-    if (own === undefined || end === undefined || row.leader < 0 || uncleanTopics.has(row.topic)) return 0
-    return Math.min(own.end, own.highWatermark ?? 0) - end
+  const [listing, endsOnLeaders] = [disks.get(broker), leaderEnds.get(broker)]
+  if (listing?.known !== true || endsOnLeaders === undefined || !now.partitions.known) return null
+  const countLackedByLeader = (row: PartitionRow): number => {
+    const [ownReplica, endOnLeader] = [
+      listing.value.replicas.get(formatPartition(row)),
+      endsOnLeaders.get(formatPartition(row)),
+    ]
+    if (ownReplica === undefined || endOnLeader === undefined || row.leader < 0 || uncleanTopics.has(row.topic))
+      return 0
+    return Math.min(ownReplica.end, ownReplica.highWatermark ?? 0) - endOnLeader
   }
 
-  const found = listHostedPartitions(now.partitions.value, broker).filter((row) => lackedBy(row) > 0)
+  const found = listHostedPartitions(now.partitions.value, broker).filter((row) => countLackedByLeader(row) > 0)
   const [first] = found
   if (first === undefined) return null
 
   const details = found.map(
-    (row) => `${formatPartition(row)}: the leader, broker ${row.leader}, lacks ${plural(lackedBy(row), 'record')}`,
+    (row) =>
+      `${formatPartition(row)}: the leader, broker ${row.leader}, lacks ${plural(countLackedByLeader(row), 'record')}`,
   )
 
   return refuseAsDataLoss(
@@ -288,23 +297,24 @@ const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): Gu
   if (facts.disks.get(broker)?.known !== true) return null
 
   const running = new Set([...facts.disks.keys()].filter((id) => id !== broker && !isOutOfService(now, id)))
-  const isOpen = (row: PartitionRow): boolean =>
+  const needsDiskComparison = (row: PartitionRow): boolean =>
     facts.leaderEnds.get(broker)?.has(formatPartition(row)) !== true && row.replicas.some((id) => running.has(id))
 
   // If the partitions cannot be read, there may be no quorum. This start may bring the quorum back, and Kafka may then
   // elect any running broker. So every partition is treated as having no leader.
   const compared = now.partitions.known
     ? listHostedPartitions(now.partitions.value, broker)
-        .filter(isOpen)
+        .filter(needsDiskComparison)
         .map((row) => ({ ...compareReplicas(now, facts, row), leader: row.leader }))
     : compareOfflinePartitions(now, facts, []).map((each) => ({ ...each, leader: -1 }))
   const found = compared.flatMap(({ name, behind, whole, eligible, leader }) => {
-    const leads = ({ copy }: IncompleteReplica): boolean =>
+    const isOrMayBeLeader = ({ copy }: IncompleteReplica): boolean =>
       running.has(copy.broker) && (leader < 0 || leader === copy.broker)
     // Without the cluster's metadata (`eligible` is null), kdr only guesses the right topic id. A running broker's
     // folder that seems to have the wrong id may then be the right one, so it does not count.
     const lacking = behind.find(
-      (each) => each.harmful && each.lost && leads(each) && (eligible !== null || each.copy.damage !== 'foreign'),
+      (each) =>
+        each.harmful && each.lost && isOrMayBeLeader(each) && (eligible !== null || each.copy.damage !== 'foreign'),
     )
     return lacking === undefined || !whole.some((copy) => copy.broker === broker) ? [] : [{ name, lacking }]
   })

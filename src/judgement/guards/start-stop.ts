@@ -5,6 +5,8 @@
 //
 // Users know some guards by an id: G2 is the guard against stale and empty disks, and G5 protects the quorum's
 // majority. The engine runs all guards once more on a fresh reading of the cluster right before it acts.
+//
+//
 
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
@@ -104,17 +106,17 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
     return buildUnknownRefusal(MAJORITY_GUARD, `the voters could not be read: ${view.voters.why}`, [node.name])
   if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
 
-  const others = view.voters.value
+  const otherVotersLive = view.voters.value
     .filter(({ id }) => id !== target.broker)
     .map((voter) => isVoterLive(now, view, voter))
-  const left = others.filter((live) => live === true).length
+  const liveCount = otherVotersLive.filter((live) => live === true).length
   const majority = Math.floor(view.voters.value.length / 2) + 1
-  if (left >= majority) return null
+  if (liveCount >= majority) return null
 
   const because =
-    `${node.name} is a voter: without it ${left} of ${view.voters.value.length} live voters would be left, ` +
+    `${node.name} is a voter: without it ${liveCount} of ${view.voters.value.length} live voters would be left, ` +
     `and a majority is ${majority}`
-  if (left + others.filter((live) => live === null).length >= majority)
+  if (liveCount + otherVotersLive.filter((live) => live === null).length >= majority)
     return buildUnknownRefusal(MAJORITY_GUARD, `${because}; kdr cannot tell whether the other voters take part`, [
       node.name,
     ])
@@ -131,8 +133,9 @@ const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | Guar
 
 /** Checks that there is a quorum, and that it survives the stop of this broker. */
 const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
-  const lost = checkHasQuorum(now, labelBroker(target))
-  if (lost !== null) return { ...lost, because: `${lost.because}; a broker that stops now could not start again` }
+  const quorumRefusal = checkHasQuorum(now, labelBroker(target))
+  if (quorumRefusal !== null)
+    return { ...quorumRefusal, because: `${quorumRefusal.because}; a broker that stops now could not start again` }
   const node = findNodeOrRefuse(now, target)
   if ('guard' in node) return node
   if (node.roles.includes('zookeeper'))
@@ -165,14 +168,15 @@ export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({
   check: checkQuorumBeforeStop,
 })
 
+/** Checks a stop like a start, if the platform starts every stopped node again. */
 const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   findBrokerNode(now, target.broker)?.restartPolicy === 'always' ? checkUncleanKnown(now, target) : null
 
-const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Guard<T>[] => [
+const buildStopGuards = <T extends BrokerTarget>(replicaGuard: Guard<T>): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
-  restart,
+  replicaGuard,
   { name: 'UNCLEAN', check: checkUncleanBeforeRestart },
   { name: BLANK_DISK_GUARD, check: checkDiskBeforeRestart },
   voterMajorityGuard(),
@@ -215,9 +219,9 @@ const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal 
   const node = findBrokerNode(now, target.broker)
   if (node === undefined || !now.members.known) return null
   for (const { name, roles } of listNodesStartedWith(node, now.members.value)) {
-    const found = roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
-    if (found !== null)
-      return { ...found, because: `${node.name} can start only together with ${name}: ${found.because}` }
+    const refusal = roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
+    if (refusal !== null)
+      return { ...refusal, because: `${node.name} can start only together with ${name}: ${refusal.because}` }
   }
   return null
 }
@@ -276,18 +280,20 @@ const adviseOnLostDisks = () => ({
  */
 const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[]): GuardRefusal | null => {
   const { members: nodes, majority, kind } = quorum
-  const full = starting.filter(({ disk }) => disk === 'intact')
-  const doubtful = starting.filter(({ disk }) => disk !== 'intact')
-  const up = nodes.filter(({ state, name }) => state !== 'stopped' && !starting.some((each) => each.name === name))
-  if (doubtful.length === 0) return null
+  const startingWithData = starting.filter(({ disk }) => disk === 'intact')
+  const startingWithoutData = starting.filter(({ disk }) => disk !== 'intact')
+  const othersNotStopped = nodes.filter(
+    ({ state, name }) => state !== 'stopped' && !starting.some((each) => each.name === name),
+  )
+  if (startingWithoutData.length === 0) return null
 
-  const empties = [...doubtful, ...up.filter(({ disk }) => disk !== 'intact')]
+  const empties = [...startingWithoutData, ...othersNotStopped.filter(({ disk }) => disk !== 'intact')]
   if (empties.length >= majority) {
     const because =
       `${joinTruncatedNames(empties)} would run without data and are a majority of ${nodes.length} nodes: ` +
       'they could elect each other, and the others would then delete their data'
     const instead =
-      doubtful.length > 1
+      startingWithoutData.length > 1
         ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
         : advise`attach and mount the disks of ${joinTruncatedNames(empties)}; if they are lost, ${adviseOnLostDisks()[kind]}`
     // The next survey may show that a running node has data.
@@ -296,10 +302,10 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
       lacksData: empties.length - unreadable.length < majority,
     })
   }
-  if (!doubtful.some(({ disk }) => disk === 'blank')) return null
+  if (!startingWithoutData.some(({ disk }) => disk === 'blank')) return null
   if (kind === 'kraft') {
     const risk = 'no majority has the committed log yet (apache/kafka#12597)'
-    const because = `${joinTruncatedNames(doubtful)} has an empty disk, and ${risk}`
+    const because = `${joinTruncatedNames(startingWithoutData)} has an empty disk, and ${risk}`
     return buildRefusal(
       BLANK_DISK_GUARD,
       because,
@@ -308,22 +314,23 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
     )
   }
 
-  const left = nodes.filter(
-    ({ disk, state, name }) => disk === 'intact' && state !== 'running' && !full.some((each) => each.name === name),
+  const notRunningWithData = nodes.filter(
+    ({ disk, state, name }) =>
+      disk === 'intact' && state !== 'running' && !startingWithData.some((each) => each.name === name),
   )
-  if (left.length > 0)
+  if (notRunningWithData.length > 0)
     return buildRefusal(
       BLANK_DISK_GUARD,
-      `${joinTruncatedNames(left)} has data but does not run: nodes with data start first`,
-      listNames(left),
-      `start ${joinTruncatedNames(left)} first`,
+      `${joinTruncatedNames(notRunningWithData)} has data but does not run: nodes with data start first`,
+      listNames(notRunningWithData),
+      `start ${joinTruncatedNames(notRunningWithData)} first`,
     )
 
-  const survivors = [...full, ...up.filter(({ disk }) => disk === 'intact')]
+  const survivors = [...startingWithData, ...othersNotStopped.filter(({ disk }) => disk === 'intact')]
   if (survivors.length > 0) return null
   return buildRefusal(
     BLANK_DISK_GUARD,
-    `${joinTruncatedNames(doubtful)} has no running node with data to follow`,
+    `${joinTruncatedNames(startingWithoutData)} has no running node with data to follow`,
     listNames(nodes),
     'start a node that has its data first',
   )
@@ -427,15 +434,17 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   const status = getQuorumStatus(now)
   if (!status.known) return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${status.why}`, [name])
   const { members: nodes, majority } = status.value
-  const own = nodes.find((node) => node.name === name)
-  if (own === undefined) return buildUnknownRefusal(MAJORITY_GUARD, `${name} could not be read`, [name])
-  if (own.state === 'paused') return null
-  if (own.serves === null) return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether ${name} serves`, [name])
-  if (!own.serves) return null
+  const target = nodes.find((node) => node.name === name)
+  if (target === undefined) return buildUnknownRefusal(MAJORITY_GUARD, `${name} could not be read`, [name])
+  // A paused node does not serve, so its stop takes no vote away.
+  if (target.state === 'paused') return null
+  if (target.serves === null)
+    return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether ${name} serves`, [name])
+  if (!target.serves) return null
 
   const others = nodes.filter((node) => node.name !== name)
-  const out = others.filter(({ serves }) => serves !== true)
-  if (out.length > 0) return refuseSecondStop(out, status.value)
+  const notServing = others.filter(({ serves }) => serves !== true)
+  if (notServing.length > 0) return refuseSecondStop(notServing, status.value)
   if (others.length >= majority) return null
 
   const remaining = `${others.length} of ${nodes.length} nodes`
@@ -448,16 +457,16 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   )
 }
 
-const refuseSecondStop = (out: readonly QuorumNode[], { members: nodes, kind }: QuorumStatus): GuardRefusal =>
-  out.every(({ serves }) => serves === null)
+const refuseSecondStop = (notServing: readonly QuorumNode[], { members: nodes, kind }: QuorumStatus): GuardRefusal =>
+  notServing.every(({ serves }) => serves === null)
     ? buildUnknownRefusal(
         MAJORITY_GUARD,
-        `kdr cannot tell whether ${joinTruncatedNames(out)} serves: kdr never stops a second node`,
+        `kdr cannot tell whether ${joinTruncatedNames(notServing)} serves: kdr never stops a second node`,
         listNames(nodes),
       )
     : buildRefusal(
         MAJORITY_GUARD,
-        `${joinTruncatedNames(out)} does not serve: kdr never stops a second node`,
+        `${joinTruncatedNames(notServing)} does not serve: kdr never stops a second node`,
         listNames(nodes),
         advise`bring it back first: ${formatQuorumCommand(kind)}`,
       )
@@ -522,18 +531,18 @@ export const rebuiltDisksGuard = <T>(): Guard<T> => ({
   check: (now) => {
     const status = getQuorumStatus(now)
     if (!status.known) return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${status.why}`, [])
-    const left = status.value.members.filter(
+    const withoutLog = status.value.members.filter(
       ({ disk, state }) => disk === 'blank' || (disk === 'unknown' && state === 'stopped'),
     )
-    if (left.length === 0) return null
+    if (withoutLog.length === 0) return null
 
-    const because = `${joinTruncatedNames(left)} may not have the copy of the metadata log`
-    return left.every(({ disk }) => disk === 'unknown')
-      ? buildUnknownRefusal(BLANK_DISK_GUARD, because, listNames(left))
+    const because = `${joinTruncatedNames(withoutLog)} may not have the copy of the metadata log`
+    return withoutLog.every(({ disk }) => disk === 'unknown')
+      ? buildUnknownRefusal(BLANK_DISK_GUARD, because, listNames(withoutLog))
       : buildRefusal(
           BLANK_DISK_GUARD,
           because,
-          listNames(left),
+          listNames(withoutLog),
           advise`start a new run: ${kdrNext('recover', 'quorum')}`,
         )
   },

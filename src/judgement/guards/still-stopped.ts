@@ -11,7 +11,8 @@ import { buildForcibleRefusal, buildForcibleUnknown } from './platform.ts'
 
 /**
  * Lists the applications that run again although kdr has stopped them. When kdr stops an application, it leaves a mark
- * (`savedReplicas`) on the platform until it starts the application again. So this also works across runs.
+ * (`savedReplicas`) on the platform until it starts the application again. So this also works across runs. Platforms
+ * that drop the mark as soon as the application runs set `isHoldBroken` instead.
  */
 const listRestarted = ({ applications }: Survey): readonly KafkaApplication[] =>
   valueOr(applications, []).filter(

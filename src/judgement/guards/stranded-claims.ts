@@ -1,7 +1,7 @@
-// The guard (a safety check before a change) that runs before kdr replaces a volume claim whose Kubernetes node is
-// gone. A missing Kubernetes node is no proof of loss, because the disk may come back. So the guard refuses unless
-// everything on that disk is also on nodes that serve. Users know it as G2, like all guards against empty disks, and
-// cannot overrule it.
+// The guard (a safety check before a change) that runs before kdr replaces a volume claim whose Kubernetes node is gone
+// (a "stranded" claim). A missing Kubernetes node is no proof of loss, because the disk may come back. So the guard
+// refuses unless everything on that disk is also on nodes that serve. Users know it as G2, like all guards against
+// empty disks, and cannot overrule it.
 
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -30,20 +30,22 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
     )
 
   // Having a leader is not enough: the quorum must also still have the cluster's metadata.
-  const forgetful = hasQuorumGuard().check(now, undefined)
-  if (forgetful !== null || !node.roles.includes('broker')) return forgetful
+  const quorumRefusal = hasQuorumGuard().check(now, undefined)
+  if (quorumRefusal !== null || !node.roles.includes('broker')) return quorumRefusal
 
   const [broker] = listBrokersOnNodes(now, [member])
   if (broker === undefined || !now.partitions.known)
     return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which partitions are on ${subject}`, [member])
 
   const live = new Set(listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)))
-  const last = listHostedPartitions(now.partitions.value, broker).filter(({ isr }) => !isr.some((id) => live.has(id)))
-  if (last.length === 0) return null
+  const withoutLiveReplica = listHostedPartitions(now.partitions.value, broker).filter(
+    ({ isr }) => !isr.some((id) => live.has(id)),
+  )
+  if (withoutLiveReplica.length === 0) return null
   return buildRefusal(
     BLANK_DISK_GUARD,
     `${subject} may have the last copy of these partitions: no broker that serves has them in sync`,
-    last.map(formatPartition),
+    withoutLiveReplica.map(formatPartition),
     advise`${instead}; if it is lost for good: ${kdr('recover', 'multi-broker', '--gone', broker)}`,
   )
 }

@@ -100,6 +100,7 @@ const adviseOnVolume = ({ name, volumes }: ClusterNode): string => {
  */
 const classifyByWaitingReason: FailureRule = ({ node }) => {
   if (!node.waiting.known || node.waiting.value === null) return null
+  // A pod on an old revision of its StatefulSet gets replaced, so what it waits for matters only if its volume is lost.
   if (hasOldRevision(node) && node.waiting.value.reason !== 'VolumeLost') return null
   const { reason, message } = node.waiting.value
   const { by } = node.waiting
@@ -200,13 +201,13 @@ const classifyByRepair = ({ node }: Pick<FailureFacts, 'node'>): BrokerFailure |
 
 /** Classifies a broker that logged NODEEXISTS, because ZooKeeper still had its registration from before the restart. */
 const classifyByOldRegistration: FailureRule = (facts) => {
-  const line = findLogSignal(facts, 'node-exists')
-  if (line === undefined) return null
+  const signal = findLogSignal(facts, 'node-exists')
+  if (signal === undefined) return null
   if (facts.running)
     return buildFailure(
       'fatal-start-up',
       'wait',
-      line.line,
+      signal.line,
       'the broker retries until its old registration has expired',
       getLogSource(facts),
     )
@@ -215,14 +216,14 @@ const classifyByOldRegistration: FailureRule = (facts) => {
   const instead = expired
     ? 'the old registration has expired: a start succeeds now'
     : 'wait until the old registration has expired'
-  return buildFailure('fatal-start-up', 'yes', line.line, instead, getLogSource(facts))
+  return buildFailure('fatal-start-up', 'yes', signal.line, instead, getLogSource(facts))
 }
 
 const classifyByMemory: FailureRule = (facts) => {
   const { lastExit } = facts.node
   const instead = 'raise the memory of the broker (heap or limit), otherwise it happens again'
-  const line = findLogSignal(facts, 'out-of-memory')
-  if (line !== undefined) return buildFailure('oom', 'yes', line.line, instead, getLogSource(facts))
+  const signal = findLogSignal(facts, 'out-of-memory')
+  if (signal !== undefined) return buildFailure('oom', 'yes', signal.line, instead, getLogSource(facts))
   // A broker that has just restarted after an OOM kill still counts, because it will probably be killed again.
   const isJustStarted = facts.running && facts.status.status === 'starting'
   if ((facts.running && !isJustStarted) || valueOr(lastExit, null)?.oomKilled !== true) return null
@@ -301,11 +302,19 @@ const classifyRunning: FailureRule = (facts) => {
 const classifyByExit: FailureRule = (facts) => {
   const { node } = facts
   const exit = valueOr(node.lastExit, null)
-  const quorum = facts.signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(getFullLine(signal)))
-  if (quorum !== undefined)
+  const noQuorumSignal = facts.signals.find(
+    (signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(getFullLine(signal)),
+  )
+  if (noQuorumSignal !== undefined)
     return hasQuorum(facts.survey)
-      ? buildFailure('fatal-start-up', 'yes', quorum.line, 'there is a quorum again', getLogSource(facts))
-      : buildFailure('fatal-start-up', 'no', quorum.line, 'bring the metadata quorum back first', getLogSource(facts))
+      ? buildFailure('fatal-start-up', 'yes', noQuorumSignal.line, 'there is a quorum again', getLogSource(facts))
+      : buildFailure(
+          'fatal-start-up',
+          'no',
+          noQuorumSignal.line,
+          'bring the metadata quorum back first',
+          getLogSource(facts),
+        )
 
   const fatal = findLogSignal(facts, 'fatal')
   if (fatal !== undefined && !facts.everStarted) return classifyByFatalLine(facts, fatal)
@@ -416,8 +425,9 @@ const TEMPLATE_FAILURES: readonly BrokerFailureKind[] = [
 /** Rewrites a failure if a rollout of the StatefulSet, or a pod on an old revision, is its cause. */
 const explainByRollout = ({ survey, node, running }: FailureFacts, failure: BrokerFailure): BrokerFailure => {
   if (!TEMPLATE_FAILURES.includes(failure.kind)) return failure
-  const bad = findBadRollout(survey, [node])
-  if (bad !== null) return { ...failure, because: bad.line, instead: advise`${bad.because}: ${bad.instead}` }
+  const badRollout = findBadRollout(survey, [node])
+  if (badRollout !== null)
+    return { ...failure, because: badRollout.line, instead: advise`${badRollout.because}: ${badRollout.instead}` }
   if (!hasOldRevision(node)) return failure
   const [because, instead] = [describeOldRevision([node]), 'kdr replaces the pod']
   return buildFailure('fatal-start-up', running ? 'wait' : 'yes', because, instead, node.state.by)
@@ -449,8 +459,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
       buildUnknownFailure(status.because, broker.member.by)
     )
 
-  const all = valueOr(node.signals, [])
-  const started = all.findLastIndex((signal) => signal.kind === 'started')
+  const allSignals = valueOr(node.signals, [])
+  const lastStartIndex = allSignals.findLastIndex((signal) => signal.kind === 'started')
   const running = node.state.value === 'running'
   const facts: FailureFacts = {
     survey,
@@ -458,8 +468,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
     node,
     status,
     running,
-    signals: all.slice(started + 1),
-    everStarted: started >= 0,
+    signals: allSignals.slice(lastStartIndex + 1),
+    everStarted: lastStartIndex >= 0,
   }
   if (status.status === 'up') {
     const serving =
@@ -505,6 +515,7 @@ export const getDiskSpaceStatus = (now: Survey, id: number): DiskSpaceStatus => 
   const volumes = findBrokerNode(now, id)?.volumes ?? []
   const unreadable =
     volumes.length === 0 || volumes.some(({ usableBytes, totalBytes }) => !usableBytes.known || !totalBytes.known)
+  // `confirm` means that kdr could not measure whether the cause of the exit was repaired.
   return { freeSpace: confirm === true && unreadable ? 'unseen' : 'enough', because }
 }
 

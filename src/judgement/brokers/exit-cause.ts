@@ -10,7 +10,10 @@ export const pickCauseSignal = (signals: readonly LogSignal[]): LogSignal | unde
   return causes.findLast(({ kind }) => kind !== 'fatal') ?? causes.at(-1)
 }
 
-/** Returns the error at the end of the log, if the process has ended by itself with an error code. */
+/**
+ * Returns the error at the end of the log, if the process has ended by itself with an error code. A code of 128 or more
+ * means that the process was ended by a Unix signal.
+ */
 export const findUnrecognisedError = (node: ClusterNode): string | undefined => {
   const code = valueOr(node.lastExit, null)?.code ?? 0
   return isNodeDown(node) && code > 0 && code < 128 ? node.finalError : undefined

@@ -176,12 +176,15 @@ export const classifyByVolume: FailureRule = ({ node }) => {
 }
 
 /**
- * Advises formatting a directory that has data but no meta.properties. `own` returns the platform's own command for
- * that, if it has one.
+ * Advises formatting a directory that has data but no meta.properties. `getPlatformCommand` returns the platform's own
+ * command for that, if it has one.
  */
-export const adviseFormatInPlace = ({ clusterId }: Survey, own?: (clusterId: string) => string | null): Message => {
+export const adviseFormatInPlace = (
+  { clusterId }: Survey,
+  getPlatformCommand?: (clusterId: string) => string | null,
+): Message => {
   const id = valueOr(clusterId, 'CLUSTER_ID')
-  const command = own?.(id) ?? `kafka-storage format -t ${id} -c PROPERTIES_FILE`
+  const command = getPlatformCommand?.(id) ?? `kafka-storage format -t ${id} -c PROPERTIES_FILE`
   return advise`${FORMAT_IN_PLACE_ADVICE}: ${shellLine(`${command} --ignore-formatted`)}`
 }
 
@@ -212,19 +215,19 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
   const empty = facts.node.volumes.find((volume) => isVolumeGone(volume) || isKnownAs(volume.state, 'blank'))
   if (empty === undefined) return null
   const { backing, name, path, state } = empty
-  const lost = isVolumeGone(empty) ? 'gone' : 'blank'
+  const diskState = isVolumeGone(empty) ? 'gone' : 'blank'
   const because =
-    backing !== null && lost === 'gone'
+    backing !== null && diskState === 'gone'
       ? `volume claim ${backing.claim} was deleted: the broker starts on a new, empty volume`
-      : `volume ${name} (${path}) is ${lost}: the broker starts without its data`
-  const id = findGeneratedBrokerId(facts)
-  if (id !== null && facts.node.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
-    const instead = advise`set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again;
-        or give the broker up: ${kdr('recover', 'multi-broker', '--gone', id)}`
+      : `volume ${name} (${path}) is ${diskState}: the broker starts without its data`
+  const generatedId = findGeneratedBrokerId(facts)
+  if (generatedId !== null && facts.node.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
+    const instead = advise`set broker.id=${generatedId} and broker.id.generation.enable=false in its properties, then run this again;
+        or give the broker up: ${kdr('recover', 'multi-broker', '--gone', generatedId)}`
     return buildFailure(
       'blank-disk',
       'no',
-      `${because}, and without its generated id ${id}, which is only on that disk`,
+      `${because}, and without its generated id ${generatedId}, which is only on that disk`,
       instead,
       state.by,
     )
@@ -259,40 +262,44 @@ export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null
     return buildFailure('disk-full', 'no', because, FREE_SPACE_ADVICE, broker.logDirs.by)
   }
 
-  const broken = failed.find(({ repaired }) => !repaired)
-  if (broken !== undefined) {
+  const unrepairedDir = failed.find(({ repaired }) => !repaired)
+  if (unrepairedDir !== undefined) {
     const because =
-      `the broker serves without its log directory ${broken.path} (${broken.error}), ` +
+      `the broker serves without its log directory ${unrepairedDir.path} (${unrepairedDir.error}), ` +
       'and a restart cannot bring that back yet'
     return buildFailure(
       'volume',
       'no',
       because,
-      `repair, replace or mount the disk of ${broken.path}, then run this again`,
+      `repair, replace or mount the disk of ${unrepairedDir.path}, then run this again`,
       broker.logDirs.by,
     )
   }
 
-  const full = classifyByDiskSpace(facts)
-  if (full !== null) return { ...full, because: `the broker serves but could not start again: ${full.because}` }
-  const [first] = failed
-  if (first !== undefined) {
+  const diskSpaceFailure = classifyByDiskSpace(facts)
+  if (diskSpaceFailure !== null)
+    return { ...diskSpaceFailure, because: `the broker serves but could not start again: ${diskSpaceFailure.because}` }
+
+  const [repairedDir] = failed
+  if (repairedDir !== undefined) {
     const because =
-      `the broker serves without its log directory ${first.path} (${first.error}). ` +
+      `the broker serves without its log directory ${repairedDir.path} (${repairedDir.error}). ` +
       'The directory is back, but the broker needs a restart to use it (KIP-112)'
     return buildFailure('volume', 'yes', because, null, broker.logDirs.by)
   }
 
-  const missing = node.volumes.find((volume) => isPossiblyUnmounted(volume) || isVolumeGone(volume))
-  if (missing === undefined) return null
-  const why = missing.state.known ? `${missing.path} is ${missing.state.value}` : missing.state.why
+  const missingVolume = node.volumes.find((volume) => isPossiblyUnmounted(volume) || isVolumeGone(volume))
+  if (missingVolume === undefined) return null
+  const why = missingVolume.state.known
+    ? `${missingVolume.path} is ${missingVolume.state.value}`
+    : missingVolume.state.why
 
   return buildFailure(
     'volume',
     'no',
     `the broker serves but could not start again: ${why}`,
     'bring its disk back before the broker stops',
-    missing.state.by,
+    missingVolume.state.by,
   )
 }
 
@@ -325,9 +332,9 @@ const MIN_FREE_SHARE = 0.05
  */
 const checkFreeSpace = ({ node }: FailureFacts, line: string): RepairStatus => {
   const sizes = listVolumeSizes(node).filter(isMeasured)
-  const [least] = [...sizes].sort((a, b) => a.usable - b.usable)
-  if (least === undefined || sizes.length < node.volumes.length) return REPAIR_UNKNOWN
-  const text = `${least.path} has ${formatBytes(least.usable)} free now`
+  const [fullest] = [...sizes].sort((a, b) => a.usable - b.usable)
+  if (fullest === undefined || sizes.length < node.volumes.length) return REPAIR_UNKNOWN
+  const text = `${fullest.path} has ${formatBytes(fullest.usable)} free now`
   const enough = sizes.every(({ usable, total }) => usable >= ENOUGH_FREE_BYTES || usable >= total * MIN_FREE_SHARE)
   return { repaired: enough && !/quota/i.test(line) ? true : null, detail: text }
 }
@@ -353,15 +360,18 @@ const checkFormatted = (facts: FailureFacts): RepairStatus => {
 }
 
 const checkBrokerId = ({ node, broker }: FailureFacts): RepairStatus => {
-  const reported =
-    node.configured === undefined ? undefined : mapKnown(node.configured, (own) => own['node.id'] ?? own['broker.id'])
-  if (reported?.known !== true || reported.value === undefined || !/^\d+$/.test(reported.value)) return REPAIR_UNKNOWN
+  const configuredId =
+    node.configured === undefined
+      ? undefined
+      : mapKnown(node.configured, (settings) => settings['node.id'] ?? settings['broker.id'])
+  if (configuredId?.known !== true || configuredId.value === undefined || !/^\d+$/.test(configuredId.value))
+    return REPAIR_UNKNOWN
   if (!node.id.known) return REPAIR_UNKNOWN
-  if (Number(reported.value) === node.id.value && node.id.value === broker.id)
+  if (Number(configuredId.value) === node.id.value && node.id.value === broker.id)
     return { repaired: true, detail: `the disk is that of broker ${broker.id} now` }
   return {
     repaired: false,
-    detail: `the node is configured as broker ${reported.value}, but its disk is that of broker ${node.id.value}`,
+    detail: `the node is configured as broker ${configuredId.value}, but its disk is that of broker ${node.id.value}`,
   }
 }
 
@@ -371,8 +381,9 @@ const checkBrokerId = ({ node, broker }: FailureFacts): RepairStatus => {
  * is unknown.
  */
 const checkPort = (facts: FailureFacts, line: string): RepairStatus => {
-  const listener = /failed to bind to /.test(line) && isLocalPlatform(facts) && isKnownFalse(facts.broker.reachable)
-  return listener ? { repaired: true, detail: 'the port is free now' } : REPAIR_UNKNOWN
+  const isListenerPortFree =
+    /failed to bind to /.test(line) && isLocalPlatform(facts) && isKnownFalse(facts.broker.reachable)
+  return isListenerPortFree ? { repaired: true, detail: 'the port is free now' } : REPAIR_UNKNOWN
 }
 
 /**
@@ -388,9 +399,10 @@ const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {
     }
 
   const { volumes } = facts.node
-  const named = volumes.some(({ path }) => line.includes(path)) || !/AccessDenied/.test(line)
-  const exist = volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'gone')
-  return named && exist && isLocalPlatform(facts)
+  // A denied access to some other path is not repaired just because the log directories exist.
+  const isAboutLogDirs = volumes.some(({ path }) => line.includes(path)) || !/AccessDenied/.test(line)
+  const doAllExist = volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'gone')
+  return isAboutLogDirs && doAllExist && isLocalPlatform(facts)
     ? { repaired: true, detail: 'the log directories exist and are writable' }
     : REPAIR_UNKNOWN
 }
@@ -477,7 +489,10 @@ const classifyCause = (
 
 const FILE_CHECK_NOTE = 'kdr checks all files before the start, and offers to move damaged ones aside'
 
-/** Reports a damaged file that the broker has logged. A full disk takes precedence, because it damages files again. */
+/**
+ * Reports a damaged file that the broker has logged. A full disk takes precedence, because it damages files again.
+ * `unmeasured` means that the files do not show whether the damage was repaired.
+ */
 const classifyByDamagedFile: FailureRule = (facts) => {
   const logged = findLoggedDamage(facts.survey, facts.signals)
   if (logged === null || findLogSignal(facts, 'disk-full') !== undefined) return null

@@ -1,5 +1,7 @@
 // Explains Kubernetes pods that exit at every start: their fatal log line, and whether a rollout or a rollback of their
 // StatefulSet is the cause.
+//
+//
 import { compact } from '../../collections.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { valueOr } from '../../model/known.ts'
@@ -29,9 +31,9 @@ const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
   const signals = valueOr(node.signals, [])
-  const isRejected = signals.some(({ kind }) => kind === 'bad-configuration')
+  const hasRejectedSettings = signals.some(({ kind }) => kind === 'bad-configuration')
   const hasNoOtherCause = signals.every((each) => each.kind === 'fatal' && !NO_QUORUM_PATTERN.test(getFullLine(each)))
-  if (!isRejected && !(hasNoOtherCause && hasQuorum(now))) return null
+  if (!hasRejectedSettings && !(hasNoOtherCause && hasQuorum(now))) return null
   return findFatalLine(node) ?? null
 }
 
@@ -45,9 +47,9 @@ export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) =>
   const broken = nodes.filter((node) => findRolloutError(now, node) !== null)
   const [first] = broken
   if (first === undefined) return null
-  const set = valueOr(first.workload, null)?.name
+  const statefulSet = valueOr(first.workload, null)?.name
   return {
-    because: `a rollout of StatefulSet ${set} has broken ${joinTruncatedNames(broken)}`,
+    because: `a rollout of StatefulSet ${statefulSet} has broken ${joinTruncatedNames(broken)}`,
     line: findRolloutError(now, first) ?? '',
     instead: advise`correct that or roll back now, because every new pod fails in the same way: ${describeRollback(first.rollout)}`,
   }
@@ -89,13 +91,14 @@ const isCrashLooping = (node: ClusterNode): boolean =>
  * appears there is not repeated.
  */
 export const describeFailingStarts = (now: Survey, quoted = ''): readonly string[] => {
-  const bad = findBadRollout(now)
-  if (bad !== null) return [quoted.includes(bad.line) ? bad.because : `${bad.because}: ${bad.line}`]
-  const old = listOldRevisionNodes(now)
+  const badRollout = findBadRollout(now)
+  if (badRollout !== null)
+    return [quoted.includes(badRollout.line) ? badRollout.because : `${badRollout.because}: ${badRollout.line}`]
+  const onOldRevision = listOldRevisionNodes(now)
   const crashing = valueOr(now.members, []).find((node) => isCrashLooping(node) && findFatalLine(node) !== undefined)
   const line = crashing && findFatalLine(crashing)
   return compact([
-    old.length > 0 && describeOldRevision(old),
+    onOldRevision.length > 0 && describeOldRevision(onOldRevision),
     line !== undefined && !quoted.includes(line) && `${crashing?.name} exits at its start: ${line}`,
   ])
 }

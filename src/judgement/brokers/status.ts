@@ -1,6 +1,8 @@
 // Decides whether one broker is up, and which of its log directories have failed. A broker that kdr cannot reach is not
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Without one, its status is unknown.
+//
+//
 import { isFullVolume } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'
@@ -74,22 +76,22 @@ export const isBrokerWithoutNode = (survey: Survey, id: number): boolean => {
 const collectStatusEvidence = (broker: SurveyedBroker, node: ClusterNode | undefined): readonly DiagnosisClue[] => {
   const toClue = (up: boolean, what: string, source: string) => (up ? evidenceFor : evidenceAgainst)('up', what, source)
   const name = `broker ${broker.id}`
-  const ofNode = ({ name: nodeName, state }: ClusterNode) =>
+  const toNodeClue = ({ name: nodeName, state }: ClusterNode) =>
     toClue(
       isKnownAs(state, 'running'),
       `${nodeName}, the node of ${name}, is ${state.known ? state.value : `in an unknown state (${state.why})`}`,
       state.by,
     )
 
-  const ofFlag = (flag: Known<boolean>, yes: string, no: string, verb: string) =>
+  const toFlagClue = (flag: Known<boolean>, yes: string, no: string, verb: string) =>
     flag.known
       ? toClue(flag.value, `${name} ${flag.value ? yes : no}`, flag.by)
       : toClue(false, `${name} may or may not ${verb} (${flag.why})`, flag.by)
 
   return [
-    node === undefined ? toClue(false, `${name} belongs to no known node`, broker.member.by) : ofNode(node),
-    ofFlag(broker.registered, 'is registered', 'is not registered', 'be registered'),
-    ofFlag(broker.reachable, 'answers', 'refuses connections', 'answer'),
+    node === undefined ? toClue(false, `${name} belongs to no known node`, broker.member.by) : toNodeClue(node),
+    toFlagClue(broker.registered, 'is registered', 'is not registered', 'be registered'),
+    toFlagClue(broker.reachable, 'answers', 'refuses connections', 'answer'),
   ]
 }
 
@@ -116,8 +118,8 @@ export const findManualRepair = (node: ClusterNode | undefined): ManualRepair | 
 /** Returns the cause that the platform gives for a node that does not serve, as ": cause", or else an empty text. */
 const describePlatformCause = (node: ClusterNode | undefined): string => {
   const waiting = node && valueOr(node.waiting, null)
-  const isTelling = ['Unschedulable', 'VolumeLost', 'NodeLost'].includes(waiting?.reason ?? '')
-  const cause = findManualRepair(node)?.because ?? (isTelling ? waiting?.message : undefined)
+  const isUsefulReason = ['Unschedulable', 'VolumeLost', 'NodeLost'].includes(waiting?.reason ?? '')
+  const cause = findManualRepair(node)?.because ?? (isUsefulReason ? waiting?.message : undefined)
   return cause === undefined ? '' : `: ${cause}`
 }
 
@@ -169,8 +171,8 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   if (isJustStarted && isUnknownBecause(broker.reachable, 'timeout') && isKnownTrue(broker.registered))
     return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and does not answer yet` }
 
-  const missing = !broker.registered.known ? broker.registered : broker.reachable
-  const why = missing.known ? 'it is registered but refuses connections' : missing.why
+  const doubtful = !broker.registered.known ? broker.registered : broker.reachable
+  const why = doubtful.known ? 'it is registered but refuses connections' : doubtful.why
   return {
     status: 'unknown',
     because: `${name} runs according to the platform, but kdr cannot tell whether it serves: ${why}`,
@@ -198,8 +200,8 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
   const name = `broker ${id}${node === undefined ? '' : ` (${node.name})`} runs, but accepts no new connection`
   if (broker.certificateExpiredAt !== undefined) {
     // A wrong clock on this machine looks the same.
-    const [end, now] = [formatInstant(broker.certificateExpiredAt), formatInstant(survey.takenAt)]
-    const because = `${name}: its certificate has expired, at ${end}. The clock of this machine says ${now}`
+    const [expiry, localTime] = [formatInstant(broker.certificateExpiredAt), formatInstant(survey.takenAt)]
+    const because = `${name}: its certificate has expired, at ${expiry}. The clock of this machine says ${localTime}`
     return { cause: 'certificate', because }
   }
   const isOutOfFiles = node?.isOutOfFiles === true && isKnownAs(node.state, 'running') && !isKnownTrue(broker.reachable)
@@ -222,12 +224,12 @@ const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNod
   )
     return { status: 'up', because: `${name} is registered and answers` }
   if (node === undefined || !node.state.known) {
-    const unreadable = describeMissingNodeState(broker, node)
+    const whyNoState = describeMissingNodeState(broker, node)
     if (isUnregistered(survey, broker) && !isKnownTrue(broker.reachable))
       return { status: 'down', because: `${name} is not registered and does not answer` }
     if (isKnownTrue(broker.registered) && isUnknownBecause(broker.reachable, 'timeout'))
       return { status: 'unknown', because: `${name} is registered, but gave no answer before the timeout` }
-    return { status: 'unknown', because: `${name}: the platform does not report its state (${unreadable})` }
+    return { status: 'unknown', because: `${name}: the platform does not report its state (${whyNoState})` }
   }
   if (node.state.value === 'paused')
     return { status: 'hung', because: `${name} is paused: it exists, but does not run` }
@@ -307,6 +309,7 @@ export const listFailedLogDirs = (now: Survey, id: number): readonly FailedLogDi
 
   return dirs.value.flatMap(({ path, error }) => {
     if (error === null) return []
+    // Mounts may be nested, so the volume with the longest path has the directory.
     const volume = volumes.filter((each) => containsDir(each, path)).sort((a, b) => b.path.length - a.path.length)[0]
     return [
       {

@@ -24,6 +24,7 @@ interface VersionGroup {
 /** Groups the brokers that answer by their version of Kafka, with the oldest version first. */
 export const groupBrokersByVersion = ({ brokers }: Survey): readonly VersionGroup[] => {
   const versions = valueOr(brokers, []).flatMap(({ id, release }) => {
+    // `release` is undefined if kdr has not read it, and null if it is newer than those that kdr knows.
     if (release === undefined) return []
     return [{ id, version: release === null ? AFTER_KNOWN_RELEASES : (RELEASE_RANGES[release] ?? release) }]
   })
@@ -37,6 +38,6 @@ export const describeMixedVersions = (now: Survey): string | null => {
   const groups = groupBrokersByVersion(now)
   if (groups.length < 2) return null
 
-  const each = groups.map(({ version, brokers }) => `${version} on ${nameBrokers(brokers)}`)
-  return `the brokers run different versions of Kafka (${each.join('; ')})`
+  const clauses = groups.map(({ version, brokers }) => `${version} on ${nameBrokers(brokers)}`)
+  return `the brokers run different versions of Kafka (${clauses.join('; ')})`
 }

@@ -2,6 +2,8 @@
 // problems that it looks for, in order: tiered logs without leader epochs, an advertised address that does not answer,
 // a failed log directory, partitions that refuse writes or lag, hanging transactions, and a Kubernetes operator that
 // does not run or that kdr has left paused.
+//
+//
 
 import { compact, unique } from '../../collections.ts'
 import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
@@ -86,19 +88,19 @@ const adviseRestart = (
  * from the others, so it stays in every ISR.
  */
 const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
-  const lost = valueOr(survey.brokers, []).filter(isMisadvertised)
-  const ids = lost.map(({ id }) => id)
-  if (lost.length > 0) {
-    const led = survey.partitions.known
+  const misadvertised = valueOr(survey.brokers, []).filter(isMisadvertised)
+  const ids = misadvertised.map(({ id }) => id)
+  if (misadvertised.length > 0) {
+    const ledCount = survey.partitions.known
       ? Array.from(survey.partitions.value.rows()).filter(({ leader }) => ids.includes(leader)).length
       : null
-    const text = lost
+    const text = misadvertised
       .map(({ id, endpoint }) => `broker ${id} advertises ${endpoint}, where it does not answer`)
       .join('; ')
-    const partitions = led === null ? 'the partitions' : `the ${plural(led, 'partition')}`
+    const partitions = ledCount === null ? 'the partitions' : `the ${plural(ledCount, 'partition')}`
     const because = `${text}: clients cannot reach ${partitions} that it leads`
     return {
-      ...ruleMatches(AT_RISK, because, lost[0]?.advertised?.by ?? '', ids),
+      ...ruleMatches(AT_RISK, because, misadvertised[0]?.advertised?.by ?? '', ids),
       ...adviseRestart(survey, ids[0] ?? -1, `correct advertised.listeners of ${nameBrokers(ids)}`),
       doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
     }
@@ -129,24 +131,24 @@ const diagnoseFailedLogDirs = (survey: Survey, failed: readonly BrokerLogDir[]):
     3,
   )
   const joinPaths = (dirs: readonly BrokerLogDir[]) => joinTruncatedBy(dirs, ({ path }) => path)
-  const match = (dirs: readonly BrokerLogDir[], more: string) =>
+  const buildMatch = (dirs: readonly BrokerLogDir[], more: string) =>
     ruleMatches(AT_RISK, `${text}${more}`, 'DescribeLogDirs', sortIds(unique(dirs.map(({ id }) => id))))
   const [repaired, full] = [failed.filter((dir) => dir.repaired), failed.filter((dir) => dir.full)]
   const doNot = [KEEP_OTHER_BROKERS]
   if (repaired.length > 0) {
     const subject = repaired.length === failed.length ? 'It' : joinPaths(repaired)
-    const again = `. ${subject} can be used again, but the broker needs a restart for that (KIP-112)`
-    return { ...match(repaired, again), ...adviseRestart(survey, repaired[0]?.id ?? -1, null), doNot }
+    const restartNote = `. ${subject} can be used again, but the broker needs a restart for that (KIP-112)`
+    return { ...buildMatch(repaired, restartNote), ...adviseRestart(survey, repaired[0]?.id ?? -1, null), doNot }
   }
   if (full.length > 0)
     return {
-      ...match(full, `. No room is left on ${joinPaths(full)}`),
+      ...buildMatch(full, `. No room is left on ${joinPaths(full)}`),
       brokers: sortByWaitingPartitions(survey, unique(full.map(({ id }) => id))),
       scenario: 'disk-full',
       doNot: [...doNot, KEEP_SEGMENTS],
     }
   return {
-    ...match(failed, ''),
+    ...buildMatch(failed, ''),
     ...adviseRestart(survey, failed[0]?.id ?? -1, `repair or replace the disk of ${failed[0]?.path}`),
     doNot,
   }
@@ -232,12 +234,13 @@ const LAG_ADVICE = 'find out why replicas lag (disk, network, load), and let the
 const explainLagWithoutCause = (survey: Survey, match: RuleResult, lagging: readonly ReplicaStall[]): RuleResult => {
   const [common, followers] = [findCommonBroker(lagging), listStalledFollowers(lagging)]
   const { because: links, checks } = explainStalledLinks(survey, lagging, false)
+  // Prefer a follower whose restart no safety check would refuse.
   const follower = followers.find((id) => findStopRefusal(survey, id) === undefined) ?? followers[0] ?? -1
-  const first = `let the replicas catch up. If they make no progress, ${checks}`
+  const beforeRestart = `let the replicas catch up. If they make no progress, ${checks}`
 
   return {
     ...match,
-    ...adviseRestart(survey, follower, first, nameStalledFollower(follower)),
+    ...adviseRestart(survey, follower, beforeRestart, nameStalledFollower(follower)),
     because: advise`${match.because}. ${links}`,
     evidence: [...match.evidence, evidenceFor(AT_RISK, links, 'ListOffsets, ApiVersions, log of the broker')],
     brokers: common === null ? match.brokers : [common],
@@ -249,11 +252,17 @@ const explainLagWithoutCause = (survey: Survey, match: RuleResult, lagging: read
 const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult => {
   const lagging = explainLaggingReplicas(survey)
   if (lagging.length === 0) return match
-  const stalls = lagging.filter(({ cause }) => cause !== 'unexplained')
-  const named = unique([...stalls.filter(({ instead }) => instead === null), ...stalls.filter(isHopeless), ...stalls])
-  const [first] = named
+  const withCause = lagging.filter(({ cause }) => cause !== 'unexplained')
+  // The stalls that kdr can repair (`instead` is null) come first, then those that waiting cannot cure.
+  const byPriority = unique([
+    ...withCause.filter(({ instead }) => instead === null),
+    ...withCause.filter(isHopeless),
+    ...withCause,
+  ])
+  const [first] = byPriority
   if (first === undefined) return explainLagWithoutCause(survey, match, lagging)
-  const cause = describeFindings(named)
+
+  const cause = describeFindings(byPriority)
   const explained = {
     ...match,
     because: advise`${match.because}. ${cause}`,
@@ -264,8 +273,8 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
   // A replication throttle or an old fetch error explains only some of the lagging replicas. If others lag without a
   // cause, report those too, because the network may be partitioned.
   const unexplained = lagging.filter((stall) => stall.cause === 'unexplained')
-  const mayHide = first.cause === 'throttle' || first.cause === 'fetch-error'
-  if (!mayHide || unexplained.length === 0) return { ...explained, advice: first.instead }
+  const mayHideOtherCause = first.cause === 'throttle' || first.cause === 'fetch-error'
+  if (!mayHideOtherCause || unexplained.length === 0) return { ...explained, advice: first.instead }
   const { because, checks } = explainStalledLinks(survey, unexplained, false)
   const restart = `restart broker ${listStalledFollowers(unexplained)[0]}`
   return {
@@ -324,7 +333,7 @@ const checkOperator = (survey: Survey): RuleResult => {
   const operator = findOperator(survey)
   if (operator === null) return RULE_NOT_APPLICABLE
   const { pause, isRunning, commands } = operator
-  const match = (because: string, advice: Message) => ({
+  const buildMatch = (because: string, advice: Message) => ({
     ...ruleMatches(AT_RISK, because, survey.members.by),
     advice,
     doNot: [],
@@ -332,7 +341,7 @@ const checkOperator = (survey: Survey): RuleResult => {
   // If kdr also keeps nodes stopped, do not advise ending the pause by hand. The recovery of those nodes ends it, after
   // it has checked that they may start.
   if (pause?.run != null && listHeldNodes(survey).length === 0)
-    return match(
+    return buildMatch(
       describePause(operator),
       advise`unless that run still works, end its pause: ${shellLine(commands.unpause)}`,
     )
@@ -340,7 +349,7 @@ const checkOperator = (survey: Survey): RuleResult => {
   const problem = isKnownFalse(isRunning) ? findOperatorProblem(survey, 'pods') : null
   return problem === null || listUncreatedNodes(survey).length > 0
     ? RULE_NOT_APPLICABLE
-    : match(problem, advise`start the operator: ${shellLine(commands.restart)}`)
+    : buildMatch(problem, advise`start the operator: ${shellLine(commands.restart)}`)
 }
 
 const adviseOnTieredEpochs = (): Message =>

@@ -31,6 +31,10 @@ type Cause = Pick<NodeCause, 'kind' | 'because' | 'advice'>
 const KINDS_WITHOUT_CAUSE: readonly BrokerFailureKind[] = ['unknown', 'hung', 'running-unregistered', 'log-recovery']
 const MIN_LOOP_RESTARTS = 2
 
+/**
+ * Turns a broker's failure into a cause, or returns null if it adds nothing to the fact that the broker is down. The
+ * advice is kept only if the operator has to act before a start.
+ */
 const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): Cause | null => {
   const { kind, restart, because, instead, confirm } = failure
   if (KINDS_WITHOUT_CAUSE.includes(kind) || (instead === null && kind !== 'network')) return null
@@ -50,13 +54,17 @@ const findLoggedCause = (now: Survey, node: ClusterNode): Cause | null => {
 
 /** Detects that the platform starts the node again and again. Such a node may run at this moment. */
 const findCrashLoop = (node: ClusterNode, hasLoggedCause: boolean): Cause | null => {
-  const restarts = valueOr(node.restarts, 0)
+  const restartCount = valueOr(node.restarts, 0)
   const isLooping =
     isWaitingFor(node, 'Restarting') ||
     isWaitingFor(node, 'CrashLoopBackOff') ||
     (hasLoggedCause && !isKnownAs(node.state, 'stopped'))
-  if (restarts < MIN_LOOP_RESTARTS || !isLooping) return null
-  return { kind: 'crash-loop', because: `${node.name} is in a crash loop (${restarts} restarts so far)`, advice: null }
+  if (restartCount < MIN_LOOP_RESTARTS || !isLooping) return null
+  return {
+    kind: 'crash-loop',
+    because: `${node.name} is in a crash loop (${restartCount} restarts so far)`,
+    advice: null,
+  }
 }
 
 const isVoter = ({ roles }: ClusterNode): boolean => roles.includes('controller') || roles.includes('zookeeper')
@@ -98,8 +106,11 @@ const MAX_DESCRIBED_CAUSES = 3
 /** Removes digits, so that causes on different nodes match although their names, paths and counts differ. */
 const omitDigits = (text: string): string => text.replace(/\d+/g, '')
 
-const describeCause = ({ node, kind, because, advice }: NodeCause, alike: readonly NodeCause[]): readonly Message[] => {
-  const others = alike.length === 0 ? '' : ` (likewise on ${joinTruncated(alike.map((each) => each.node))})`
+const describeCause = (
+  { node, kind, because, advice }: NodeCause,
+  sameCause: readonly NodeCause[],
+): readonly Message[] => {
+  const others = sameCause.length === 0 ? '' : ` (likewise on ${joinTruncated(sameCause.map((each) => each.node))})`
   const namesNode = kind === 'crash-loop' || kind === 'repeated-error'
   // Show advice only where it is short. A recovery prints the longer advice before it changes anything.
   const hasShortAdvice = kind === 'oom' || kind === 'fatal-start-up'
@@ -113,16 +124,16 @@ const describeCause = ({ node, kind, because, advice }: NodeCause, alike: readon
  * that it already names are left out. Nodes with the same cause share one clause.
  */
 export const describeNodeCauses = (now: Survey, verdict: Diagnosis['verdict'], quoted: string): readonly Message[] => {
-  const all = listNodeCauses(now)
+  const causes = listNodeCauses(now)
   const isQuoted = (because: string): boolean => omitDigits(quoted).includes(omitDigits(because))
-  const isNews = ({ node, broker, kind, because }: NodeCause): boolean => {
-    if (kind === 'crash-loop') return !all.some((other) => other.node === node && isQuoted(other.because))
+  const isNotYetNamed = ({ node, broker, kind, because }: NodeCause): boolean => {
+    if (kind === 'crash-loop') return !causes.some((other) => other.node === node && isQuoted(other.because))
     // The diagnosis describes full disks and a complete loss elsewhere, so these causes are not repeated.
     if (kind === 'disk-full' && broker !== null && describeFullDisk(now, broker) !== null) return false
     return !isQuoted(because) && !(kind === 'blank-disk' && verdict === 'complete-loss')
   }
 
-  const groups = [...groupBy(all.filter(isNews), ({ because }) => omitDigits(because)).values()]
+  const groups = [...groupBy(causes.filter(isNotYetNamed), ({ because }) => omitDigits(because)).values()]
   const clauses = groups
     .slice(0, MAX_DESCRIBED_CAUSES)
     .flatMap(([first, ...alike]) => (first === undefined ? [] : describeCause(first, alike)))

@@ -4,6 +4,8 @@
 // `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. They change the
 // verdict in only one case: a consumer group has members, but its committed offset stays outside the log, which means
 // before the log start offset or after the log end offset.
+//
+//
 import { compact, groupBy, unique } from '../../collections.ts'
 import { joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -102,29 +104,33 @@ const findOfflineTopics = ({ partitions }: Survey): readonly ClientFinding[] => 
   })
 }
 
+/**
+ * Reports the internal topics that do not exist yet, and would need more replicas (`plannedReplicas`) than there are
+ * brokers.
+ */
 const findUncreatableTopics = (survey: Survey, { plannedReplicas }: ClientView): readonly ClientFinding[] => {
-  const brokers = listSurveyedBrokerIds(survey).length
-  const live = valueOr(survey.brokers, []).filter(({ registered }) => !isKnownAs(registered, false)).length
+  const brokerCount = listSurveyedBrokerIds(survey).length
+  const liveCount = valueOr(survey.brokers, []).filter(({ registered }) => !isKnownAs(registered, false)).length
   return COORDINATOR_TOPICS.flatMap(({ topic, replicationKey, effect }): ClientFinding[] => {
     const replicas = plannedReplicas.get(topic) ?? 0
-    if (replicas <= live) return []
+    if (replicas <= liveCount) return []
 
-    if (replicas <= brokers) {
+    if (replicas <= brokerCount) {
       // KRaft also places replicas on a broker that is down, provided that it has registered once.
-      const cause = `${replicationKey} is ${replicas}, with ${live} of ${brokers} brokers up`
+      const cause = `${replicationKey} is ${replicas}, with ${liveCount} of ${brokerCount} brokers up`
       const text = `Kafka may be unable to create ${topic}, and then ${effect}: ${cause}`
       return [{ kind: 'internal-topic-not-creatable', names: [topic], text, advice: null, command: null }]
     }
 
-    const cause = `${replicationKey} is ${replicas}, but the cluster has ${plural(brokers, 'broker')}`
+    const cause = `${replicationKey} is ${replicas}, but the cluster has ${plural(brokerCount, 'broker')}`
     const condition = topic === OFFSETS_TOPIC ? 'Add' : 'If clients need transactions, add'
-    const minIsr = topic !== OFFSETS_TOPIC && brokers === 1 ? ' and transaction.state.log.min.isr=1' : ''
+    const minIsr = topic !== OFFSETS_TOPIC && brokerCount === 1 ? ' and transaction.state.log.min.isr=1' : ''
     return [
       {
         kind: 'internal-topic-not-creatable',
         names: [topic],
         text: `Kafka cannot create ${topic}, so ${effect}: ${cause}`,
-        advice: `${condition} brokers, or set ${replicationKey}=${brokers}${minIsr} and restart each broker.`,
+        advice: `${condition} brokers, or set ${replicationKey}=${brokerCount}${minIsr} and restart each broker.`,
         command: null,
       },
     ]
@@ -161,8 +167,8 @@ const adviseOffsetReset = (
   commands: KafkaCommands,
 ): { readonly effect: string; readonly command: string } => {
   const side = classifyOffset(first)
-  const own = positions.filter((each) => each.group === first.group && classifyOffset(each) === side)
-  const topics = [...groupBy(own.slice(0, MAX_RESET_PARTITIONS), ({ topic }) => topic)].flatMap(([topic, rows]) => [
+  const toReset = positions.filter((each) => each.group === first.group && classifyOffset(each) === side)
+  const topics = [...groupBy(toReset.slice(0, MAX_RESET_PARTITIONS), ({ topic }) => topic)].flatMap(([topic, rows]) => [
     '--topic',
     `${topic}:${sortIds(rows.map(({ partition }) => partition)).join()}`,
   ])
@@ -278,6 +284,7 @@ const splitOutsidePositions = (sample: GroupSample, { watched }: ClientView) => 
   }
 }
 
+/** Lists what kdr could not read about the consumer groups. */
 const listUnseenGroups = (survey: Survey, { groups, watched }: ClientView): readonly string[] => {
   if (findLack(survey, 'groups') !== null) return []
   if (!groups.known) return [`the consumer groups: ${groups.why}`]
@@ -285,7 +292,7 @@ const listUnseenGroups = (survey: Survey, { groups, watched }: ClientView): read
   const { total, unread, unlisted } = groups.value
   const unmeasured = groups.value.groups
     .flatMap(({ partitions }) => partitions.filter(({ start, end }) => start === null || end === null))
-    .filter((at) => survey.partitions.known && survey.partitions.value.find(at) !== undefined)
+    .filter((partition) => survey.partitions.known && survey.partitions.value.find(partition) !== undefined)
   const partitions = unique(unmeasured.map(formatPartition))
   return compact([
     ...[...unread].map(([why, count]) => {
@@ -302,20 +309,20 @@ const listUnseenGroups = (survey: Survey, { groups, watched }: ClientView): read
 
 /**
  * Reports transactions that have been open for long, but that their coordinator will end. hanging-transactions.ts finds
- * those that will never end.
+ * those that will never end. The `owner` of a transaction is its description by the coordinator.
  */
 const findLongTransactions = (survey: Survey, commands: KafkaCommands): ClientFinding | null => {
   const hanging = new Set(listHangingTransactions(survey))
-  const long = valueOr(survey.transactions, [])
+  const longOpen = valueOr(survey.transactions, [])
     .flatMap((each) => (each.owner === undefined || hanging.has(each) ? [] : [{ ...each, ...each.owner }]))
     .filter(({ startedAt }) => survey.takenAt - startedAt > LONG_TRANSACTION_MS)
     .sort((a, b) => a.startedAt - b.startedAt)
-  const [oldest] = long
+  const [oldest] = longOpen
   if (oldest === undefined) return null
 
   const { transactionalId, startedAt, timeout } = oldest
-  const names = unique(long.map((each) => each.transactionalId))
-  const partitions = long.flatMap((each) => (each.transactionalId === transactionalId ? [each.partition] : []))
+  const names = unique(longOpen.map((each) => each.transactionalId))
+  const partitions = longOpen.flatMap((each) => (each.transactionalId === transactionalId ? [each.partition] : []))
   const expiresAt = startedAt + timeout
   const expiry =
     expiresAt > survey.takenAt
@@ -373,14 +380,14 @@ const findSlowBroker = (
   hasPlatform: boolean,
 ): ClientFinding | null => {
   const silent = slowBrokers.filter(({ unanswered }) => unanswered >= MIN_UNANSWERED_REQUESTS)
-  const named = silent.length > 0 ? silent : slowBrokers
-  const [slowest] = named.toSorted((a, b) => b.time - a.time)
+  const reported = silent.length > 0 ? silent : slowBrokers
+  const [slowest] = reported.toSorted((a, b) => b.time - a.time)
   if (slowest === undefined) return null
 
-  const ids = sortIds(named.map(({ broker }) => broker))
+  const ids = sortIds(reported.map(({ broker }) => broker))
   const subject = `${ids.length === 1 ? 'broker' : 'brokers'} ${joinTruncated(ids)}`
   const [time, othersTime] = [formatDuration(slowest.time), formatDuration(slowest.othersTime)]
-  const seen =
+  const observation =
     silent.length > 0
       ? `${subject} left ${slowest.unanswered} requests of kdr unanswered for ${time} each; the others took ${othersTime}`
       : `${subject} ${ids.length === 1 ? 'answers' : 'answer'} much more slowly than the others ` +
@@ -390,10 +397,10 @@ const findSlowBroker = (
   const reachable = findBrokerById(survey, slowest.broker)?.reachable
   if (silent.length > 0 && (reachable === undefined || !isKnownTrue(reachable))) {
     const advice = 'It may pause, or only kdr may be unable to reach it. Check the network and its garbage collection.'
-    return { ...finding, text: seen, advice, command: null }
+    return { ...finding, text: observation, advice, command: null }
   }
 
-  const text = `${seen}. That can also delay writes with acks=all to other leaders`
+  const text = `${observation}. That can also delay writes with acks=all to other leaders`
   const check = 'Check its garbage collection, CPU, disk and network.'
   if (verdict === 'unknown') return { ...finding, text, advice: check, command: null }
 

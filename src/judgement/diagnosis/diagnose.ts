@@ -6,6 +6,8 @@
 // 3. The verdict is `healthy` only if every rule is known to be false.
 //
 // The diagnosis then gets further details: full disks, repairs by hand, failing starts and the Kubernetes operator.
+//
+//
 
 import { compact } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
@@ -58,17 +60,18 @@ const buildHealthyDiagnosis = (
 ): Diagnosis => {
   const { partitions } = facts.survey
   const statuses = [...facts.status.values()]
-  const other = statuses.find(({ status }) => status !== 'up')
-  if (other !== undefined) return buildUnknownDiagnosis(`not known: ${other.because}`, facts, counterEvidence)
+  const notUp = statuses.find(({ status }) => status !== 'up')
+  if (notUp !== undefined) return buildUnknownDiagnosis(`not known: ${notUp.because}`, facts, counterEvidence)
   if (!partitions.known)
     return buildUnknownDiagnosis(`not known: the partitions: ${partitions.why}`, facts, counterEvidence)
 
-  const up = toEvidence(statuses.length, 'broker')
-  if (up === null) return buildUnknownDiagnosis('nothing to judge by: kdr found no broker', facts, counterEvidence)
+  const evidence = toEvidence(statuses.length, 'broker')
+  if (evidence === null)
+    return buildUnknownDiagnosis('nothing to judge by: kdr found no broker', facts, counterEvidence)
   return {
-    verdict: claimGoodNews('healthy', up),
+    verdict: claimGoodNews('healthy', evidence),
     brokers: [],
-    because: describeHealthy(facts.survey, up.count, partitions.value.size),
+    because: describeHealthy(facts.survey, evidence.count, partitions.value.size),
     evidence: counterEvidence.map((item) => evidenceFor('healthy', item.what, item.source)),
     compound: [],
     incidents: [],
@@ -124,15 +127,17 @@ const diagnoseProblem = (
   table: DiagnosisTable,
 ): Diagnosis => {
   const diagnosis = buildProblemDiagnosis(match, evaluated, facts, table)
+  // Find the rule whose recovery the diagnosis advises. It may be in another layer than `match`.
   const layer = diagnosis.incidents.find(({ next }) => next === diagnosis.next)?.layer
-  const named = [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true)
-  const decide = table.decisions.get(named?.answer.scenario ?? named?.row.scenario ?? '')
-  if (named === undefined || decide === undefined) return diagnosis
-  const decision = decide(facts.survey, diagnosis, named.answer.brokers[0] ?? null)
+  const advisingRule = [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true)
+  const decide = table.decisions.get(advisingRule?.answer.scenario ?? advisingRule?.row.scenario ?? '')
+  if (advisingRule === undefined || decide === undefined) return diagnosis
+
+  const decision = decide(facts.survey, diagnosis, advisingRule.answer.brokers[0] ?? null)
   if (!('blocked' in decision)) return diagnosis
   const advice = joinAdvice(compact([decision.blocked, decision.hint]), '; ')
-  const amended = { ...named, answer: { ...named.answer, advice } }
-  const amend = (each: EvaluatedRule): EvaluatedRule => (each === named ? amended : each)
+  const amended = { ...advisingRule, answer: { ...advisingRule.answer, advice } }
+  const amend = (each: EvaluatedRule): EvaluatedRule => (each === advisingRule ? amended : each)
   return diagnoseProblem(amend(match), evaluated.map(amend), facts, table)
 }
 
@@ -141,8 +146,8 @@ const createRuleMatcher =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
     const facts = buildDiagnosisFacts(survey, context)
-    const unreadable = findUndiagnosableReason(facts, table)
-    if (unreadable !== null) return buildUnknownDiagnosis(unreadable, facts, [])
+    const whyUndiagnosable = findUndiagnosableReason(facts, table)
+    if (whyUndiagnosable !== null) return buildUnknownDiagnosis(whyUndiagnosable, facts, [])
 
     const migrating = getZooKeeperView(survey)?.migrating ?? null
     if (migrating?.known === true && migrating.value) {
@@ -153,6 +158,7 @@ const createRuleMatcher =
     const evaluated = selectRules(survey, table).map((row): EvaluatedRule => ({ row, answer: row.evaluate(facts) }))
     const lastQuorumRule = table.rows.findLast(({ layer, serves }) => layer === 'quorum' && serves !== true)
     const overriding = evaluated.find(({ row, answer }) => row.overridesUnknown === true && answer.holds === true)
+
     const counterEvidence: DiagnosisClue[] = []
     for (const each of evaluated) {
       const { row, answer } = each
@@ -161,10 +167,12 @@ const createRuleMatcher =
       const doubt = advise`not known: ${answer.because}`
       if (answer.holds === null) {
         const clues = [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)]
-        const open = buildUnknownDiagnosis(doubt, facts, clues)
-        return explainDenial({ ...open, instead: answer.advice ?? open.instead }, survey)
+        const unknownDiagnosis = buildUnknownDiagnosis(doubt, facts, clues)
+        return explainDenial({ ...unknownDiagnosis, instead: answer.advice ?? unknownDiagnosis.instead }, survey)
       }
       counterEvidence.push(...answer.evidence)
+      // A lost quorum also hides whether a migration runs. So that doubt counts only once the quorum is not the
+      // problem.
       if (row === lastQuorumRule && migrating !== null && !migrating.known)
         return buildUnknownDiagnosis(
           `not known: whether a migration to KRaft is running (${migrating.why})`,
@@ -217,16 +225,16 @@ const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
   // When there is a recovery to advise, the screen does not show `instead`. So the rollback goes into the reason.
   const hasRecovery = diagnosis.next.length > 0
   const because = joinAdvice(compact([addCauses(diagnosis, survey), hasRecovery && rollback]), '; ')
-  const named = withDiagnosisReason(diagnosis, because)
-  const bad = findBadRollout(survey)
-  if (bad !== null) return { ...named, next: [], instead: bad.instead }
+  const withCauses = withDiagnosisReason(diagnosis, because)
+  const badRollout = findBadRollout(survey)
+  if (badRollout !== null) return { ...withCauses, next: [], instead: badRollout.instead }
   if (rollback !== null && !hasRecovery)
-    return { ...named, instead: joinAdvice(compact([named.instead, rollback]), '; ') }
+    return { ...withCauses, instead: joinAdvice(compact([withCauses.instead, rollback]), '; ') }
 
-  const [old] = diagnosis.verdict === 'unknown' ? listOldRevisionNodes(survey) : []
-  if (old === undefined) return named
-  const instead = advise`look again when ${old.name} has exited, or replace it by hand: ${old.rollout?.command}`
-  return { ...named, instead }
+  const [oldRevisionNode] = diagnosis.verdict === 'unknown' ? listOldRevisionNodes(survey) : []
+  if (oldRevisionNode === undefined) return withCauses
+  const instead = advise`look again when ${oldRevisionNode.name} has exited, or replace it by hand: ${oldRevisionNode.rollout?.command}`
+  return { ...withCauses, instead }
 }
 
 /** Returns the function that diagnoses a survey with this table. That function is pure and never throws. */

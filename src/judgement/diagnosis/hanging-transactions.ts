@@ -15,7 +15,8 @@ const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set([
 /**
  * Lists the hanging transactions, by the same rule as Kafka's TransactionsCommand.filterHangingTransactions. The list
  * includes the `unclear` ones, whose coordinator kdr may lack the permission to ask. It is empty if the transactions
- * were not read, so check `transactions.known` first.
+ * were not read, so check `transactions.known` first. If `hangs` is not set, the state at the coordinator alone
+ * decides.
  */
 export const listHangingTransactions = ({ transactions }: Survey): readonly OpenTransaction[] =>
   valueOr(transactions, []).filter(({ hangs, state }) =>

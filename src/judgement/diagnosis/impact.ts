@@ -40,24 +40,24 @@ type PartitionProblem = 'leaderless' | 'refusingWrites' | 'underReplicated'
 const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = ['leaderless', 'refusingWrites', 'underReplicated']
 
 /**
- * Returns the worst problem of a partition. `out` are the brokers that do not serve, although ISRs may still name them.
- * `hidden` are the brokers that kdr has not seen to serve.
+ * Returns the worst problem of a partition. `outOfService` are the brokers that do not serve, although ISRs may still
+ * name them. `unconfirmed` are the brokers that kdr has not seen to serve.
  */
 const classifyPartition = (
   row: PartitionRow,
   table: PartitionTable,
-  out: Set<number>,
-  hidden: Set<number>,
+  outOfService: Set<number>,
+  unconfirmed: Set<number>,
 ): PartitionProblem | 'fine' | 'unknown' => {
   // Metadata also reports no leader if the leader lacks the listener through which kdr has asked. So if kdr cannot see
   // a broker of the ISR, the partition may well have a leader.
-  if (row.leader < 0 && row.isr.some((id) => hidden.has(id))) return 'unknown'
-  if (row.leader < 0 || out.has(row.leader)) return 'leaderless'
-  const isr = row.isr.filter((id) => !out.has(id)).length
+  if (row.leader < 0 && row.isr.some((id) => unconfirmed.has(id))) return 'unknown'
+  if (row.leader < 0 || outOfService.has(row.leader)) return 'leaderless'
+  const inSyncCount = row.isr.filter((id) => !outOfService.has(id)).length
   const minIsr = getEffectiveMinIsr(table, row)
-  if (minIsr.known && isr < minIsr.value) return 'refusingWrites'
-  if (isr < row.replicas.length) return minIsr.known ? 'underReplicated' : 'unknown'
-  return hidden.has(row.leader) ? 'unknown' : 'fine'
+  if (minIsr.known && inSyncCount < minIsr.value) return 'refusingWrites'
+  if (inSyncCount < row.replicas.length) return minIsr.known ? 'underReplicated' : 'unknown'
+  return unconfirmed.has(row.leader) ? 'unknown' : 'fine'
 }
 
 const describeImpact = (
@@ -117,12 +117,12 @@ const describeNoImpact = (
     return isHarmless(diagnosis)
       ? { level: 'not checked', text: 'not checked: the cluster has no partitions' }
       : { level: 'unknown', text: 'not known: kdr found no partition' }
-  const whole =
+  const allComplete =
     partitions === 1
       ? 'the partition has a leader and every replica'
       : `all ${describeEvidence(evidence)} have a leader and every replica`
-  if (isHarmless(diagnosis)) return { level: claimGoodNews('no impact', evidence), text: `none: ${whole}` }
-  return { level: 'unknown', text: `not known: ${whole}, but that does not show that clients work` }
+  if (isHarmless(diagnosis)) return { level: claimGoodNews('no impact', evidence), text: `none: ${allComplete}` }
+  return { level: 'unknown', text: `not known: ${allComplete}, but that does not show that clients work` }
 }
 
 const NO_QUORUM_IMPACT = 'not known: without a quorum, brokers report an old state and no partition gets a new leader'
@@ -137,45 +137,50 @@ export const computeClientImpact = (
   const status = new Map(ids.map((id) => [id, getBrokerStatus(survey, id).status]))
   const areAllDown = ids.length > 0 && [...status.values()].every((each) => each === 'down' || each === 'hung')
   const isAnswering = doesBrokerAnswer(survey)
-  const isFrozen = isAnswering && isQuorumLost(survey)
+  const servesOldMetadata = isAnswering && isQuorumLost(survey)
   if (areAllDown || (diagnosis.verdict === 'complete-loss' && !isAnswering))
     return buildUncountedImpact('affected', 'no broker is up: clients cannot reach any partition')
   if (!survey.partitions.known)
-    return buildUncountedImpact('unknown', isFrozen ? NO_QUORUM_IMPACT : `not known: ${survey.partitions.why}`)
+    return buildUncountedImpact('unknown', servesOldMetadata ? NO_QUORUM_IMPACT : `not known: ${survey.partitions.why}`)
 
   const table = survey.partitions.value
-  const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
-  const unreached = new Set(
+  const outOfService = new Set(ids.filter((id) => isOutOfService(survey, id)))
+  const unreachableForClients = new Set(
     valueOr(survey.brokers, []).flatMap((broker) =>
       isMisadvertised(broker) || findConnectionFailure(survey, broker.id) !== null ? [broker.id] : [],
     ),
   )
-  const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
+  const unconfirmed = new Set(ids.filter((id) => status.get(id) !== 'up' && !outOfService.has(id)))
   const counts = new Map<PartitionProblem, number>()
-  const topics = new Map<string, PartitionProblem>()
+  const worstByTopic = new Map<string, PartitionProblem>()
   let unreadable = 0
 
   for (const row of table.rows()) {
-    const problem = unreached.has(row.leader) ? 'leaderless' : classifyPartition(row, table, out, hidden)
+    const problem = unreachableForClients.has(row.leader)
+      ? 'leaderless'
+      : classifyPartition(row, table, outOfService, unconfirmed)
     if (problem === 'unknown') unreadable += 1
     if (problem === 'unknown' || problem === 'fine') continue
     counts.set(problem, (counts.get(problem) ?? 0) + 1)
-    const worst = topics.get(row.topic)
+    const worst = worstByTopic.get(row.topic)
     if (worst === undefined || PROBLEMS_WORST_FIRST.indexOf(problem) < PROBLEMS_WORST_FIRST.indexOf(worst))
-      topics.set(row.topic, problem)
+      worstByTopic.set(row.topic, problem)
   }
 
-  const named = PROBLEMS_WORST_FIRST.flatMap((problem) =>
-    [...topics].flatMap(([topic, worst]) => (worst === problem ? [topic] : [])),
+  const topicsWorstFirst = PROBLEMS_WORST_FIRST.flatMap((problem) =>
+    [...worstByTopic].flatMap(([topic, worst]) => (worst === problem ? [topic] : [])),
   )
   const level = counts.size > 0 ? 'affected' : 'unknown'
-  const text = counts.size === 0 && isFrozen ? NO_QUORUM_IMPACT : describeImpact(counts, named, table.size, unreadable)
+  const text =
+    counts.size === 0 && servesOldMetadata
+      ? NO_QUORUM_IMPACT
+      : describeImpact(counts, topicsWorstFirst, table.size, unreadable)
 
   return {
     ...(counts.size + unreadable === 0 ? describeNoImpact(table.size, diagnosis, findings) : { level, text }),
     leaderless: counts.get('leaderless') ?? 0,
     refusingWrites: counts.get('refusingWrites') ?? 0,
     underReplicated: counts.get('underReplicated') ?? 0,
-    topics: named,
+    topics: topicsWorstFirst,
   }
 }

@@ -2,7 +2,8 @@
 // failure explains the others, what to run or to do by hand, and what not to do.
 //
 // kdr sees a cluster as layers that depend on each other, such as the quorum, the brokers and the schema registry. An
-// "incident" here is the failure of one layer.
+// "incident" here is the failure of one layer. In its advice, `next` is the command to run, as the arguments after
+// `kdr`, and `instead` says what to do by hand.
 import { compact, omitUndefined, unique } from '../../collections.ts'
 import { advise, asNext, formatKdrCommand, kdr, type Message, uniqueMessages } from '../../model/advice.ts'
 import {
@@ -31,6 +32,7 @@ const buildAdvice = (
   survey: Survey,
   { scenariosWithBrokerFlag, scenariosWithIfNeededFlag }: DiagnosisTable,
 ): DiagnosisAdvice => {
+  // `final` means that the metadata is lost for good.
   if (answer.final === true)
     return { next: [], instead: usesKraft(survey) ? adviseOnForeignKraft() : adviseOnLostZooKeeper() }
 
@@ -55,6 +57,7 @@ const buildAdvice = (
   return { next: ['recover', scenario, ...flags, ...cluster], instead: answer.byHand ?? null }
 }
 
+/** A rule of the diagnosis table (`row`) with its answer for this cluster. */
 export interface EvaluatedRule {
   readonly row: DiagnosisTableRule
   readonly answer: RuleResult
@@ -108,17 +111,17 @@ export const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly
 
 /**
  * Returns the verdict of the larger failure that explains `incident`, or null if the incident needs a repair of its
- * own. `own` is the main incident, which gives the diagnosis its verdict.
+ * own. `main` is the incident that gives the diagnosis its verdict.
  */
 const findCause = (
   incident: Incident,
-  own: Incident,
+  main: Incident,
   { row }: EvaluatedRule,
   survey: Survey,
 ): Incident['consequenceOf'] => {
-  if (own.verdict === 'complete-loss') return own.verdict
-  const isKafkaBroken = own.layer === 'brokers' || own.verdict === 'zookeeper'
-  return isKafkaBroken && row.lacksKafka?.(survey) === true ? own.verdict : incident.consequenceOf
+  if (main.verdict === 'complete-loss') return main.verdict
+  const isKafkaBroken = main.layer === 'brokers' || main.verdict === 'zookeeper'
+  return isKafkaBroken && row.lacksKafka?.(survey) === true ? main.verdict : incident.consequenceOf
 }
 
 /** Lists the warnings that apply to the cluster's current state, beginning with those of the main incident. */
@@ -139,39 +142,42 @@ export const buildProblemDiagnosis = (
   table: DiagnosisTable,
 ): Diagnosis => {
   const { survey } = facts
-  const together = pickRulePerLayer(evaluated, match)
+  const rulePerLayer = pickRulePerLayer(evaluated, match)
   const incidents = deferToQuorumRecovery(
-    together.map((each) => toIncident(each, survey, table)),
+    rulePerLayer.map((each) => toIncident(each, survey, table)),
     survey,
   )
 
-  // `own` is the incident of the rule that matched first, and gives the verdict. The advised command comes from
-  // `first`, the lowest layer that has a recovery, because the other layers depend on it.
-  const own = toIncident(match, survey, table)
+  // `main` is the incident of the rule that matched first, and gives the verdict. The advised command comes from
+  // `firstToRecover`, the lowest layer that has a recovery, because the other layers depend on it.
+  const main = toIncident(match, survey, table)
   // The recovery of a service refuses while brokers wait for a repair by hand.
-  const isKafkaFirst = own.layer === 'brokers' && (own.verdict !== 'at-risk' || match.answer.blocksServices === true)
+  const isKafkaFirst = main.layer === 'brokers' && (main.verdict !== 'at-risk' || match.answer.blocksServices === true)
+  // No command is advised while a repair by hand blocks every recovery.
   const isByHand =
-    own.instead !== null && (match.answer.final === true || match.row.blocksAllBrokers === true || isBlocking(own))
-  const first = incidents.find(
+    main.instead !== null && (match.answer.final === true || match.row.blocksAllBrokers === true || isBlocking(main))
+  const firstToRecover = incidents.find(
     ({ next, layer }) => !isByHand && next.length > 0 && (!isKafkaFirst || layer === 'quorum' || layer === 'brokers'),
   )
 
   return {
-    verdict: own.verdict,
-    brokers: own.brokers,
-    because: own.because,
+    verdict: main.verdict,
+    brokers: main.brokers,
+    because: main.because,
     evidence: collectEvidence(evaluated, match),
-    compound: together.map(({ row }) => row.verdict),
+    compound: rulePerLayer.map(({ row }) => row.verdict),
     incidents: incidents.map((each, at) => ({
       ...each,
       consequenceOf:
-        each.layer === own.layer || each === first ? null : findCause(each, own, together[at] ?? match, survey),
+        each.layer === main.layer || each === firstToRecover
+          ? null
+          : findCause(each, main, rulePerLayer[at] ?? match, survey),
     })),
-    mainLayer: own.layer,
+    mainLayer: main.layer,
     ...omitUndefined({ unfinishedRestore: match.answer.unfinishedRestore }),
     notSeen: listOpenQuestions(evaluated),
-    doNot: listWarnings([match, ...together], facts),
-    next: first?.next ?? [],
-    instead: own.instead,
+    doNot: listWarnings([match, ...rulePerLayer], facts),
+    next: firstToRecover?.next ?? [],
+    instead: main.instead,
   }
 }

@@ -64,8 +64,9 @@ export const listUnidentifiedDeadNodes = (facts: DiagnosisFacts, down: readonly 
   const candidates = areAllBrokerIdsKnown(facts)
     ? uninspectedNodes.filter((name) => nodesWithoutId.includes(name))
     : uninspectedNodes
-  const unmatchedDown = down.filter((id) => findBrokerById(survey, id)?.member.known !== true).length
-  return candidates.slice(unmatchedDown)
+  // Each broker of `down` without a known node may be one of these nodes, and is not counted twice.
+  const downWithoutNodeCount = down.filter((id) => findBrokerById(survey, id)?.member.known !== true).length
+  return candidates.slice(downWithoutNodeCount)
 }
 
 /** The answer of a rule. `holds` is null if too little is known, and `because` then names what is missing. */
@@ -248,6 +249,7 @@ export const groupBrokersNotUp = ({ status, nodesWithoutId, nodeless }: Diagnosi
 export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
   const { unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const getBecause = (id: number): string => facts.status.get(id)?.because ?? ''
+  // The reason is the part of the text after its last colon.
   const byReason = groupBy(unknown, (id) => getBecause(id).slice(getBecause(id).lastIndexOf(': ') + 2))
   // A reason that several brokers share, for example a time-out, appears only once.
   const text = [...byReason].flatMap(([reason, ids]) =>
@@ -284,6 +286,7 @@ const adviseOnCutOffBrokers = (facts: DiagnosisFacts): string | null => {
   const { down } = groupBrokersNotUp(facts)
   const controllers = down.flatMap((id) => findBrokerById(facts.survey, id)?.cutOffFromController ?? [])
   const isOnlyCause = controllers.length === down.length && down.every((id) => facts.status.get(id)?.status === 'hung')
+  // `adviseNetworkCheck` is written for followers and leaders. Here the controller takes the place of the leader.
   const links = down.map((broker) => ({ broker, row: { leader: controllers[0] ?? -1 } }))
   return down.length > 0 && isOnlyCause ? `${adviseNetworkCheck(links)}. If the network works, restart with` : null
 }
@@ -304,9 +307,11 @@ export const adviseBeforeRestart = (facts: DiagnosisFacts, recovery: readonly st
   if (network !== null) return { advice: network, command }
   // kdr starts no broker until it has read the ISRs. If the only broker that could report them is out of open files, it
   // has to be repaired while it runs.
-  const last = survey.partitions.known ? undefined : ids.find((id) => findConnectionFailure(survey, id) !== null)
-  const advice = `raise the limit of open files of the running broker ${last} (prlimit --pid PID --nofile=1000000), then`
-  return last === undefined ? {} : { advice, command }
+  const outOfFilesBroker = survey.partitions.known
+    ? undefined
+    : ids.find((id) => findConnectionFailure(survey, id) !== null)
+  const advice = `raise the limit of open files of the running broker ${outOfFilesBroker} (prlimit --pid PID --nofile=1000000), then`
+  return outOfFilesBroker === undefined ? {} : { advice, command }
 }
 
 /**
@@ -317,6 +322,7 @@ export const diagnoseIdlessNode = (facts: DiagnosisFacts): RuleResult | null => 
   const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const [broker] = down
   const [node] = listIdlessStoppedNodes(facts.survey)
+  // The sum is 2 if this broker and this node are the only problems.
   if (broker === undefined || node === undefined || down.length + unknown.length + nodesWithoutId.length !== 2)
     return null
   if (findBrokerById(facts.survey, broker)?.member.known !== false) return null

@@ -40,9 +40,9 @@ const checkConnectWorkers = (
 ): RuleResult => {
   const reported = workers.flatMap(({ connectors }) => (connectors.known ? [connectors] : []))
   const problems = unique(reported.flatMap(({ value }) => value.flatMap(listConnectorProblems)))
-  const dead = down.map(({ name }) => `${name} does not run`)
-  if (problems.length + dead.length > 0)
-    return ruleMatches('connect', joinTruncated([...dead, ...problems]), reported[0]?.by ?? by)
+  const downTexts = down.map(({ name }) => `${name} does not run`)
+  if (problems.length + downTexts.length > 0)
+    return ruleMatches('connect', joinTruncated([...downTexts, ...problems]), reported[0]?.by ?? by)
 
   const unreadable = workers.filter(({ connectors }) => !connectors.known)
   const [first] = unreadable
@@ -51,23 +51,23 @@ const checkConnectWorkers = (
       `the connectors of ${joinTruncated(unreadable.map(({ member: node }) => node))}: ${first.connectors.why}`,
     )
 
-  const all = [
+  const distinctConnectors = [
     ...new Map(
       reported.flatMap(({ value }) => value.map((connector) => [connector.name, connector] as const)),
     ).values(),
   ]
-  const idle = all
+  const idle = distinctConnectors
     .filter(({ tasks }) => !tasks.some(({ state }) => state.toUpperCase() === 'RUNNING'))
     .map(({ name }) => name)
-  const running = all.length - idle.length
+  const runningCount = distinctConnectors.length - idle.length
   const text = compact([
-    running > 0 && `${plural(running, 'connector runs', 'connectors run')}, with every task`,
+    runningCount > 0 && `${plural(runningCount, 'connector runs', 'connectors run')}, with every task`,
     idle.length > 0 && `${joinTruncated(idle)} runs no task: it is paused or stopped, or has none`,
   ])
 
   return {
     ...ruleExcluded('connect', text.join('; ') || 'Connect has no connectors', reported[0]?.by ?? by),
-    examined: toEvidence(running, 'connector'),
+    examined: toEvidence(runningCount, 'connector'),
   }
 }
 

@@ -40,20 +40,25 @@ export interface DiagnosisTable {
   readonly decisions: ReadonlyMap<string, ScenarioDecision>
 }
 
-/** Ranks first the problems that stop Kafka, then those that endanger it, then those of services that depend on it. */
+/**
+ * Ranks first the problems that stop Kafka, then those that endanger it, then those of services that depend on it.
+ * `serves` marks a problem with which clients still work.
+ */
 const getRuleRank = ({ layer, serves }: DiagnosisRule): number =>
   layer === 'quorum' || layer === 'brokers' ? Number(serves === true) : DEPENDENCY_LAYERS.indexOf(layer)
 
 /** Builds the table from the scenarios. Rules of the same rank keep the order of their scenarios. */
 export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): DiagnosisTable => {
-  const own = scenarios.flatMap(({ id, diagnosis }) =>
+  const scenarioRules = scenarios.flatMap(({ id, diagnosis }) =>
     (diagnosis?.rules ?? []).map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
   )
   const general = [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule]
   return {
     // The rule for an unfinished restore comes last, because a restore can only be resumed once every other problem of
     // the brokers is repaired.
-    rows: [...general, ...own, unfinishedRestoreRule].sort((one, other) => getRuleRank(one) - getRuleRank(other)),
+    rows: [...general, ...scenarioRules, unfinishedRestoreRule].sort(
+      (one, other) => getRuleRank(one) - getRuleRank(other),
+    ),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),
     scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
     scenariosWithIfNeededFlag: new Set(scenarios.flatMap(({ id, flags }) => ('ifNeeded' in flags ? [id] : []))),

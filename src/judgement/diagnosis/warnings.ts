@@ -50,8 +50,8 @@ export const KEEP_IN_SYNC_BROKERS: DiagnosisWarning = {
   text: 'do not stop or restart brokers that serve: they have the in-sync replicas that are left',
   holds: (facts) =>
     listPartitionRows(facts.survey).some(({ isr, replicas }) => {
-      const left = isr.filter((id) => isUp(facts, id)).length
-      return left > 0 && left < replicas.length
+      const servingInSync = isr.filter((id) => isUp(facts, id)).length
+      return servingInSync > 0 && servingInSync < replicas.length
     }),
 }
 
@@ -59,12 +59,12 @@ export const KEEP_FAILED_DISKS: DiagnosisWarning = {
   text: 'do not delete or empty the disk of a failed broker: it may have the only copy of some records',
   holds: (facts, brokers) => {
     const { survey } = facts
-    const kept = brokers.filter((id) => {
+    const mayHaveDisks = brokers.filter((id) => {
       const node = findBrokerNode(survey, id)
       return node === undefined || mayHaveData(node)
     })
     if (!survey.partitions.known) return mayHaveOfflineRecords(survey)
-    return listOfflinePartitions(facts).some(({ replicas }) => replicas.some((id) => kept.includes(id)))
+    return listOfflinePartitions(facts).some(({ replicas }) => replicas.some((id) => mayHaveDisks.includes(id)))
   },
 }
 

@@ -1,5 +1,7 @@
 // The checks of `kdr readiness` for Kafka itself: health, free disk space, the settings of existing and new topics,
 // certificates and versions.
+//
+//
 import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -77,42 +79,42 @@ const createReplicaAssigner = (
   const candidates = brokers.filter((broker) => !isBrokerCordoned(broker)).map(({ id }) => id)
 
   return ({ replicas }) => {
-    const all = [...replicas]
-    while (all.length < required) {
-      const next = placeReplica({ racks, load }, candidates, all)
+    const extended = [...replicas]
+    while (extended.length < required) {
+      const next = placeReplica({ racks, load }, candidates, extended)
       if (next === undefined) break
-      all.push(next)
+      extended.push(next)
     }
-    return all
+    return extended
   }
 }
 
 const checkReplicationFactor = (
   facts: ReadinessFacts,
   table: PartitionTable,
-  which: (topic: TopicInfo) => boolean,
+  isExamined: (topic: TopicInfo) => boolean,
 ): ReadinessAnswer => {
   const required = getRequiredReplicas(facts)
-  const topics = new Set(listNonProbeTopics(table).flatMap((topic) => (which(topic) ? [topic.name] : [])))
-  const short = Array.from(table.rows()).filter(
+  const topics = new Set(listNonProbeTopics(table).flatMap((topic) => (isExamined(topic) ? [topic.name] : [])))
+  const withTooFewReplicas = Array.from(table.rows()).filter(
     ({ topic, replicas }) => topics.has(topic) && replicas.length < required,
   )
-  if (short.length === 0)
+  if (withTooFewReplicas.length === 0)
     return passReadiness(toEvidence(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${required} replicas`)
 
-  const single = short.filter(({ replicas }) => replicas.length < 2)
+  const withOneReplica = withTooFewReplicas.filter(({ replicas }) => replicas.length < 2)
   const formatTopics = (rows: readonly PartitionRow[]) => joinTruncated(listTopicNames(rows))
   const evidence =
-    single.length > 0
-      ? `${plural(single.length, 'partition')} with a single replica, of ${formatTopics(single)}: ` +
+    withOneReplica.length > 0
+      ? `${plural(withOneReplica.length, 'partition')} with a single replica, of ${formatTopics(withOneReplica)}: ` +
         'if that disk is lost, the records are lost'
-      : `${plural(short.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(short)}: ` +
+      : `${plural(withTooFewReplicas.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(withTooFewReplicas)}: ` +
         'during a restart, only one is left'
   if (listSurveyedBrokerIds(facts.survey).length < 2)
     return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
 
   const assign = createReplicaAssigner(facts, table, required)
-  const partitions = short
+  const partitions = withTooFewReplicas
     .slice(0, MAX_ITEMS_PER_COMMAND)
     .map((row) => ({ topic: row.topic, partition: row.partition, replicas: assign(row) }))
   const command = facts.commands.kafka(
@@ -121,21 +123,26 @@ const checkReplicationFactor = (
     { version: 1, partitions },
   )
   const rest =
-    short.length > MAX_ITEMS_PER_COMMAND ? `; the command has the first ${MAX_ITEMS_PER_COMMAND} partitions` : ''
+    withTooFewReplicas.length > MAX_ITEMS_PER_COMMAND
+      ? `; the command has the first ${MAX_ITEMS_PER_COMMAND} partitions`
+      : ''
 
   return failReadiness(
     evidence,
     `give each partition ${required} replicas${rest}`,
     [command],
-    single.length > 0 ? 'critical' : 'medium',
+    withOneReplica.length > 0 ? 'critical' : 'medium',
   )
 }
 
 interface TopicSettingRule {
   /** Whether the topic has this problem, or null if the check is not about this topic. */
   readonly isWrong: (topic: TopicInfo, table: PartitionTable) => Known<boolean> | null
+  /** The text for topics that have the problem. */
   readonly evidence: string
+  /** The text that follows the number of topics if none has the problem. */
   readonly good: string
+  /** The setting that repairs the problem when it is set to `value`. */
   readonly key: string
   readonly value: string
 }
@@ -175,16 +182,16 @@ const buildMinIsrTest =
  * restore has switched compaction off, and compacting would break the load.
  */
 const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): ReadinessAnswer => {
-  const services = listNonProbeTopics(table).filter(
+  const serviceTopics = listNonProbeTopics(table).filter(
     ({ name, isLoading }) => SERVICE_TOPIC_PATTERN.test(name) && !isLoading,
   )
-  const losing = services
+  const uncompacted = serviceTopics
     .filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact'))
     .map(({ name }) => name)
-  if (losing.length === 0) return null
-  const commands = losing.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy=compact'))
+  if (uncompacted.length === 0) return null
+  const commands = uncompacted.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy=compact'))
   const risk = 'Kafka deletes schemas or connector settings after the retention time'
-  const evidence = `${joinTruncated(losing)} not compacted: ${risk}`
+  const evidence = `${joinTruncated(uncompacted)} not compacted: ${risk}`
   return failReadiness(evidence, 'set cleanup.policy=compact', commands, 'critical')
 }
 
@@ -302,8 +309,8 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
 const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer => {
   for (const part of [survey.throttles, survey.reassigning])
     if (!part.known) return unknownReadiness(part.why, null, 'low')
-  const left = planThrottleRemoval(survey, null)
-  if (left.length === 0)
+  const removals = planThrottleRemoval(survey, null)
+  if (removals.length === 0)
     return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')
 
   // A throttle needs both a list of replicas and a rate.
@@ -311,9 +318,9 @@ const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer =
   const effect = isInEffect ? 'after a failure, replicas catch up slowly or never' : 'it may hold replicas back later'
 
   return failReadiness(
-    `${joinTruncatedBy(left, ({ type, name }) => `${type} ${name}`)}: no reassignment needs this throttle; ${effect}`,
+    `${joinTruncatedBy(removals, ({ type, name }) => `${type} ${name}`)}: no reassignment needs this throttle; ${effect}`,
     'remove it, as kafka-reassign-partitions --verify does',
-    left.slice(0, MAX_ITEMS_PER_COMMAND).map((each) => formatAlterConfigCommand(commands, each, each.changes)),
+    removals.slice(0, MAX_ITEMS_PER_COMMAND).map((each) => formatAlterConfigCommand(commands, each, each.changes)),
     isInEffect ? 'medium' : 'low',
   )
 }
@@ -335,17 +342,19 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
   // The replication factor of an internal topic matters only until that topic exists. After that, the check
   // `internal-topics` judges it.
   const existing = new Set(survey.partitions.known ? survey.partitions.value.topics.map(({ name }) => name) : [])
-  const relevant = REPLICATION_DEFAULT_KEYS.filter(
+  const relevantKeys = REPLICATION_DEFAULT_KEYS.filter(
     (key) =>
       !(key.startsWith('offsets.') && existing.has('__consumer_offsets')) &&
       !(key.startsWith('transaction.') && existing.has('__transaction_state')),
   )
-  const low = relevant.filter((key) => examined.some(({ values }) => Number(values.get(key) ?? required) < required))
-  if (low.length > 0) {
+  const tooLowKeys = relevantKeys.filter((key) =>
+    examined.some(({ values }) => Number(values.get(key) ?? required) < required),
+  )
+  if (tooLowKeys.length > 0) {
     const findLowValue = (key: string) =>
       examined.map(({ values }) => values.get(key)).find((value) => Number(value) < required)
-    const current = joinTruncated(low.map((key) => `${key}=${findLowValue(key)}`))
-    const wanted = low.map((key) => `${key}=${required}`).join(', ')
+    const current = joinTruncated(tooLowKeys.map((key) => `${key}=${findLowValue(key)}`))
+    const wanted = tooLowKeys.map((key) => `${key}=${required}`).join(', ')
     return failReadiness(
       `${current}: new topics begin with too few replicas`,
       `set ${wanted} of every broker, and restart them one by one`,
@@ -353,10 +362,10 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
   }
   if (unreadable !== undefined) return unknownReadiness(`the settings of broker ${unreadable.id}: ${unreadable.why}`)
 
-  const hidden = relevant.filter((key) => examined.some(({ values }) => (values.get(key) ?? null) === null))
-  if (hidden.length > 0)
+  const unreportedKeys = relevantKeys.filter((key) => examined.some(({ values }) => (values.get(key) ?? null) === null))
+  if (unreportedKeys.length > 0)
     return unknownReadiness(
-      `the brokers do not report ${joinTruncated(hidden)}`,
+      `the brokers do not report ${joinTruncated(unreportedKeys)}`,
       'look at their settings by hand',
       'low',
     )
@@ -390,8 +399,10 @@ const checkCertificates = ({
   if (expired !== undefined) return failReadiness(expired, 'renew it, and restart the broker', [], 'critical')
   if (certificates.length === 0) return null
 
-  const soon = certificates.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
-  const [first] = soon
+  const expiringSoon = certificates
+    .filter(({ until }) => until - now < limits.certificate)
+    .sort((a, b) => a.until - b.until)
+  const [first] = expiringSoon
   if (first === undefined && unreadable.length > 0)
     return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`)
 
@@ -400,7 +411,7 @@ const checkCertificates = ({
     return passReadiness(toEvidence(certificates.length, 'certificate'), `valid until ${date} or later`)
 
   const hasExpired = first.until <= now
-  const others = soon.length > 1 ? `, and ${soon.length - 1} more` : ''
+  const others = expiringSoon.length > 1 ? `, and ${expiringSoon.length - 1} more` : ''
   const verb = hasExpired ? 'expired' : 'expires'
   const evidence = `${first.name}${others} ${verb} on ${date}: then nothing connects, kdr neither`
   return failReadiness(evidence, 'renew it, and restart the broker', [], hasExpired ? 'critical' : 'high')
@@ -429,18 +440,18 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
   const releases = [...servers.value]
     .flatMap(([id, facts]) => (facts.known ? [{ id, release: facts.value.release }] : []))
     .sort((a, b) => a.id - b.id)
-  const old = releases.flatMap(({ id, release }) => {
+  const unsupported = releases.flatMap(({ id, release }) => {
     const since = RELEASE_MONTHS[release ?? ''] ?? ''
     return release !== null && now - parseInstant(since) > SUPPORT_PERIOD_MS ? [{ id, release, since }] : []
   })
-  const [oldest] = [...old].sort((a, b) => (a.since < b.since ? -1 : 1))
+  const [oldest] = [...unsupported].sort((a, b) => (a.since < b.since ? -1 : 1))
   const unreadable = listServerErrors(servers)
   if (oldest === undefined && unreadable.length > 0)
     return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, null, 'low')
   if (oldest === undefined) return passReadiness(toEvidence(releases.length, 'broker'), 'released within the last year')
   return failReadiness(
     `${nameBrokers(
-      old.map(({ id }) => id),
+      unsupported.map(({ id }) => id),
       'runs',
       'run',
     )} Kafka ${oldest.release}, ` + `released in ${oldest.since}`,

@@ -3,7 +3,9 @@
 // (`source`) to the idle one (`target`), whichever of the two kdr is connected to.
 //
 // A "bookmark" is the position of a consumer group that `kdr protect` saves for a failover. The pair's `record` is the
-// state that kdr keeps about past and running failovers.
+// state that kdr keeps about past and running failovers; its `movingTo` is set while one runs. `mirror` is the mirror
+// from `source` to `target`, and `opposite` is the one in the other direction. `at` is the time at which kdr read these
+// facts.
 import { compact, unique } from '../../collections.ts'
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -121,6 +123,10 @@ const checkAbortedRecords = ({ mirror, topics, target }: PairFacts): ReadinessAn
   )
 }
 
+/**
+ * Fails if mirrors in both directions copy the same topic. That can happen only with the identity replication policy,
+ * which keeps the names of topics.
+ */
 const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairFacts): ReadinessAnswer => {
   if (!mirror.known) return unknownReadiness(mirror.why)
   if (mirror.value.route.policy !== 'identity') return null
@@ -128,17 +134,22 @@ const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairF
   if (!opposite.known) return unknownReadiness(opposite.why)
 
   const { settings, heartbeat } = opposite.value
-  const back = `a mirror from ${target} to ${source}`
+  const oppositeMirror = `a mirror from ${target} to ${source}`
   const fix = 'stop that mirror, or give the two directions different topics'
   if (settings === null && heartbeat !== null && at - heartbeat <= getMirrorLagLimit(pair))
-    return unknownReadiness(`${back} runs, and kdr cannot read which topics it copies`, SETTINGS_FIX)
+    return unknownReadiness(`${oppositeMirror} runs, and kdr cannot read which topics it copies`, SETTINGS_FIX)
 
   const { copied } = topics.value
-  const both = settings?.isPaused === false ? copied.filter((topic) => isTopicMirrored(settings, settings, topic)) : []
-  if (both.length === 0) return passReadiness(toEvidence(copied.length, 'topic'), 'no topic is copied back')
-  return failReadiness(`${back} is enabled too: while both run, records of ${listSome(both)} multiply without end`, fix)
+  const copiedBothWays =
+    settings?.isPaused === false ? copied.filter((topic) => isTopicMirrored(settings, settings, topic)) : []
+  if (copiedBothWays.length === 0) return passReadiness(toEvidence(copied.length, 'topic'), 'no topic is copied back')
+  return failReadiness(
+    `${oppositeMirror} is enabled too: while both run, records of ${listSome(copiedBothWays)} multiply without end`,
+    fix,
+  )
 }
 
+/** Fails if both directions share one topic of offset syncs, from which MirrorMaker translates group offsets. */
 const checkSyncsTopic = ({ mirror, opposite }: PairFacts): ReadinessAnswer => {
   const [forward, back] = [mirror.known && mirror.value.settings, opposite.known && opposite.value.settings]
   if (!forward || !back) return null
@@ -155,24 +166,27 @@ const checkSetup = ({ pair, source, target, mirror, opposite, transactional }: P
   if (settings === null) return unknownReadiness("kdr cannot read the mirror's configuration", SETTINGS_FIX, 'low')
 
   const shared = { control: pair.forward.kind, writeBlock: pair.writeBlock.kind, transactional }
-  const active = { ...shared, settings, opposite: opposite.value.settings, target, isWorkerOnTarget: true }
-  const idle = { ...shared, ...opposite.value, opposite: settings, target: source }
+  const forwardSetup = { ...shared, settings, opposite: opposite.value.settings, target, isWorkerOnTarget: true }
+  const oppositeSetup = { ...shared, ...opposite.value, opposite: settings, target: source }
   const isReversible = route.policy === 'identity'
-  const found = [active, idle].flatMap((setup) => {
+  // Each mirror is checked for what kdr would do with it: wait for its last records (`drain`), set its start offsets
+  // (`seed`) and start it. A failback also runs the mirror towards the primary (`reverse`), and writes the records that
+  // the failover left behind to the standby (`replay`).
+  const unsupported = [forwardSetup, oppositeSetup].flatMap((setup) => {
     if (setup.settings === null) return []
-    if (!isReversible) return setup === active ? listUnsupported(setup, ['drain', 'start']) : []
-    const back = setup.target === pair.primary.cluster ? (['reverse', 'replay'] as const) : []
-    return listUnsupported(setup, ['drain', 'seed', 'start', ...back])
+    if (!isReversible) return setup === forwardSetup ? listUnsupported(setup, ['drain', 'start']) : []
+    const failbackUses = setup.target === pair.primary.cluster ? (['reverse', 'replay'] as const) : []
+    return listUnsupported(setup, ['drain', 'seed', 'start', ...failbackUses])
   })
 
-  const join = (field: 'because' | 'instead') => unique(found.map((each) => each[field])).join('; ')
-  if (found.length > 0)
+  const join = (field: 'because' | 'instead') => unique(unsupported.map((each) => each[field])).join('; ')
+  if (unsupported.length > 0)
     return failReadiness(`kdr would refuse a planned move or a failback: ${join('because')}`, join('instead'))
 
-  const limit = isReversible
-    ? idle.settings === null && 'the reverse mirror has stored no configuration to check yet'
+  const caveat = isReversible
+    ? oppositeSetup.settings === null && 'the reverse mirror has stored no configuration to check yet'
     : 'a failback needs IdentityReplicationPolicy as replication.policy.class'
-  return passReadiness(toEvidence(1, 'mirror'), compact(['kdr supports this set-up', limit]).join('; '))
+  return passReadiness(toEvidence(1, 'mirror'), compact(['kdr supports this set-up', caveat]).join('; '))
 }
 
 const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts): ReadinessAnswer => {

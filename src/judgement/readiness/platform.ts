@@ -2,7 +2,9 @@
 // that turn a small failure into a large one: nodes killed while they stop or start, disks deleted with their claims,
 // and maintenance that stops several brokers.
 //
-// `precautions` are those settings of each node, as the platform reports them.
+// `precautions` are those settings of each node, as the platform reports them. Their `remedies` are the platform's own
+// advice and commands for each setting. `apart` says whether the platform keeps nodes of one kind on different
+// machines.
 
 import { compact, groupBy } from '../../collections.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
@@ -66,7 +68,9 @@ const failWithRemedy = (
 /** Groups the nodes of one role by machine, and returns the groups that have more than one node. */
 const groupBySharedMachine = (nodes: readonly ClusterNode[], role: NodeRole): readonly (readonly ClusterNode[])[] => {
   const placed = nodes.filter(({ roles, machine }) => roles.includes(role) && valueOr(machine, null) !== null)
-  return [...groupBy(placed, ({ machine }) => valueOr(machine, null)).values()].filter((there) => there.length > 1)
+  return [...groupBy(placed, ({ machine }) => valueOr(machine, null)).values()].filter(
+    (onMachine) => onMachine.length > 1,
+  )
 }
 
 const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
@@ -75,22 +79,22 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
   const nodes = listActiveDataNodes(survey)
   if (!nodes.known) return unknownReadiness(nodes.why)
 
-  const [first] = DATA_NODE_ROLES.flatMap((role) => groupBySharedMachine(nodes.value, role))
+  const [sharingMachine] = DATA_NODE_ROLES.flatMap((role) => groupBySharedMachine(nodes.value, role))
   if (survey.target.platform === 'docker') {
     const fix = 'keep backups on another machine; for real protection, run each broker on a machine of its own'
-    return first === undefined
+    return sharingMachine === undefined
       ? null
       : failReadiness(
-          `${joinTruncatedNames(first)} run on the same machine: its loss takes every replica`,
+          `${joinTruncatedNames(sharingMachine)} run on the same machine: its loss takes every replica`,
           fix,
           [],
           'medium',
         )
   }
-  if (first !== undefined) {
-    const machine = first[0]?.machine.known ? first[0].machine.value : ''
-    const evidence = `${joinTruncatedNames(first)} run on the same machine, ${machine}: it takes them down together`
-    return failWithRemedy(facts, 'apart', listNames(first), evidence, 'move one of them to another machine')
+  if (sharingMachine !== undefined) {
+    const machine = sharingMachine[0]?.machine.known ? sharingMachine[0].machine.value : ''
+    const evidence = `${joinTruncatedNames(sharingMachine)} run on the same machine, ${machine}: it takes them down together`
+    return failWithRemedy(facts, 'apart', listNames(sharingMachine), evidence, 'move one of them to another machine')
   }
 
   const withoutAffinity = listPrecautions(facts).flatMap(({ apart, member }) =>
@@ -124,25 +128,25 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
 const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
   const { brokers, partitions } = facts.survey
   if (!brokers.known) return unknownReadiness(brokers.why)
-  const own = new Map(brokers.value.map(({ id, rack }) => [id, rack]))
+  const rackByBroker = new Map(brokers.value.map(({ id, rack }) => [id, rack]))
   const zones = new Set(
     listPrecautions(facts).flatMap(({ zone }) => (zone?.known === true && zone.value !== null ? [zone.value] : [])),
   )
-  const names = new Set(compact([...own.values()]))
-  const without = brokers.value.filter(({ rack }) => rack === null).map(({ id }) => id)
-  if (without.length > 0 && (zones.size > 1 || names.size > 0))
+  const racks = new Set(compact([...rackByBroker.values()]))
+  const withoutRack = brokers.value.filter(({ rack }) => rack === null).map(({ id }) => id)
+  if (withoutRack.length > 0 && (zones.size > 1 || racks.size > 0))
     return failReadiness(
-      `the machines are in ${plural(Math.max(zones.size, names.size), 'zone')}, but Kafka does not know that of ` +
-        `${nameBrokers(without)}: all replicas of a partition may be in one zone`,
+      `the machines are in ${plural(Math.max(zones.size, racks.size), 'zone')}, but Kafka does not know that of ` +
+        `${nameBrokers(withoutRack)}: all replicas of a partition may be in one zone`,
       'set broker.rack of each broker to the zone of its machine, restart the brokers one by one, ' +
         'then reassign the partitions',
     )
-  if (names.size === 0 && zones.size === 0) return null
+  if (racks.size === 0 && zones.size === 0) return null
 
-  const [only] = [...names, ...zones]
-  if (names.size < 2)
+  const [onlyZone] = [...racks, ...zones]
+  if (racks.size < 2)
     return failReadiness(
-      `every broker is in ${only}: its outage stops the cluster`,
+      `every broker is in ${onlyZone}: its outage stops the cluster`,
       'spread the brokers over three zones',
       [],
       'low',
@@ -150,14 +154,20 @@ const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
   if (!partitions.known) return unknownReadiness(partitions.why)
 
   const replicated = Array.from(partitions.value.rows()).filter(({ replicas }) => replicas.length > 1)
-  const narrow = replicated.filter(({ replicas }) => new Set(replicas.map((id) => own.get(id))).size < 2)
+  const inOneRack = replicated.filter(({ replicas }) => new Set(replicas.map((id) => rackByBroker.get(id))).size < 2)
   const good = `${plural(replicated.length, 'partition')} with several replicas: each is in two racks or more`
-  if (narrow.length === 0) return passReadiness(toEvidence(replicated.length, 'partition'), good)
+  if (inOneRack.length === 0) return passReadiness(toEvidence(replicated.length, 'partition'), good)
 
-  const topics = listTopicNames(narrow)
-  const args = ['--generate', '--broker-list', [...own.keys()].join(','), '--topics-to-move-json-file', '/dev/stdin']
+  const topics = listTopicNames(inOneRack)
+  const args = [
+    '--generate',
+    '--broker-list',
+    [...rackByBroker.keys()].join(','),
+    '--topics-to-move-json-file',
+    '/dev/stdin',
+  ]
   const input = { version: 1 as const, topics: topics.slice(0, MAX_ITEMS_PER_COMMAND).map((topic) => ({ topic })) }
-  const evidence = `${plural(narrow.length, 'partition')} of ${joinTruncated(topics)} with all replicas in one rack`
+  const evidence = `${plural(inOneRack.length, 'partition')} of ${joinTruncated(topics)} with all replicas in one rack`
   const fix = 'let Kafka propose a new assignment, which respects racks, and execute it'
   return failReadiness(evidence, fix, [facts.commands.kafka('kafka-reassign-partitions', args, input)], 'medium')
 }
@@ -208,6 +218,7 @@ interface NodeSettingRule<T> {
     value: T,
     node: NodePrecautions,
   ) => { readonly evidence: string; readonly severity?: ReadinessSeverity } | null
+  /** The text to show if no node has a problem. */
   readonly good: string
 }
 
@@ -222,22 +233,22 @@ const buildNodeSettingCheck =
     const brokers = listNames(filterNodesByRole(survey.members, 'broker'))
     const nodes = precautions.value.filter(({ member }) => brokersOnly !== true || brokers.includes(member))
     const examined = nodes.flatMap((node) => compact([read(node)]).map((setting) => ({ node, setting })))
-    const bad = examined.flatMap(({ node, setting }) => {
+    const problems = examined.flatMap(({ node, setting }) => {
       const found = setting.known ? findProblem(setting.value, node) : null
       return found === null ? [] : [{ ...found, name: node.member }]
     })
-    const [first] = bad
+    const [first] = problems
     if (first !== undefined) {
-      const same = bad.filter(({ evidence }) => evidence === first.evidence)
+      const withSameProblem = problems.filter(({ evidence }) => evidence === first.evidence)
       const others =
-        bad.length > same.length
-          ? `; ${joinTruncatedNames(bad.filter((each) => !same.includes(each)))} are no better`
+        problems.length > withSameProblem.length
+          ? `; ${joinTruncatedNames(problems.filter((each) => !withSameProblem.includes(each)))} are no better`
           : ''
-      const evidence = `${joinTruncatedNames(same)}: ${first.evidence}${others}`
+      const evidence = `${joinTruncatedNames(withSameProblem)}: ${first.evidence}${others}`
       return failWithRemedy(
         facts,
         subject,
-        listNames(bad),
+        listNames(problems),
         evidence,
         'change it where the nodes are declared',
         first.severity,
@@ -329,12 +340,13 @@ const checkRestartPolicy = (facts: ReadinessFacts): ReadinessAnswer => {
 
 const listNodesWithVolume = (
   nodes: readonly ClusterNode[],
-  which: (volume: NodeVolume) => boolean,
-): readonly string[] => nodes.filter(({ volumes }) => volumes.some(which)).map(({ name }) => name)
+  matches: (volume: NodeVolume) => boolean,
+): readonly string[] => nodes.filter(({ volumes }) => volumes.some(matches)).map(({ name }) => name)
 
 /**
  * Whether the node's data is on a volume that ends with its container. Images and operators also mount folders for
- * temporary files, so such a volume counts only if it has Kafka's data, or if the node has no other.
+ * temporary files, so such a volume counts only if it has Kafka's data, or if the node has no other. `backing` is null
+ * if kdr knows of no storage behind the volume that outlasts the node.
  */
 const hasEphemeralData = ({ volumes: all }: ClusterNode): boolean =>
   all.some(({ backing, state }) => backing === null && isKnownAs(state, 'intact')) ||
@@ -356,22 +368,23 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
       'critical',
     )
 
-  const bare = members.value.filter(({ volumes: own }) => own.length === 0).map(({ name }) => name)
-  const nodes = toEvidence(members.value.length, 'node')
-  const kept = (text: string): ReadinessAnswer =>
-    bare.length > 0
-      ? unknownReadiness(`kdr cannot see where ${joinTruncated(bare)} stores its data`)
-      : passReadiness(nodes, text, NO_NODE_ANSWER)
+  const withoutVolumes = members.value.filter(({ volumes: own }) => own.length === 0).map(({ name }) => name)
+  const examined = toEvidence(members.value.length, 'node')
+  const passUnlessUnseen = (text: string): ReadinessAnswer =>
+    withoutVolumes.length > 0
+      ? unknownReadiness(`kdr cannot see where ${joinTruncated(withoutVolumes)} stores its data`)
+      : passReadiness(examined, text, NO_NODE_ANSWER)
 
-  if (platform === 'docker') return kept('data is on named volumes')
-  const scaled = members.value
+  if (platform === 'docker') return passUnlessUnseen('data is on named volumes')
+  const deletedOnScaleDown = members.value
     .filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenScaled === true)
     .map(({ name }) => name)
-  const deleted = members.value
+  const deletedWithStatefulSet = members.value
     .filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenDeleted === true)
     .map(({ name }) => name)
-  if (scaled.length + deleted.length > 0) {
-    const [when, names] = scaled.length > 0 ? ['scaled down', scaled] : ['deleted', deleted]
+  if (deletedOnScaleDown.length + deletedWithStatefulSet.length > 0) {
+    const [when, names] =
+      deletedOnScaleDown.length > 0 ? ['scaled down', deletedOnScaleDown] : ['deleted', deletedWithStatefulSet]
     const evidence = `when their StatefulSet is ${when}, Kubernetes deletes the data of ${joinTruncated(names)}`
     return failWithRemedy(facts, 'claims', names, evidence, 'keep the volume claims')
   }
@@ -389,12 +402,12 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   if (unreadable.length > 0)
     return unknownReadiness(`the reclaim policy of the volumes of ${joinTruncated(unreadable)}`, grant, 'medium')
 
-  const [hidden] = members.value.flatMap(({ workload, owner }) =>
+  const [unreadWorkload] = members.value.flatMap(({ workload, owner }) =>
     workload.known || (owner.known && owner.value !== null) ? [] : [workload],
   )
-  if (hidden !== undefined)
-    return unknownReadiness(`whether a StatefulSet deletes its volume claims: ${hidden.why}`, null, 'medium')
-  return kept('data outlasts pods, claims and StatefulSets')
+  if (unreadWorkload !== undefined)
+    return unknownReadiness(`whether a StatefulSet deletes its volume claims: ${unreadWorkload.why}`, null, 'medium')
+  return passUnlessUnseen('data outlasts pods, claims and StatefulSets')
 }
 
 export const PLATFORM_READINESS_CHECKS: readonly ReadinessCheck[] = [

@@ -31,13 +31,13 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: Readines
   if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
 
   const { last, ofOthers, partial } = backups.value
-  const uncounted = partial === undefined ? '' : `; ${partial} has only some topics`
-  const others =
+  const partialNote = partial === undefined ? '' : `; ${partial} has only some topics`
+  const otherClusterNote =
     ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
   const install = kdr('readiness', 'install')
   if (last === null)
     return failReadiness(
-      `there is no complete backup of this cluster${uncounted}${others}`,
+      `there is no complete backup of this cluster${partialNote}${otherClusterNote}`,
       'make one, then schedule them',
       [kdr('backup', 'create'), install],
     )
@@ -47,7 +47,7 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: Readines
   const evidence = `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`
 
   return failReadiness(
-    evidence + uncounted,
+    evidence + partialNote,
     'back up more often',
     [kdr('backup', 'create', '--incremental'), install],
     'high',
@@ -62,10 +62,10 @@ const PROTECT_SILENCE_MS = minutes(15)
 
 /** Checks that kdr protect still writes backups. The check does not apply where scheduled jobs make them. */
 const checkProtection = ({ backups, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
-  const at = backups.known ? backups.value.protectedAt : undefined
-  if (at === undefined) return null
-  const text = `the last complete backup of kdr protect is ${describeAge(now, at)}`
-  if (now - at <= PROTECT_SILENCE_MS) return passReadiness(toEvidence(1, 'backup'), text)
+  const protectedAt = backups.known ? backups.value.protectedAt : undefined
+  if (protectedAt === undefined) return null
+  const text = `the last complete backup of kdr protect is ${describeAge(now, protectedAt)}`
+  if (now - protectedAt <= PROTECT_SILENCE_MS) return passReadiness(toEvidence(1, 'backup'), text)
   return failReadiness(`${text}: it has stopped, or it fails`, 'read its log, or install it again', [
     kdr('readiness', 'install', 'protect'),
   ])
@@ -108,11 +108,11 @@ const checkDrills = ({
   survey: { takenAt: now },
   limits,
 }: ReadinessFacts): ReadinessAnswer => {
-  const never = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
-  const old = all.flatMap(({ scenario, last }) =>
+  const neverDrilled = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
+  const overdue = all.flatMap(({ scenario, last }) =>
     last !== null && now - last > limits.drill ? [{ scenario, last }] : [],
   )
-  if (never.length + old.length === 0)
+  if (neverDrilled.length + overdue.length === 0)
     return passReadiness(toEvidence(all.length, 'drill'), `each scenario within ${formatAge(limits.drill)}`)
   if (drillsUnseen !== undefined)
     return unknownReadiness(
@@ -121,11 +121,13 @@ const checkDrills = ({
     )
 
   const text = compact([
-    never.length > 0 && `no drill is known of ${never.join(', ')}`,
-    old.length > 0 &&
-      `too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
+    neverDrilled.length > 0 && `no drill is known of ${neverDrilled.join(', ')}`,
+    overdue.length > 0 &&
+      `too long ago: ${overdue.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
   ])
-  const commands = [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => kdr('drill', scenario))
+  const commands = [...neverDrilled, ...overdue.map(({ scenario }) => scenario)].map((scenario) =>
+    kdr('drill', scenario),
+  )
 
   return failReadiness(
     text.join('; '),
@@ -213,10 +215,10 @@ export const checkReadiness = (facts: ReadinessFacts, accepted: readonly string[
   READINESS_CHECKS.flatMap(({ id, title, severity, evaluate }): ReadinessResult[] => {
     const answer = evaluate(facts)
     if (answer === null) return []
-    const settled = { id, title, severity, fix: null, commands: [], accepted: false }
+    const withoutFix = { id, title, severity, fix: null, commands: [], accepted: false }
     const skipped = explainNotChecked(facts, id, answer)
-    if (skipped !== null) return [{ ...settled, result: 'NOT_CHECKED', evidence: skipped }]
-    if (!('fix' in answer)) return [{ ...settled, ...answer }]
+    if (skipped !== null) return [{ ...withoutFix, result: 'NOT_CHECKED', evidence: skipped }]
+    if (!('fix' in answer)) return [{ ...withoutFix, ...answer }]
     const unseen = answer.fix === null && explainUnseen(facts)
     return [{ id, title, ...answer, ...unseen, severity: answer.severity ?? severity, accepted: accepted.includes(id) }]
   }).sort(compareResults)

@@ -32,6 +32,7 @@ const checkRestoreTime = ({ restore }: ReadinessFacts): ReadinessAnswer => {
   const text = describeForecastTime(forecast)
   if (missesTimeTarget(forecast))
     return failReadiness(text, `plan the flags of a complete loss: ${listForecastRemedies(forecast).join('; ')}`)
+  // `measured` is set if the forecast rests on a real restore. A mere estimate is a finding of low severity.
   if (forecast.measured !== null) return passReadiness(toEvidence(1, 'restore'), text)
   const fix = 'run a trial where a real restore would run, then delete its topics'
   return failReadiness(text, fix, [formatTrialCommand(forecast)], 'low')
@@ -46,8 +47,12 @@ const checkRestoreSpace = ({ restore, survey }: ReadinessFacts): ReadinessAnswer
   if (refused !== null)
     return failReadiness(`on empty disks like these, ${refused}`, `after a complete loss, ${adviseOnDiskSpace(work)}`)
   const text = `on empty disks like these, ${notes.join('; ')}`
-  const isSeen = disks.every(({ freeBytes }) => freeBytes !== null)
-  return passReadiness(toEvidence(isSeen ? disks.length : 0, 'broker'), text, unknownReadiness(text, null, 'low'))
+  const areSizesKnown = disks.every(({ freeBytes }) => freeBytes !== null)
+  return passReadiness(
+    toEvidence(areSizesKnown ? disks.length : 0, 'broker'),
+    text,
+    unknownReadiness(text, null, 'low'),
+  )
 }
 
 /**

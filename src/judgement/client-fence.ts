@@ -46,6 +46,7 @@ export const listFenceCandidates = (names: FenceNames, acls: readonly AclBinding
 }
 
 interface FenceInput extends FenceNames {
+  /** The ACLs that the cluster has now. */
   readonly live: readonly AclBinding[]
   /** The ACLs that the restore will create. */
   readonly restored: readonly AclBinding[]
@@ -55,6 +56,7 @@ interface FenceInput extends FenceNames {
   readonly knownTopics: readonly string[]
 }
 
+/** Names that a PREFIXED ACL of the fence must not match, even if no such topic exists yet. */
 const INTERNAL_NAMES = ['__consumer_offsets', '__transaction_state', '_schemas', FENCE_PROBE_PREFIX]
 
 /** Lists the DENY ACLs that the fence needs for each topic and group. */
@@ -62,8 +64,9 @@ const listDenials = (input: FenceInput): readonly AclBinding[] => {
   const live = omitFenceAcls(input.live)
   const [lookUpLive, lookUpAll] = [indexAcls(live), indexAcls([...live, ...input.restored])]
   const deniable = new Set(input.deniable)
-  const brokers = listPrincipals(lookUpAll('CLUSTER', 'kafka-cluster'), 'ALLOW', ['CLUSTER_ACTION'])
+  const brokerPrincipals = listPrincipals(lookUpAll('CLUSTER', 'kafka-cluster'), 'ALLOW', ['CLUSTER_ACTION'])
   const allTopics = unique([...input.topics, ...input.knownTopics, ...INTERNAL_NAMES])
+  // Without its last letter, a name gives only those prefixes that are shorter than the name itself.
   const sharedPrefixes = new Set(allTopics.flatMap((topic) => listPrefixes(topic.slice(0, -1))))
 
   const choosePrincipals = (type: string, name: string): readonly string[] => {
@@ -79,7 +82,9 @@ const listDenials = (input: FenceInput): readonly AclBinding[] => {
   // ListOffsets.
   const chooseOperations = (type: string, principal: string): readonly string[] => {
     if (type === 'GROUP') return ['READ']
-    const mayBeBroker = brokers.some((broker) => broker === principal || [broker, principal].includes(ANY_USER))
+    const mayBeBroker = brokerPrincipals.some(
+      (broker) => broker === principal || [broker, principal].includes(ANY_USER),
+    )
     return mayBeBroker ? CLIENT_OPERATIONS : ['ALL']
   }
 
@@ -106,7 +111,10 @@ export const planFenceAcls = (input: FenceInput): readonly AclBinding[] => {
     .flatMap((acl) => (restored.has(toAclKey(acl)) ? [acl] : [toFenceMarker(acl), acl]))
 }
 
-/** Lists the ACLs of the restore's fence on these topics and groups, whichever run has created them. */
+/**
+ * Lists the ACLs of the restore's fence on these topics and groups, whichever run has created them. The list includes
+ * any ACLs left from the probe, with which kdr tests whether a DENY would lock it out.
+ */
 export const listAclsToLift = (acls: readonly AclBinding[], { topics, groups }: FenceNames): readonly AclBinding[] => {
   const names: Readonly<Record<string, ReadonlySet<string>>> = { TOPIC: new Set(topics), GROUP: new Set(groups) }
   return selectFenceAcls(acls).filter((acl) => isFenceProbe(acl) || names[acl.resourceType]?.has(acl.resourceName))
@@ -213,8 +221,8 @@ export const judgeTopicFence = (facts: TopicFenceFacts): FenceState => {
 
   const forAllHosts = facts.acls.filter(({ host }) => host === '*')
   const denied = listPrincipals(forAllHosts, 'DENY', ['WRITE'])
-  const allowed = denied.includes(ANY_USER) ? [] : principals.filter((principal) => !denied.includes(principal))
-  if (allowed.length > 0) return unfenced(`no DENY stops ${joinTruncated(allowed)}`)
+  const notDenied = denied.includes(ANY_USER) ? [] : principals.filter((principal) => !denied.includes(principal))
+  if (notDenied.length > 0) return unfenced(`no DENY stops ${joinTruncated(notDenied)}`)
   if (denied.length === 0) return unfenced('the topic has no DENY')
   if (facts.endAtFence === null || facts.endNow === null) return unfenced('kdr could not read its log end offsets')
   if (facts.endNow !== facts.endAtFence && facts.endNow > 0n)

@@ -72,7 +72,7 @@ export const findDamagedFiles = (
   const died = hasDied(signals)
   const isTiered = (topic: string) => isTopicTiered(now, topic)
   const unformatted = listUnformattedDirs(now)
-  const found = listFileDamages(usesKraft(now)).flatMap(({ id, signature, find }) => {
+  const findings = listFileDamages(usesKraft(now)).flatMap(({ id, signature, find }) => {
     const lines = listDamageLines(signals).filter((line) => signature?.test(line))
     return dirs.flatMap((dir) =>
       (find?.({ dir, dirs, lines, died, isTiered, isUnformatted: unformatted.includes(dir.path) }) ?? []).map(
@@ -88,7 +88,8 @@ export const findDamagedFiles = (
       ),
     )
   })
-  return [...new Map(found.map((finding) => [`${finding.dir}/${finding.damaged}`, finding])).values()]
+  // Several kinds of damage may match one file. Only the last match is kept.
+  return [...new Map(findings.map((finding) => [`${finding.dir}/${finding.damaged}`, finding])).values()]
 }
 
 const getDamage = ({ damage }: DamageFinding): FileDamage => {
@@ -106,14 +107,16 @@ export const movesWholeDir = (finding: DamageFinding): boolean => getDamage(find
 export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders = false): readonly LogDirEntries[] =>
   Array.from(
     groupBy(findings, ({ dir }) => dir),
-    ([dir, own]): LogDirEntries => {
-      if (own.some(movesWholeDir))
+    ([dir, inDir]): LogDirEntries => {
+      if (inDir.some(movesWholeDir))
         return { dir, names: ['.kafka_cleanshutdown'], keptIn: buildOwnKeptDir(dir, OLD_DISK_PREFIX), everything: true }
 
-      const all = new Set(own.flatMap(({ names }) => names))
-      const names = [...all].filter((name) => !name.includes('/') || !all.has(name.slice(0, name.indexOf('/'))))
+      const allNames = new Set(inDir.flatMap(({ names }) => names))
+      const names = [...allNames].filter(
+        (name) => !name.includes('/') || !allNames.has(name.slice(0, name.indexOf('/'))),
+      )
       // A broker that lacks a replica must not count as shut down cleanly: Kafka could elect it (KIP-966).
-      const losesReplica = own.some((finding) => getDamage(finding).condition === 'other-replica')
+      const losesReplica = inDir.some((finding) => getDamage(finding).condition === 'other-replica')
 
       // Move the cleaner's checkpoint too. Otherwise Kafka would believe that the newly fetched replica is already
       // compacted up to the old offset, and deleted keys could reappear.
@@ -126,14 +129,14 @@ export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders
     },
   )
 
-/** Returns one line for each kind of damage. `then` gives the text that follows the names of its files. */
+/** Returns one line for each kind of damage. `describeSuffix` gives the text that follows the names of its files. */
 export const describeFindings = (
   findings: readonly DamageFinding[],
-  then: (damage: FileDamage) => string = () => '',
+  describeSuffix: (damage: FileDamage) => string = () => '',
 ): readonly string[] =>
-  Array.from(groupBy(findings, getDamage), ([damage, own]) => {
-    const files = joinTruncatedBy(own, ({ damaged }) => damaged, 3)
-    return `${damage.cause}${damage.cause.startsWith(files) ? '' : ` (${files})`}${then(damage)}`
+  Array.from(groupBy(findings, getDamage), ([damage, ofDamage]) => {
+    const files = joinTruncatedBy(ofDamage, ({ damaged }) => damaged, 3)
+    return `${damage.cause}${damage.cause.startsWith(files) ? '' : ` (${files})`}${describeSuffix(damage)}`
   })
 
 const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
@@ -178,18 +181,18 @@ const checkOtherVoters = (now: Survey, { name, id, roles }: ClusterNode): MoveOb
   // A node that exits before it logs its id has no known id. Treat every voter whose id belongs to no other node as if
   // it were this node.
   const otherIds = listKnownValues(filterNodesByRole(now.members, 'controller').map((each) => each.id))
-  const own = voters.filter((voter) => (id.known ? voter.id === id.value : !otherIds.includes(voter.id)))
+  const ownVoters = voters.filter((voter) => (id.known ? voter.id === id.value : !otherIds.includes(voter.id)))
 
   const hasWholeLog = (voter: QuorumVoter): boolean =>
     isKnownAs(view.leaderId, voter.id) ||
     (isVoterActive(view, voter) === true &&
-      own.every(({ logEndOffset }) => voter.logEndOffset >= logEndOffset) &&
+      ownVoters.every(({ logEndOffset }) => voter.logEndOffset >= logEndOffset) &&
       (voter.lastCaughtUpAgo ?? Number.POSITIVE_INFINITY) <= MAX_VOTER_SILENCE_MS)
 
-  const whole = voters.filter((voter) => !own.includes(voter) && hasWholeLog(voter)).length
-  return whole >= countMajority(voters.length)
+  const wholeLogCount = voters.filter((voter) => !ownVoters.includes(voter) && hasWholeLog(voter)).length
+  return wholeLogCount >= countMajority(voters.length)
     ? null
-    : refuseForNow(`without ${name}, only ${whole} of ${voters.length} voters are seen to have the whole log`)
+    : refuseForNow(`without ${name}, only ${wholeLogCount} of ${voters.length} voters are seen to have the whole log`)
 }
 
 const isOnlyVoter = ({ members }: Survey): boolean => {
@@ -228,11 +231,11 @@ const findReplicaObstacle = (
   partitions: readonly string[],
   check: (partition: string) => MoveObstacle | null,
 ): MoveObstacle | null => {
-  const all = partitions.flatMap((name) => {
+  const obstacles = partitions.flatMap((name) => {
     const obstacle = check(name)
     return obstacle === null ? [] : { ...obstacle, because: `${obstacle.because} (${name})` }
   })
-  return all.find(({ lacksData }) => !lacksData) ?? all[0] ?? null
+  return obstacles.find(({ lacksData }) => !lacksData) ?? obstacles[0] ?? null
 }
 
 /** A damaged file that must stay where it is for now, with the reason. */
@@ -246,18 +249,18 @@ export const listUnmovableFindings = (
   node: ClusterNode,
   findings: readonly DamageFinding[],
 ): readonly UnmovableFinding[] => {
-  const [checkReplica, otherVoters] = [createReplicaCheck(now, node), checkOtherVoters(now, node)]
+  const [checkReplica, voterObstacle] = [createReplicaCheck(now, node), checkOtherVoters(now, node)]
   const checks: Readonly<Record<MoveCondition, (finding: DamageFinding) => MoveObstacle | null>> = {
     always: () => null,
     never: () => refuse('Kafka cannot get it back'),
-    quorum: () => otherVoters,
-    'all-replicas': ({ names }) => otherVoters ?? findReplicaObstacle(names, checkReplica),
+    quorum: () => voterObstacle,
+    'all-replicas': ({ names }) => voterObstacle ?? findReplicaObstacle(names, checkReplica),
     'other-replica': ({ partition }) =>
       partition === null || classifyFolderName(partition) === 'inactive' ? null : checkReplica(partition),
     // The only voter of a cluster has no other copy of its metadata log. So its file may be moved only after a start
     // has really failed on it (`fatal`): Kafka itself cuts off a log that ends before its snapshot.
     'no-election': ({ fatal }) =>
-      !node.roles.includes('controller') || (fatal && isOnlyVoter(now)) ? null : otherVoters,
+      !node.roles.includes('controller') || (fatal && isOnlyVoter(now)) ? null : voterObstacle,
   }
 
   return findings.flatMap((finding) => {
@@ -268,9 +271,9 @@ export const listUnmovableFindings = (
 
 /** Builds the refusal for these findings. It names the files, and what a person can do. */
 export const refuseUnmovableFindings = (member: string, blocked: readonly UnmovableFinding[]): GuardRefusal => {
-  const reasons = Array.from(groupBy(blocked, ({ because }) => because)).flatMap(([because, own]) =>
+  const reasons = Array.from(groupBy(blocked, ({ because }) => because)).flatMap(([because, withReason]) =>
     describeFindings(
-      own.map(({ finding }) => finding),
+      withReason.map(({ finding }) => finding),
       () => `, and ${because}`,
     ),
   )

@@ -72,6 +72,7 @@ export const addFullDisks = (diagnosis: Diagnosis, now: Survey): Diagnosis => {
   const fullDisks = {
     brokers,
     topics: sumTopicSizes(compact(usages).flatMap(({ topics }) => topics)),
+    // `leftovers` are the bytes that Kafka has marked for deletion, which kdr may remove.
     isClearable: usages.every((usage) => (usage?.leftovers ?? 0) > 0),
   }
   // If the diagnosis advises `kdr recover disk-full` for these brokers, its reason already names their disks.

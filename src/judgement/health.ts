@@ -1,6 +1,8 @@
 // The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary, which is a round trip of
 // test records. Each check is a pure function of a survey, one reading of the cluster's state. A check passes only if
 // it has really examined something. If kdr could not read what a check needs, the result is UNKNOWN and never PASS.
+//
+//
 import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
@@ -55,14 +57,14 @@ const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutc
   if (!survey.brokers.known) return unreadableCheck(survey.brokers)
   const ids = survey.brokers.value.map((broker) => broker.id)
   if (ids.length === 0) return withSource(survey.brokers.by, unknownCheck('kdr found no broker'))
-  const out = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter(({ status }) => status !== 'up')
-  const newlyDown = out.filter(({ id }) => !before.brokers.includes(id))
-  const describe = (brokers: typeof out) => brokers.map(({ because }) => because)
+  const notUp = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter(({ status }) => status !== 'up')
+  const newlyDown = notUp.filter(({ id }) => !before.brokers.includes(id))
+  const describe = (brokers: typeof notUp) => brokers.map(({ because }) => because)
   if (newlyDown.length === 0)
-    return withPreexisting(checkNodesMatched(survey, ids.length - out.length, ids.length), describe(out), 3)
-  const unreadable = newlyDown.every(({ status }) => status === 'unknown')
+    return withPreexisting(checkNodesMatched(survey, ids.length - notUp.length, ids.length), describe(notUp), 3)
+  const areAllUnknown = newlyDown.every(({ status }) => status === 'unknown')
   const detail = joinTruncated(describe(newlyDown), 3)
-  return withSource(survey.brokers.by, unreadable ? unknownCheck(detail) : failCheck(detail))
+  return withSource(survey.brokers.by, areAllUnknown ? unknownCheck(detail) : failCheck(detail))
 }
 
 /** Passes if kdr knows which broker runs on every broker node. Otherwise a broker may be missing from the count. */
@@ -144,16 +146,16 @@ const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): Source
   const { logDirs, unreadable } = listLogDirs(survey, before.brokers)
   const describe = (dirs: readonly LogDirHealth[]) => dirs.map((dir) => `${dir.name}: ${dir.error}`)
   const offline = logDirs.filter((dir) => dir.error !== null)
-  const earlier = offline.filter((dir) => before.directories.includes(dir.key))
-  const now = offline.filter((dir) => !earlier.includes(dir))
+  const offlineBefore = offline.filter((dir) => before.directories.includes(dir.key))
+  const newlyOffline = offline.filter((dir) => !offlineBefore.includes(dir))
   const online = logDirs.length - offline.length
   const unknown = unreadable.length > 0 ? `log directories of ${joinTruncated(unreadable)}` : null
   const outcome = pickWorstOutcome(
-    describe(now),
+    describe(newlyOffline),
     unknown,
     passCheck(toEvidence(online, 'log directory'), `${online} online`),
   )
-  return withPreexisting(withSource(LOG_DIRS_SOURCE, outcome), describe(earlier))
+  return withPreexisting(withSource(LOG_DIRS_SOURCE, outcome), describe(offlineBefore))
 }
 
 /** Checks that every broker answers at its advertised address. Otherwise it serves no client. */
@@ -165,9 +167,9 @@ const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOut
   )
   const describe = (brokers: typeof reported) =>
     brokers.map(({ id, endpoint }) => `broker ${id} does not answer at its advertised address ${endpoint}`)
-  const lost = reported.filter(({ answer }) => answer.known && !answer.value)
-  const earlier = lost.filter(({ id }) => before.misadvertised.includes(id))
-  const now = lost.filter((each) => !earlier.includes(each))
+  const unanswering = reported.filter(({ answer }) => answer.known && !answer.value)
+  const unansweringBefore = unanswering.filter(({ id }) => before.misadvertised.includes(id))
+  const newlyUnanswering = unanswering.filter((each) => !unansweringBefore.includes(each))
   const unreadable = reported.filter(({ answer }) => !answer.known)
   const unknown =
     unreadable.length > 0
@@ -177,13 +179,17 @@ const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOut
           'answer at their',
         )} advertised address`
       : null
-  const answering = reported.length - lost.length
-  const none = unknownCheck('kdr reached no advertised address')
-  const passing = passCheck(toEvidence(answering, 'broker'), `${answering} answer at their advertised address`, none)
+  const answering = reported.length - unanswering.length
+  const withoutAddress = unknownCheck('kdr reached no advertised address')
+  const passing = passCheck(
+    toEvidence(answering, 'broker'),
+    `${answering} answer at their advertised address`,
+    withoutAddress,
+  )
 
   return withPreexisting(
-    withSource('ApiVersions', pickWorstOutcome(describe(now), unknown, passing)),
-    describe(earlier),
+    withSource('ApiVersions', pickWorstOutcome(describe(newlyUnanswering), unknown, passing)),
+    describe(unansweringBefore),
   )
 }
 
@@ -218,11 +224,11 @@ const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Mill
   const ages = nodes.flatMap(({ name, startedAt }) =>
     startedAt.known && startedAt.value !== null ? [{ name, age: now.takenAt - startedAt.value }] : [],
   )
-  const young = ages.filter(({ age }) => age < minUptime).sort((a, b) => a.age - b.age)
-  const [youngest] = young
+  const recentlyStarted = ages.filter(({ age }) => age < minUptime).sort((a, b) => a.age - b.age)
+  const [youngest] = recentlyStarted
   if (youngest !== undefined) {
     const names = joinTruncatedBy(
-      young,
+      recentlyStarted,
       ({ name, age }) => `${name} started ${formatDuration(Math.max(0, age))} ago`,
       3,
     )
@@ -283,12 +289,12 @@ const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   const doubt = findMetadataDoubt(survey)
   if (doubt !== null) return withSource(controller.by, unknownCheck(doubt))
 
-  const { length } = listServingBrokers(survey)
-  const text = `there is a quorum, controller ${controller.value}; it knows ${plural(length, 'serving broker')}`
+  const { length: servingCount } = listServingBrokers(survey)
+  const text = `there is a quorum, controller ${controller.value}; it knows ${plural(servingCount, 'serving broker')}`
   return withSource(
     controller.by,
     passCheck(
-      toEvidence(length, 'broker'),
+      toEvidence(servingCount, 'broker'),
       text,
       unknownCheck('whether the quorum knows this cluster: no broker serves'),
     ),
@@ -300,48 +306,51 @@ type PartitionPredicate<T> = (row: PartitionRow, table: PartitionTable) => T
 const NO_PARTITIONS_OUTCOME = skipCheck('the cluster has no partitions')
 
 /**
- * Builds a check that fails if a partition selected by `among` is `bad`, unless it was so before the run. `bad` returns
- * null if it cannot tell.
+ * Builds a check that fails if a partition selected by `isExamined` is bad, unless it was so before the run. `isBad`
+ * returns null if it cannot tell.
  */
 const buildPartitionCheck =
   (
     what: string,
-    bad: PartitionPredicate<boolean | null>,
-    among: PartitionPredicate<boolean> = () => true,
-    none = NO_PARTITIONS_OUTCOME,
+    isBad: PartitionPredicate<boolean | null>,
+    isExamined: PartitionPredicate<boolean> = () => true,
+    withoutPartitions = NO_PARTITIONS_OUTCOME,
   ) =>
   ({ partitions }: Survey, criteria: HealthCriteria): SourcedOutcome => {
     if (!partitions.known) return unreadableCheck(partitions)
 
     const table = partitions.value
-    const wrong: PartitionRow[] = []
-    const before: PartitionRow[] = []
+    const newlyBad: PartitionRow[] = []
+    const badBefore: PartitionRow[] = []
     const unreadable: PartitionRow[] = []
     let count = 0
 
     for (const row of table.rows()) {
-      if (!among(row, table)) continue
+      if (!isExamined(row, table)) continue
       count += 1
-      const judged = bad(row, table)
+      const judged = isBad(row, table)
       if (judged === null) unreadable.push(row)
-      else if (judged) (criteria.asBefore(row) ? before : wrong).push(row)
+      else if (judged) (criteria.asBefore(row) ? badBefore : newlyBad).push(row)
     }
 
-    const names = (rows: readonly PartitionRow[]) => joinTruncatedBy(rows, formatPartition)
-    const text = before.length === 0 ? [] : [`${before.length} ${what}: ${names(before)}`]
-    if (wrong.length > 0)
-      return withPreexisting(withSource(partitions.by, failCheck(`${wrong.length} ${what}: ${names(wrong)}`)), text)
+    const joinNames = (rows: readonly PartitionRow[]) => joinTruncatedBy(rows, formatPartition)
+    const preexisting = badBefore.length === 0 ? [] : [`${badBefore.length} ${what}: ${joinNames(badBefore)}`]
+    if (newlyBad.length > 0)
+      return withPreexisting(
+        withSource(partitions.by, failCheck(`${newlyBad.length} ${what}: ${joinNames(newlyBad)}`)),
+        preexisting,
+      )
     if (unreadable.length > 0)
       return withPreexisting(
-        withSource(partitions.by, unknownCheck(`min.insync.replicas of ${names(unreadable)}`)),
-        text,
+        withSource(partitions.by, unknownCheck(`min.insync.replicas of ${joinNames(unreadable)}`)),
+        preexisting,
       )
     return withPreexisting(
       withSource(
         partitions.by,
-        passCheck(toEvidence(count, 'partition'), `${before.length} of ${count} ${what}`, none),
+        passCheck(toEvidence(count, 'partition'), `${badBefore.length} of ${count} ${what}`, withoutPartitions),
       ),
-      text,
+      preexisting,
     )
   }
 
@@ -378,9 +387,9 @@ const checkCanary = ({ canary: result }: Survey): SourcedOutcome => {
   if (!result.known) return unreadableCheck(result)
   const { sent, received, lost, problem, ledBy } = result.value
   if (problem !== null) return withSource(result.by, failCheck(problem))
-  const whole = sent > 0 && received >= sent && lost === 0 && ledBy.length > 0
+  const isComplete = sent > 0 && received >= sent && lost === 0 && ledBy.length > 0
   const text = `${received} of ${sent} records came back through ${nameBrokers(ledBy)}`
-  return withSource(result.by, passOrFailCheck(whole, toEvidence(received, 'record'), text))
+  return withSource(result.by, passOrFailCheck(isComplete, toEvidence(received, 'record'), text))
 }
 
 /** Checks the canary's latency. This is a check of its own, because busy brokers are slow but lose nothing. */

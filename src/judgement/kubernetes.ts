@@ -13,8 +13,8 @@ export const listMissingPermissions = (permissions: readonly PlatformPermission[
 
 /** `statefulsets.apps/scale` → API group `apps`, resource `statefulsets/scale`. */
 const parseResource = (text: string): { readonly group: string; readonly resource: string } => {
-  const [whole = '', subresource] = text.split('/')
-  const [name = '', ...group] = whole.split('.')
+  const [nameAndGroup = '', subresource] = text.split('/')
+  const [name = '', ...group] = nameAndGroup.split('.')
   return { group: group.join('.'), resource: subresource === undefined ? name : `${name}/${subresource}` }
 }
 
@@ -75,6 +75,7 @@ const describeOperatorRisk = ({ name, freeTopics }: ManagingTool): string =>
   `${name} runs these brokers. During a restore it may recreate, ` +
   `reset or delete topics to match its KafkaTopic resources. First: ${freeTopics}; ${MATCH_RESOURCES_NOTE}`
 
+/** Warns of the tools that run the brokers and also manage topics. A tool's `freeTopics` says how to stop that. */
 const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[] => {
   if (target.platform !== 'kubernetes') return []
 
@@ -96,21 +97,25 @@ const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[
 const filterOperatorTopics = (topics: Iterable<string>): readonly string[] =>
   [...topics].filter((name) => STRIMZI_OPERATOR_TOPICS.has(name))
 
-/** Lists the warnings to show before topics are created. `source` are all topics of the cluster that was backed up. */
+/**
+ * Lists the warnings to show before topics are created. `source` are all topics of the cluster that was backed up. An
+ * operator's own topics show that it is, or was, in use. Those in the backup cause no warning if kdr can read this
+ * cluster's declared topics (`declarations`).
+ */
 export const listTopicOperatorWarnings = (now: Survey, source: readonly string[]): readonly string[] => {
-  const here = now.contents.known ? filterOperatorTopics(now.contents.value.topics.keys()) : []
-  const there = filterOperatorTopics(source)
+  const inCluster = now.contents.known ? filterOperatorTopics(now.contents.value.topics.keys()) : []
+  const inBackup = filterOperatorTopics(source)
   const stop = "stop Strimzi's Topic Operator (the entity operator) until the restore is over"
 
   return compact([
     ...listOwnerWarnings(now),
-    here.length > 0 &&
-      `this cluster has ${here.join(' and ')}: ` +
+    inCluster.length > 0 &&
+      `this cluster has ${inCluster.join(' and ')}: ` +
         `its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`,
-    here.length === 0 &&
+    inCluster.length === 0 &&
       !(now.declarations?.known === true && now.declarations.value !== null) &&
-      there.length > 0 &&
-      `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, ` +
+      inBackup.length > 0 &&
+      `the backup's cluster had ${inBackup.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, ` +
         'and create its KafkaTopic resources before it runs again',
   ])
 }

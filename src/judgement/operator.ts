@@ -1,5 +1,7 @@
 // Judges the Kubernetes operator that runs a cluster, such as Strimzi: whether it is paused, whether its reconciliation
 // is stuck, and which pods it fails to create. In this file, "operator" never means the person.
+//
+//
 
 import { compact } from '../collections.ts'
 import type { Guard, GuardRefusal } from '../engine/step.ts'
@@ -49,6 +51,7 @@ export const findOperatorProblem = (now: Survey, need: OperatorNeed): string | n
   if (operator === null) return null
   const { name, resource, pause, isRunning } = operator
   if (isKnownFalse(isRunning))
+    // An operator that does not run undoes nothing, which is as good as a pause.
     return need === 'pause' ? null : `the operator of ${name} does not run (${isRunning.by}), so no pod comes back`
   const stuck = `its reconciliation is stuck${isRunning.known ? '' : ', or its operator does not run'}`
   const isPauseNeeded = need === 'pause' || listHeldNodes(now).some((node) => node.operator?.heldDown === 'together')
@@ -61,7 +64,7 @@ export const findOperatorProblem = (now: Survey, need: OperatorNeed): string | n
 export const describePause = ({ resource, pause }: NodeOperator): string =>
   pause?.run == null ? `${resource} is paused, and not by kdr` : `run ${pause.run} of kdr has paused ${resource}`
 
-const describeSickNode = (now: Survey, node: ClusterNode): string | null => {
+const describeNodeProblem = (now: Survey, node: ClusterNode): string | null => {
   const { name, state, roles, metadataLogIdle = 0 } = node
   const lost = listLostClaims(node)
   if (lost.length > 0) return `the volume of claim ${joinTruncated(lost)} is lost`
@@ -72,21 +75,23 @@ const describeSickNode = (now: Survey, node: ClusterNode): string | null => {
   return null
 }
 
-/** Returns what a diagnosis adds about the operator and its nodes. `sick` are the nodes of brokers that are not up. */
-export const describeOperator = (now: Survey, sick: readonly ClusterNode[]): readonly string[] => {
+/**
+ * Returns what a diagnosis adds about the operator and its nodes. `downNodes` are the nodes of brokers that are not up.
+ */
+export const describeOperator = (now: Survey, downNodes: readonly ClusterNode[]): readonly string[] => {
   const operator = findOperator(now)
   if (operator === null) return []
   const { name, pause } = operator
   const problem = findOperatorProblem(now, 'pods') ?? findOperatorProblem(now, 'pause')
 
   return compact([
-    ...listOperatedNodes(now).map((node) => describeSickNode(now, node)),
+    ...listOperatedNodes(now).map((node) => describeNodeProblem(now, node)),
     pause !== null && describePause(operator),
     problem,
     problem === null &&
       pause === null &&
-      sick.length > 0 &&
-      `the reconciliation of ${name} gets stuck on ${joinTruncatedNames(sick)}, and then applies no annotation or change`,
+      downNodes.length > 0 &&
+      `the reconciliation of ${name} gets stuck on ${joinTruncatedNames(downNodes)}, and then applies no annotation or change`,
   ])
 }
 

@@ -1,6 +1,8 @@
 // The performance checks of `kdr verify`. They judge the lag of consumer groups from several samples of their offsets,
 // compare a load test with one that was saved earlier (its "baseline"), and compare the metrics in Prometheus with
 // those of last week.
+//
+//
 import { groupBy, sumBy, unique } from '../collections.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import type { GroupProgress } from '../model/contents.ts'
@@ -65,6 +67,7 @@ const countLag = ({ partitions }: GroupProgress): number | null =>
 /** Whether the group has read every record that existed at the first sample. */
 const hasReadFirstSample = (first: GroupProgress, last: GroupProgress): boolean => {
   const ends = new Map(first.partitions.map((each) => [formatPartition(each), each.end]))
+  // A partition whose end is in neither sample counts as unread: `committed + 1n` makes the comparison fail.
   return last.partitions.every(
     (each) => each.committed >= (ends.get(formatPartition(each)) ?? each.end ?? each.committed + 1n),
   )
@@ -73,20 +76,21 @@ const hasReadFirstSample = (first: GroupProgress, last: GroupProgress): boolean 
 const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): GroupLag => {
   const { group, state } = last
   const history = samples.flatMap(({ at, groups }) => {
-    const then = groups.find((each) => each.group === group)
-    const behind = then === undefined ? null : countLag(then)
-    return then === undefined || behind === null ? [] : [{ at, then, behind }]
+    const progress = groups.find((each) => each.group === group)
+    const behind = progress === undefined ? null : countLag(progress)
+    return progress === undefined || behind === null ? [] : [{ at, then: progress, behind }]
   })
-  const [start, end] = [history[0], history.at(-1)]
+  const [oldest, newest] = [history[0], history.at(-1)]
   const behind = countLag(last)
-  if (start === undefined || end === undefined || behind === null)
+  if (oldest === undefined || newest === undefined || behind === null)
     return { group, state, behind, trend: 'still', caughtUpIn: null }
-  if (hasReadFirstSample(start.then, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
+  if (hasReadFirstSample(oldest.then, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
 
-  const gained = start.behind - end.behind
-  const grows = gained < 0 && history.every((each, at) => at === 0 || each.behind >= (history[at - 1]?.behind ?? 0))
-  if (gained <= 0) return { group, state, behind, trend: grows ? 'grows' : 'still', caughtUpIn: null }
-  return { group, state, behind, trend: 'shrinks', caughtUpIn: (behind * (end.at - start.at)) / gained }
+  const lagReduction = oldest.behind - newest.behind
+  const grows =
+    lagReduction < 0 && history.every((each, at) => at === 0 || each.behind >= (history[at - 1]?.behind ?? 0))
+  if (lagReduction <= 0) return { group, state, behind, trend: grows ? 'grows' : 'still', caughtUpIn: null }
+  return { group, state, behind, trend: 'shrinks', caughtUpIn: (behind * (newest.at - oldest.at)) / lagReduction }
 }
 
 /** Computes the lag and its trend for every group that has an offset. */
@@ -149,9 +153,9 @@ const checkLagTrend = (samples: readonly LagSample[], { positions, why }: Watche
   const stalled = positions.filter(
     (each) => isStalled(each) && each.since === samples[0]?.at && !growing.some(({ group }) => group === each.group),
   )
-  const stalls = [...groupBy(stalled, ({ group }) => group).values()].flatMap((own) => {
-    const isStuck = own.some((each) => provesStuckGroup(samples, each))
-    return own.slice(0, 1).map((first) => ({ isStuck, text: describeStall(first, own) }))
+  const stalls = [...groupBy(stalled, ({ group }) => group).values()].flatMap((ofGroup) => {
+    const isStuck = ofGroup.some((each) => provesStuckGroup(samples, each))
+    return ofGroup.slice(0, 1).map((first) => ({ isStuck, text: describeStall(first, ofGroup) }))
   })
   const failures = [...stalls.flatMap(({ isStuck, text }) => (isStuck ? [text] : [])), ...growing.map(describeLag)]
   const doubts = stalls.flatMap(({ isStuck, text }) => (isStuck ? [] : [text]))
@@ -161,16 +165,19 @@ const checkLagTrend = (samples: readonly LagSample[], { positions, why }: Watche
 
   const unreadable = lags.filter(({ behind }) => behind === null).map(({ group }) => group)
   if (unreadable.length > 0) return unknownCheck(`the lag of ${joinTruncated(unreadable)}`)
-  const late = lags
+
+  const lagging = lags
     .filter(({ trend, behind }) => trend !== 'current' && behind !== 0)
     .sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
   // A group that lags and has committed nothing may be stuck, or no longer in use.
-  const still = late.filter(({ group }) => !hasCommitted(samples, group))
-  const others = unique([...still, ...late]).filter(({ group }) => !stalled.some((each) => each.group === group))
-  if (still.length + doubts.length > 0)
-    return inconclusiveCheck(joinTruncated([...doubts, ...others.map(describeLag)], 3))
+  const notCommitting = lagging.filter(({ group }) => !hasCommitted(samples, group))
+  const notYetDescribed = unique([...notCommitting, ...lagging]).filter(
+    ({ group }) => !stalled.some((each) => each.group === group),
+  )
+  if (notCommitting.length + doubts.length > 0)
+    return inconclusiveCheck(joinTruncated([...doubts, ...notYetDescribed.map(describeLag)], 3))
   const text =
-    late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(late.map(describeLag), 3)
+    lagging.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(lagging.map(describeLag), 3)
   return passCheck(toEvidence(lags.length, 'consumer group'), text, NO_OFFSETS_OUTCOME)
 }
 
@@ -256,16 +263,18 @@ export interface SpeedThresholds {
   readonly slowdown: number
 }
 
-const formatRatio = (now: number, then: number): string => `${Math.round((now / then) * 100)} %`
+const formatRatio = (value: number, reference: number): string => `${Math.round((value / reference) * 100)} %`
 const formatRate = (bytes: number): string => `${formatBytes(bytes)}/s`
 
 const NO_BASELINE = 'no baseline to compare with'
 const adviseSavingBaseline = (): Message =>
   advise`${NO_BASELINE}: on a healthy day, ${kdr('verify', '--save-baseline')} keeps one`
 
-/** Compares a load test with its baseline. `now` is unknown if the test failed, and undefined if none was wanted. */
+/**
+ * Compares a load test with its baseline. `measured` is unknown if the test failed, and undefined if none was wanted.
+ */
 export const checkLoadTest = (
-  now: Known<LoadTestResult> | undefined,
+  measured: Known<LoadTestResult> | undefined,
   baseline: LoadTestResult | null,
   limits: SpeedThresholds,
 ): readonly GradedCheck[] => {
@@ -273,15 +282,15 @@ export const checkLoadTest = (
     { id: 'throughput', title: 'Throughput of test records', source: 'load test', ...speed },
     { id: 'latency', title: 'Latency of test records', source: 'load test', ...latency },
   ]
-  if (now === undefined)
+  if (measured === undefined)
     return toChecks(
       inconclusiveCheck(
         baseline === null ? adviseSavingBaseline() : advise`not measured: ${kdr('verify', 'performance')} does`,
       ),
     )
-  if (!now.known) return toChecks(unknownCheck(now.why))
+  if (!measured.known) return toChecks(unknownCheck(measured.why))
 
-  const { bytesPerSecond, p99 } = now.value
+  const { bytesPerSecond, p99 } = measured.value
   if (baseline === null)
     return toChecks(
       inconclusiveCheck(`${formatRate(bytesPerSecond)}; ${NO_BASELINE}`),
@@ -290,7 +299,7 @@ export const checkLoadTest = (
 
   const { throughput, slowdown } = limits
   // Neither throughput may be 0: such a test has stored nothing, and any speed would look good against such a baseline.
-  const loads = toEvidence(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
+  const evidence = toEvidence(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
   const throughputDetail =
     `${formatRate(bytesPerSecond)}, ${formatRatio(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; ` +
     `at least ${formatRatio(throughput, 1)} is needed`
@@ -298,8 +307,8 @@ export const checkLoadTest = (
     `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; ` + `at most ${slowdown} times as much is allowed`
 
   return toChecks(
-    passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, throughputDetail),
-    passOrFailCheck(p99 <= baseline.p99 * slowdown, loads, latencyDetail),
+    passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, evidence, throughputDetail),
+    passOrFailCheck(p99 <= baseline.p99 * slowdown, evidence, latencyDetail),
   )
 }
 

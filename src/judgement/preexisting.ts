@@ -28,6 +28,7 @@ export interface PreexistingProblems {
   readonly directories: readonly string[]
   /** Brokers that did not answer at their advertised address. */
   readonly misadvertised: readonly number[]
+  /** Partitions that lacked replicas or a leader. */
   readonly lacking: readonly UnderReplicatedGroup[]
 }
 
@@ -48,71 +49,79 @@ export const waitsForOtherBrokers = (row: PartitionRow, brokers: readonly number
     listElectableReplicas(row)?.some((id) => brokers.includes(id)) === false)
 
 /**
- * Groups the partitions that lack replicas or a leader for reasons that the run does not repair. `repaired` are the
- * brokers that can lead again because of the run, and `waited` are those whose replicas it brings back.
+ * Groups the partitions that lack replicas or a leader for reasons that the run does not repair. `recoveredBrokers` are
+ * the brokers that the run brings back, and `catchingUpBrokers` are those of them whose replicas will get in sync.
  */
 const groupUnderReplicated = (
   survey: Survey,
-  repaired: readonly number[],
-  waited: readonly number[],
+  recoveredBrokers: readonly number[],
+  catchingUpBrokers: readonly number[],
 ): readonly UnderReplicatedGroup[] => {
   const groups = new Map<
     string,
     { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }
   >()
   for (const row of valueOr(survey.partitions, null)?.rows() ?? []) {
-    const brokers = listOutOfSync(row).filter((id) => !waited.includes(id))
+    const brokers = listOutOfSync(row).filter((id) => !catchingUpBrokers.includes(id))
     // If a broker that this run brings back could lead the partition, the missing leader is the run's job to repair.
-    const leaderless = row.leader < 0 && waitsForOtherBrokers(row, repaired)
+    const leaderless = row.leader < 0 && waitsForOtherBrokers(row, recoveredBrokers)
     if (brokers.length === 0 && !leaderless) continue
     const key = `${sortIds(brokers).join(',')} ${leaderless}`
     const group = groups.get(key) ?? { brokers, leaderless, partitions: {} }
     groups.set(key, group)
-    const named = group.partitions[row.topic]
-    if (named === undefined) group.partitions[row.topic] = [row.partition]
-    else named.push(row.partition)
+    const numbers = group.partitions[row.topic]
+    if (numbers === undefined) group.partitions[row.topic] = [row.partition]
+    else numbers.push(row.partition)
   }
   return [...groups.values()]
 }
 
 /**
- * Finds the problems that the run will not repair. `repaired` are the brokers that the run brings back: their problems,
- * and partitions that only lack them, are left out. Only the `restarted` ones can get a log directory or an address
- * back. Values that could not be read do not count as problems.
+ * Finds the problems that the run will not repair. Values that could not be read do not count as problems.
+ *
+ * - `recoveredBrokers` are the brokers that the run brings back. It is no preexisting problem that they are down, or
+ *   that partitions lack their replicas.
+ * - `restartedBrokers` are those of them that the run restarts. A failed log directory and a wrong advertised address
+ *   last until a restart, so they stay problems on all other brokers.
  */
 export const findPreexistingProblems = (
-  before: Survey,
-  repaired: readonly number[],
-  restarted: readonly number[] = repaired,
+  surveyBefore: Survey,
+  recoveredBrokers: readonly number[],
+  restartedBrokers: readonly number[] = recoveredBrokers,
 ): PreexistingProblems => {
-  const running = valueOr(before.brokers, []).filter(({ id }) => !restarted.includes(id))
-  const broken = running.map(({ id }) => id).filter((id) => listFailedLogDirs(before, id).length > 0)
-  const waited = repaired.filter((id) => !broken.includes(id))
+  const notRestarted = valueOr(surveyBefore.brokers, []).filter(({ id }) => !restartedBrokers.includes(id))
+  const keepFailedLogDir = notRestarted
+    .map(({ id }) => id)
+    .filter((id) => listFailedLogDirs(surveyBefore, id).length > 0)
+  // The replicas in a failed log directory cannot catch up, even on a broker that the run recovers.
+  const catchingUpBrokers = recoveredBrokers.filter((id) => !keepFailedLogDir.includes(id))
   return {
-    brokers: listSurveyedBrokerIds(before).filter(
-      (id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status),
+    brokers: listSurveyedBrokerIds(surveyBefore).filter(
+      (id) => !recoveredBrokers.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(surveyBefore, id).status),
     ),
-    directories: running.flatMap(({ id }) => listFailedLogDirs(before, id).map(({ path }) => `${id} ${path}`)),
-    misadvertised: running.filter(isMisadvertised).map(({ id }) => id),
-    lacking: groupUnderReplicated(before, repaired, waited),
+    directories: notRestarted.flatMap(({ id }) =>
+      listFailedLogDirs(surveyBefore, id).map(({ path }) => `${id} ${path}`),
+    ),
+    misadvertised: notRestarted.filter(isMisadvertised).map(({ id }) => id),
+    lacking: groupUnderReplicated(surveyBefore, recoveredBrokers, catchingUpBrokers),
   }
 }
 
-/** Returns a test of whether a partition is as healthy as before the run, with the repaired brokers back. */
+/** Returns a test of whether a partition is as healthy as before the run, with the recovered brokers back. */
 export const buildIsNoWorseThanBefore = ({
   lacking,
   brokers,
 }: PreexistingProblems): ((row: PartitionRow) => boolean) => {
-  const known = new Map<string, Map<number, UnderReplicatedGroup>>()
+  const groupsByTopic = new Map<string, Map<number, UnderReplicatedGroup>>()
   for (const group of lacking)
     for (const [topic, partitions] of Object.entries(group.partitions)) {
-      const groups = known.get(topic) ?? new Map<number, UnderReplicatedGroup>()
-      known.set(topic, groups)
+      const groups = groupsByTopic.get(topic) ?? new Map<number, UnderReplicatedGroup>()
+      groupsByTopic.set(topic, groups)
       for (const partition of partitions) groups.set(partition, group)
     }
 
   return (row) => {
-    const group = known.get(row.topic)?.get(row.partition)
+    const group = groupsByTopic.get(row.topic)?.get(row.partition)
     const excused = [...brokers, ...(group?.brokers ?? [])]
     return row.leader < 0 ? group?.leaderless === true : listOutOfSync(row).every((id) => excused.includes(id))
   }

@@ -68,9 +68,13 @@ const dependsOnAcls = (facts: LoginFacts, survey: Survey): Known<boolean> => {
   if (!acls.known) return isUnknownBecause(acls, 'refused') ? known(true, acls.by) : acls
 
   const grantees = listGrantees(facts, acls.value)
+  // If kdr does not know the name of its login, any principal of the ACLs may be it.
   const candidates = principal === null ? unique([ANY_USER, ...grantees.flat()]) : [principal]
-  const isExplained = candidates.some((own) => grantees.every((all) => all.includes(own) || all.includes(ANY_USER)))
-  if (!isExplained) return known(false, acls.by)
+  const doAclsExplainAll = candidates.some((candidate) =>
+    grantees.every((principals) => principals.includes(candidate) || principals.includes(ANY_USER)),
+  )
+  if (!doAclsExplainAll) return known(false, acls.by)
+  // `grantees` has one entry for each allowed operation, so a shorter list means that one is denied.
   if (grantees.length < CLUSTER_OPERATIONS.length + TOPIC_OPERATIONS.length) return known(true, acls.by)
 
   const superUsers = listSuperUsers(survey)

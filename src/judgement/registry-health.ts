@@ -1,5 +1,7 @@
 // Checks whether the schema registry is healthy, in addition to the checks of every cluster. UNKNOWN never becomes
 // PASS.
+//
+//
 
 import { compact } from '../collections.ts'
 import { toEvidence } from '../model/evidence.ts'
@@ -76,11 +78,11 @@ const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): Chec
         joinTruncated(missing.map(describeSchemaVersion), 3),
     )
 
-  const same = `the same on ${view.instances.length} instances`
+  const onEveryInstance = `the same on ${view.instances.length} instances`
   const text =
     expected.length > 0
-      ? `all ${expected.length} expected schemas are there, ${same}`
-      : `${plural(stored.length, 'schema')}${view.stored.value.isDenied ? '' : ` in ${view.topic}`}, ${same}; ` +
+      ? `all ${expected.length} expected schemas are there, ${onEveryInstance}`
+      : `${plural(stored.length, 'schema')}${view.stored.value.isDenied ? '' : ` in ${view.topic}`}, ${onEveryInstance}; ` +
         'kdr has no earlier list that shows whether one is missing'
 
   return passCheck(

@@ -1,5 +1,7 @@
 // Judges the schema ids in the records of topics: which schema a consumer gets for an id, and which ids have two
 // meanings. That happens when a registry loses schemas and gives their ids to new ones.
+//
+//
 import { groupBy, unique } from '../collections.ts'
 import {
   getSubjectContext,
@@ -14,6 +16,7 @@ import { parseSchemaRecord, SchemasTopicState } from '../model/schemas/records.t
 import type { KafkaRecord } from '../ports/kafka.ts'
 import { joinTruncated } from './findings.ts'
 
+/** Returns the topic that a subject such as `orders-value` names, or undefined if the subject has another form. */
 const getSubjectTopic = (version: SchemaKey): string | undefined =>
   /^(.+)-(?:key|value)$/.exec(toPlainSubject(version))?.[1]
 
@@ -26,16 +29,16 @@ const isNamedAfter = (version: SchemaKey, { topic, of }: SchemaUse) =>
 /**
  * Returns a function that finds the schema that a consumer gets for an id in a record. Each schema context counts its
  * own ids, so one id can have several schemas. The one whose subject is named after the topic comes first, as in
- * KafkaSchemaRegistry.get.
+ * KafkaSchemaRegistry.get. Then comes one of the default context, and then one whose subject names no topic.
  */
 export const createSchemaFinder = <T extends SchemaKey>(versions: readonly T[]) => {
   const byId = groupBy(versions, ({ id }) => id)
   return (use: SchemaUse): T | undefined => {
-    const all = byId.get(use.id) ?? []
+    const candidates = byId.get(use.id) ?? []
     return (
-      all.find((each) => isNamedAfter(each, use)) ??
-      all.find(({ subject }) => getSubjectContext(subject) === '') ??
-      all.find((each) => getSubjectTopic(each) === undefined)
+      candidates.find((each) => isNamedAfter(each, use)) ??
+      candidates.find(({ subject }) => getSubjectContext(subject) === '') ??
+      candidates.find((each) => getSubjectTopic(each) === undefined)
     )
   }
 }
@@ -64,14 +67,14 @@ const nameVersions = (all: readonly SchemaVersion[]) =>
 export const listClashingIds = (
   clashes: readonly SchemaClash[],
   uses: readonly SchemaUse[],
-  existing: ReadonlySet<string>,
+  existingTopics: ReadonlySet<string>,
 ): readonly AmbiguousId[] =>
-  [...groupBy(clashes, ({ live }) => live.id)].map(([id, all]) => {
-    const [saved, live] = [all.map((clash) => clash.saved), all.map((clash) => clash.live)]
-    const named = [...saved, ...live]
+  [...groupBy(clashes, ({ live }) => live.id)].map(([id, clashesOfId]) => {
+    const [saved, live] = [clashesOfId.map((clash) => clash.saved), clashesOfId.map((clash) => clash.live)]
+    const topicsOfSubjects = [...saved, ...live]
       .flatMap((each) => getSubjectTopic(each) ?? [])
-      .filter((name) => existing.has(name))
-    const topics = unique([...named, ...uses.flatMap((use) => (use.id === id ? [use.topic] : []))]).sort()
+      .filter((name) => existingTopics.has(name))
+    const topics = unique([...topicsOfSubjects, ...uses.flatMap((use) => (use.id === id ? [use.topic] : []))]).sort()
     return { id, saved: nameVersions(saved), live: nameVersions(live), topics }
   })
 
@@ -85,23 +88,28 @@ export const listReusedIds = (
   saved: readonly SchemaVersion[],
   uses: readonly SchemaUse[],
 ): readonly AmbiguousId[] => {
-  const first = new Map<string, KafkaRecord>()
+  // The records are read backwards, so that the oldest record of each id stays in the map.
+  const firstRecordById = new Map<string, KafkaRecord>()
   for (const record of liveRecords.toReversed()) {
     const { type, subject, value } = parseSchemaRecord(record)
-    if (type === 'SCHEMA' && value !== null) first.set(toIdKey({ subject, id: Number(value['id']) }), record)
+    if (type === 'SCHEMA' && value !== null) firstRecordById.set(toIdKey({ subject, id: Number(value['id']) }), record)
   }
 
   const savedIds = new Set(saved.map(toIdKey))
-  const completeAt = [...savedIds].reduce((at, id) => Math.max(at, Number(first.get(id)?.offset ?? Infinity)), 0)
+  // This is the offset from which the registry's topic has every id of the backup. It is infinite while one is lacking.
+  const offsetWhenComplete = [...savedIds].reduce(
+    (highest, id) => Math.max(highest, Number(firstRecordById.get(id)?.offset ?? Infinity)),
+    0,
+  )
   const findSchema = createSchemaFinder(new SchemasTopicState(liveRecords).toSchemaSet().versions)
 
   return uses.flatMap((use) => {
     const schema = findSchema(use)
-    const registered = schema && first.get(toIdKey(schema))
+    const registered = schema && firstRecordById.get(toIdKey(schema))
     if (schema === undefined || registered === undefined || savedIds.has(toIdKey(schema))) return []
     const isOlder = use.since < registered.timestamp
     const isForeign = getSubjectTopic(schema) !== undefined && !isNamedAfter(schema, use)
-    const isReused = registered.offset < completeAt ? isOlder || isForeign : isOlder && isForeign
+    const isReused = registered.offset < offsetWhenComplete ? isOlder || isForeign : isOlder && isForeign
     return isReused ? [{ id: use.id, saved: [], live: nameVersions([schema]), topics: [use.topic] }] : []
   })
 }

@@ -131,6 +131,7 @@ const checkGroupCoordinator = (now: Survey, group: string): RegistryDependencyPr
 export const findDependencyProblem = (now: Survey): RegistryDependencyProblem | null => {
   const view = getRegistryView(now)
   if (view === null) return unreadableProblem('the registry could not be read')
+  // A standalone registry is another product, such as Apicurio, whose schemas are in no topic that kdr knows.
   if (view.standalone === true) return null
   return checkSchemasTopic(now, view.topic) ?? checkGroupCoordinator(now, view.group)
 }
@@ -194,6 +195,7 @@ export interface RegistryRestartNeed {
   readonly because: string
 }
 
+/** Returns why this instance needs a restart. Returns null if it needs none, or the platform is about to start it. */
 const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInstance): RegistryRestartNeed | null => {
   const node = instance.member === null ? undefined : findNodeByName(now, instance.member)
   if (node === undefined || !node.state.known || node.state.value === 'pending') return null
@@ -348,7 +350,7 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       advice: dependency.instead ?? 'repair Kafka first, and leave the registry running',
     }
 
-  const none = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
+  const hasNoSchemas = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
   const stillUnknown = {
     stillUnknown: advise`whether schemas were lost: the schema registry has none. An export from before shows it:
         ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`,
@@ -361,7 +363,7 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       by,
     ),
     ...(view.isUncompared && { stillUnknown: `whether ${view.topic} has every schema that the registry serves` }),
-    ...(none ? stillUnknown : {}),
+    ...(hasNoSchemas ? stillUnknown : {}),
   }
 }
 

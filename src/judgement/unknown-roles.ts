@@ -21,6 +21,7 @@ const CONFIG_KEYS = { docker: 'roles', kubernetes: 'selectors' } as const
 export const findUnknownNodeRoles = (platform: PlatformKind, nodes: readonly ClusterNode[]): UnknownRoles | null => {
   if (platform !== 'docker' && platform !== 'kubernetes') return null
 
+  // The `subject` of a doubt is the name by which the configuration can settle the role.
   const doubts = nodes.flatMap(({ name, identification }) =>
     identification?.doubt ? { name, ...identification.doubt } : [],
   )

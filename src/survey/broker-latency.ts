@@ -18,7 +18,9 @@ const ROUND_PAUSE_MS: Millis = 200
 const PING_TIMEOUT_MS = seconds(1)
 /** The shortest ping that can be late. This is more than the round trip to another region. */
 const MIN_LATE_MS: Millis = 250
+/** A late ping takes at least this many times as long as the median ping of the other brokers. */
 const LATE_FACTOR = 5
+/** The number of rounds without a late ping after which a broker is no longer a suspect. */
 const CLEARING_ROUNDS = 4
 const SLOW_TOTAL_MS = seconds(2)
 

@@ -91,9 +91,9 @@ const matchBrokerToNode = (
 ): Known<string> => {
   if (!nodes.known) return unknown(nodes.why, nodes.by)
 
-  const all = filterNodesByRole(nodes, 'broker')
-  const byId = all.filter((node) => isKnownAs(node.id, id))
-  const byAddress = all.filter((node) => node.addresses.some((address) => endpoints.includes(address)))
+  const brokerNodes = filterNodesByRole(nodes, 'broker')
+  const byId = brokerNodes.filter((node) => isKnownAs(node.id, id))
+  const byAddress = brokerNodes.filter((node) => node.addresses.some((address) => endpoints.includes(address)))
   const advertised = endpoints.join(', ')
   const [owner] = byId
   const [listener] = byAddress
@@ -123,10 +123,12 @@ const matchBrokerToNode = (
  */
 const fitsOrdinalOffset = (id: number, name: string, matched: ReadonlyMap<number, string>): boolean => {
   const offsets = new Set(
-    [...matched].map(([each, node]) => each - parsePodOrdinal(node)).filter((offset) => !Number.isNaN(offset)),
+    [...matched]
+      .map(([matchedId, nodeName]) => matchedId - parsePodOrdinal(nodeName))
+      .filter((offset) => !Number.isNaN(offset)),
   )
-  const own = id - parsePodOrdinal(name)
-  return offsets.size === 0 || Number.isNaN(own) || (offsets.size === 1 && offsets.has(own))
+  const ownOffset = id - parsePodOrdinal(name)
+  return offsets.size === 0 || Number.isNaN(ownOffset) || (offsets.size === 1 && offsets.has(ownOffset))
 }
 
 /**
@@ -140,14 +142,15 @@ const matchByElimination = (
   const matched = new Map(
     [...matches].flatMap(([id, match]): [number, string][] => (match.known ? [[id, match.value]] : [])),
   )
-  const taken = new Set(matched.values())
-  const left = filterNodesByRole(nodes, 'broker').filter((node) => !taken.has(node.name))
-  const [id, ...others] = [...matches.keys()].filter((each) => !matched.has(each))
+  const matchedNames = new Set(matched.values())
+  const unmatchedNodes = filterNodesByRole(nodes, 'broker').filter((node) => !matchedNames.has(node.name))
+  const [id, ...otherIds] = [...matches.keys()].filter((each) => !matched.has(each))
 
   // Prefer the nodes that should exist to the volume claims that an old scale-down has left behind.
-  const expected = left.filter((each) => !isScaleDownLeftover(each))
-  const [node, ...more] = expected.length > 0 ? expected : left
-  if (id === undefined || others.length > 0 || node === undefined || more.length > 0 || node.id.known) return matches
+  const expected = unmatchedNodes.filter((each) => !isScaleDownLeftover(each))
+  const [node, ...otherNodes] = expected.length > 0 ? expected : unmatchedNodes
+  if (id === undefined || otherIds.length > 0 || node === undefined || otherNodes.length > 0 || node.id.known)
+    return matches
   if (!fitsOrdinalOffset(id, node.name, matched)) return matches
   return new Map([
     ...matches,
@@ -160,15 +163,15 @@ const matchByElimination = (
  * done only if there are just as many of each. Several brokers are named only to give them up, so it does not matter
  * which of the nodes ran which.
  */
-export const assignBrokersToIdlessNodes = (now: Survey, named: readonly number[]): Survey => {
-  const ids = named.filter((id) => findBrokerById(now, id)?.member.known === false)
-  const nodes = ids.length === 0 ? [] : listIdlessStoppedNodes(now)
-  if (nodes.length === 0 || nodes.length !== ids.length) return now
+export const assignBrokersToIdlessNodes = (survey: Survey, namedIds: readonly number[]): Survey => {
+  const ids = namedIds.filter((id) => findBrokerById(survey, id)?.member.known === false)
+  const nodes = ids.length === 0 ? [] : listIdlessStoppedNodes(survey)
+  if (nodes.length === 0 || nodes.length !== ids.length) return survey
   const assign = (broker: SurveyedBroker): SurveyedBroker => {
     const node = nodes[ids.indexOf(broker.id)]
     return node === undefined ? broker : { ...broker, member: known(node.name, 'named by the operator') }
   }
-  return { ...now, brokers: mapKnown(now.brokers, (all) => all.map(assign)) }
+  return { ...survey, brokers: mapKnown(survey.brokers, (all) => all.map(assign)) }
 }
 
 const matchBrokersToNodes = (ids: readonly number[], sources: BrokerSources): ReadonlyMap<number, Known<string>> =>
@@ -219,6 +222,7 @@ export const hasUnlistedLiveBroker = (
       pings.some(({ endpoint, answer }) => answer === 'ready' && addresses.includes(endpoint)),
   )
 
+/** Builds the value for a broker that has refused kdr's login. It runs, but kdr cannot tell whether it serves. */
 const unknownAfterRefusedLogin = ({ endpoint, detail }: BrokerPing, hint?: string): Known<never> =>
   unknown(`the broker answers at ${endpoint} but refuses this login: ${detail}`, `ApiVersions from ${endpoint}`, hint)
 
@@ -291,20 +295,21 @@ const findIncarnation = (
     : known(BigInt(Math.trunc(startedAt.value)), startedAt.by)
 }
 
+/** Puts together what all sources say about one broker. `match` is the name of its node. */
 const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): SurveyedBroker => {
   const endpoints = listAdvertisedAddresses(id, sources)
   const node = filterNodesByRole(sources.members, 'broker').find(({ name }) => isKnownAs(match, name))
   const isAtOwnAddress = ({ endpoint }: BrokerPing) =>
     endpoints.includes(endpoint) || node?.addresses.includes(endpoint) === true
-  const own = sources.pings.filter((ping) => ping.id === id || (ping.id === null && isAtOwnAddress(ping)))
-  const other = sources.pings.find((ping) => ping.id !== null && ping.id !== id && isAtOwnAddress(ping))
-  const refusedPing = own.find((ping) => ping.loginRefused === true)
+  const ownPings = sources.pings.filter((ping) => ping.id === id || (ping.id === null && isAtOwnAddress(ping)))
+  const otherBrokersPing = sources.pings.find((ping) => ping.id !== null && ping.id !== id && isAtOwnAddress(ping))
+  const refusedPing = ownPings.find((ping) => ping.loginRefused === true)
   const registered = checkRegistered(id, sources, refusedPing)
-  const reachable = checkReachable(own, other)
-  const ready = own.filter(({ answer }) => answer === 'ready')
+  const reachable = checkReachable(ownPings, otherBrokersPing)
+  const readyPings = ownPings.filter(({ answer }) => answer === 'ready')
 
   // If it answers at another address, the certificate may be that of a proxy.
-  const expired = ready.length === 0 ? own.find((ping) => ping.certificateExpiredAt !== undefined) : undefined
+  const expired = readyPings.length === 0 ? ownPings.find((ping) => ping.certificateExpiredAt !== undefined) : undefined
   // If the broker does not answer anywhere, a silent advertised address tells nothing more.
   const advertised = isKnownTrue(reachable) ? checkAdvertised(id, sources) : null
 
@@ -317,9 +322,11 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
     rack: findListedBroker(id, sources)?.rack ?? findRegistration(id, sources)?.rack ?? null,
     endpoint: endpoints[0] ?? null,
     ...(advertised === null ? {} : { advertised }),
-    ...(ready.length > 0 && ready.every(({ uninformed }) => uninformed === true) ? { uninformed: true as const } : {}),
+    ...(readyPings.length > 0 && readyPings.every(({ uninformed }) => uninformed === true)
+      ? { uninformed: true as const }
+      : {}),
     ...omitUndefined({ certificateExpiredAt: expired?.certificateExpiredAt }),
-    ...omitUndefined({ release: ready.find(({ release }) => release !== undefined)?.release }),
+    ...omitUndefined({ release: readyPings.find(({ release }) => release !== undefined)?.release }),
     logDirs: sources.logDirs.get(id) ?? unknownNotAsked('DescribeLogDirs'),
   }
 }
@@ -344,13 +351,13 @@ export const listAdvertisedEndpoints = (
 ): readonly string[] => {
   const listed = getListedBrokers(sources).map(({ endpoint }) => endpoint)
   const registrations = getRegistrations(sources)
-  const names = new Map(
+  const listenerByEndpoint = new Map(
     registrations.flatMap(({ listeners }) => listeners.map(({ name, endpoint }) => [endpoint, name])),
   )
-  const [usedName] = compact([...listed, ...ownEndpoints].map((endpoint) => names.get(endpoint)))
+  const [usedListener] = compact([...listed, ...ownEndpoints].map((endpoint) => listenerByEndpoint.get(endpoint)))
 
   const registered = registrations.flatMap(
-    ({ listeners }) => listeners.find(({ name }) => name === usedName) ?? listeners,
+    ({ listeners }) => listeners.find(({ name }) => name === usedListener) ?? listeners,
   )
   return unique([...listed, ...registered.map(({ endpoint }) => endpoint)])
 }

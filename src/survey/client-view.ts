@@ -5,6 +5,9 @@
 // timeout. They take longer than the survey only to confirm a suspicion: a slow broker, or a group with members whose
 // committed offset is outside its log. If the diagnosis finds that Kafka itself fails, they are abandoned, because the
 // recovery is urgent.
+//
+// A "position" is the committed offset of one group in one partition. kdr watches a position from one sample to the
+// next if it ought to move, because it is behind or outside its log (src/model/group-progress.ts).
 import { type ClientView, COORDINATOR_TOPICS, type GroupSample } from '../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../model/contents.ts'
 import {
@@ -85,10 +88,10 @@ const watchSample = async (
   const positions = watchPositions(earlier, sample)
   if (!positions.some((each) => isOutsideLog(each) || isStalled(each))) return known(positions, 'OffsetFetch')
 
-  const running = await readKnown(scope, scope.followUpTimeout, 'DescribeGroups', (signal) =>
+  const runningGroups = await readKnown(scope, scope.followUpTimeout, 'DescribeGroups', (signal) =>
     scope.backup.runningGroups(signal),
   )
-  return mapKnown(running, (groups) => keepSubscribed(positions, groups))
+  return mapKnown(runningGroups, (groups) => keepSubscribed(positions, groups))
 }
 
 /** Samples the groups that are outside their log again, once a working consumer would have committed a new offset. */
@@ -122,8 +125,8 @@ const sampleBesideSurvey = async (
   const deadline = scope.clock.monotonic() + timeout
   const sampling = suppressUnhandledRejection(readGroupSample(scope, timeout))
   if (!doAllBrokersAnswer(await surveying)) {
-    const waited = await readKnown(scope, OUTAGE_GRACE_MS, 'ListGroups', () => sampling)
-    return waited.known ? waited.value : waited
+    const withinGrace = await readKnown(scope, OUTAGE_GRACE_MS, 'ListGroups', () => sampling)
+    return withinGrace.known ? withinGrace.value : withinGrace
   }
 
   // If the first sample failed although the survey reached the brokers, try once more. The survey may have succeeded
@@ -133,6 +136,7 @@ const sampleBesideSurvey = async (
   return sample.known || timeLeft < scope.followUpTimeout ? sample : readGroupSample(scope, timeLeft)
 }
 
+/** Samples the consumer groups, and confirms with a second sample the offsets that are outside their log. */
 const readGroups = async (
   scope: ClientViewScope,
   surveying: Promise<Survey>,
@@ -157,12 +161,12 @@ export const readClientView = async (
   options: ClientViewOptions,
   signal: AbortSignal,
 ): Promise<ClientView> => {
-  const [ended, surveyEnded] = [new AbortController(), new AbortController()]
+  const [readingEnded, surveyEnded] = [new AbortController(), new AbortController()]
   const scope: ClientViewScope = {
     clock,
     kafka,
     backup,
-    surveySignal: createSharedSignal(signal, ended.signal),
+    surveySignal: createSharedSignal(signal, readingEnded.signal),
     isIncluded: (group) => !options.isIgnored(group),
     followUpTimeout: options.timeout * FOLLOW_UP_SHARE,
   }
@@ -171,20 +175,20 @@ export const readClientView = async (
   const reading = suppressUnhandledRejection(
     Promise.all([readGroups(scope, surveyed, options), findSlowBrokers(scope, options.timeout, surveyEnded.signal)]),
   )
-  const earlierStart = options.previous?.watchedSince ?? null
+  const earlierWatchedSince = options.previous?.watchedSince ?? null
 
   try {
     const isFailing = isKafkaFailing(await options.diagnosing)
     const plannedReplicas = await readPlannedReplicas(scope, await surveyed, isFailing)
     if (isFailing) {
       const skipped = unknownNotAsked('ListGroups')
-      return { groups: skipped, watched: skipped, watchedSince: earlierStart, slowBrokers: [], plannedReplicas }
+      return { groups: skipped, watched: skipped, watchedSince: earlierWatchedSince, slowBrokers: [], plannedReplicas }
     }
 
     const [{ groups, watched }, slowBrokers] = await reading
-    const watchedSince = earlierStart ?? (groups.known ? groups.value.at : null)
+    const watchedSince = earlierWatchedSince ?? (groups.known ? groups.value.at : null)
     return { groups, watched, watchedSince, slowBrokers, plannedReplicas }
   } finally {
-    ended.abort()
+    readingEnded.abort()
   }
 }

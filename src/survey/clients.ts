@@ -44,17 +44,20 @@ const listUnwatchedTopics = async (
   if (unread.length === 0) return []
   const names = unique(unread.map(({ topic }) => topic))
   const listing = await backup.topics(names, signal).catch(unlessAborted(signal, () => null))
-  const offline = new Set(
+  const leaderless = new Set(
     listing?.topics.flatMap(({ name, partitions }) =>
       partitions.filter(({ leader }) => leader < 0).map(({ partition }) => formatPartition({ topic: name, partition })),
     ),
   )
-  return unique(unread.filter((at) => !offline.has(formatPartition(at))).map(({ topic }) => topic))
+  return unique(
+    unread.filter((partitionKey) => !leaderless.has(formatPartition(partitionKey))).map(({ topic }) => topic),
+  )
 }
 
 /**
- * Finds the topics with an open transaction. A transaction that no coordinator knows does not count: it hangs, its
- * producer is gone, and deleting the topic repairs it.
+ * Finds the topics with an open transaction. `unstable` are the partitions whose last stable offset is below the high
+ * watermark. A transaction that no coordinator knows does not count: it hangs, its producer is gone, and deleting the
+ * topic repairs it.
  */
 const findOpenTransactions = async (
   { kafka }: ClientPorts,
@@ -63,16 +66,21 @@ const findOpenTransactions = async (
 ): Promise<readonly WrittenTopic[]> => {
   if (unstable.length === 0) return []
   const listed = await kafka.transactions(signal).catch(unlessAborted(signal, () => null))
+  // Without the coordinators' list, kdr cannot tell which transactions hang, so all of them count.
   if (listed === null) return unstable.map(({ topic }) => ({ topic, by: 'an open transaction' }))
-  const owners = new Map(
+  const ownerByPartition = new Map(
     listed.flatMap(({ transactionalId, partitions = [] }) => partitions.map((name) => [name, transactionalId])),
   )
-  return unstable.flatMap((at) => {
-    const owner = owners.get(formatPartition(at))
-    return owner === undefined ? [] : [{ topic: at.topic, by: `the open transaction of ${owner}` }]
+  return unstable.flatMap((row) => {
+    const owner = ownerByPartition.get(formatPartition(row))
+    return owner === undefined ? [] : [{ topic: row.topic, by: `the open transaction of ${owner}` }]
   })
 }
 
+/**
+ * Waits a moment, and reads the offsets again. A topic is `written` if a high watermark has moved since `contents` was
+ * read, or if it has an open transaction. It is `unwatched` if kdr could not read all its offsets.
+ */
 const findWrittenTopics = async (
   ports: ClientPorts,
   contents: ClusterContents,
@@ -80,19 +88,21 @@ const findWrittenTopics = async (
   signal: AbortSignal,
 ): Promise<Omit<RunningClients, 'groups'>> => {
   const { watched, unread } = listWatchedPartitions(contents)
+  // Watch for at most half of the time, to leave the rest for the requests below.
   if (watched.length > 0) await ports.clock.sleep(Math.min(WATCH_PRODUCERS_MS, Math.max(0, timeLeft / 2)), signal)
+
   const moved: WrittenTopic[] = []
   const unstable: TopicPartition[] = []
-  for (const some of inChunks(watched, LIST_OFFSETS_CHUNK_SIZE)) {
+  for (const chunk of inChunks(watched, LIST_OFFSETS_CHUNK_SIZE)) {
     const [ends, stableEnds] = await Promise.all([
-      ports.kafka.offsets({ kind: 'high-watermark' }, some, signal),
-      ports.kafka.offsets({ kind: 'last-stable' }, some, signal),
+      ports.kafka.offsets({ kind: 'high-watermark' }, chunk, signal),
+      ports.kafka.offsets({ kind: 'last-stable' }, chunk, signal),
     ])
-    for (const [at, row] of some.entries()) {
-      const [end, stable] = [ends[at]?.offset, stableEnds[at]?.offset]
+    for (const [index, row] of chunk.entries()) {
+      const [end, lastStable] = [ends[index]?.offset, stableEnds[index]?.offset]
       if (end?.known === true && end.value > row.end) moved.push({ topic: row.topic, by: 'a producer' })
-      if (stable?.known === true && stable.value < row.end) unstable.push(row)
-      if (end?.known !== true || stable?.known !== true) unread.push(row)
+      if (lastStable?.known === true && lastStable.value < row.end) unstable.push(row)
+      if (end?.known !== true || lastStable?.known !== true) unread.push(row)
     }
   }
 

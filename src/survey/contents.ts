@@ -57,14 +57,14 @@ const readExtents = async (
   topics: readonly TopicMetadata[],
   signal: AbortSignal,
 ): Promise<readonly Known<OffsetExtent>[]> => {
-  const all = topics.flatMap(({ name, partitions }) =>
+  const partitionRows = topics.flatMap(({ name, partitions }) =>
     partitions.map(({ partition, leader }) => ({ topic: name, partition, leader })),
   )
   const listOffsets = createLeaderOffsetReader(kafka, signal)
   const extents: Known<OffsetExtent>[] = []
-  for (const at of inChunks(all, LIST_OFFSETS_CHUNK_SIZE)) {
-    const [starts, ends] = await Promise.all([listOffsets('log-start', at), listOffsets('high-watermark', at)])
-    for (const index of at.keys()) extents.push(toExtent(starts[index]?.offset, ends[index]?.offset))
+  for (const chunk of inChunks(partitionRows, LIST_OFFSETS_CHUNK_SIZE)) {
+    const [starts, ends] = await Promise.all([listOffsets('log-start', chunk), listOffsets('high-watermark', chunk)])
+    for (const index of chunk.keys()) extents.push(toExtent(starts[index]?.offset, ends[index]?.offset))
   }
   return extents
 }
@@ -89,21 +89,21 @@ export const readClusterContents = async (
     ports.kafka.configs('broker', brokerNames, BROKER_DEFAULT_KEYS, signal),
   ])
   const contents = new Map<string, TopicContents>()
-  let next = 0
+  let firstExtentIndex = 0
 
   for (const { name, partitions } of topics) {
     contents.set(name, {
-      partitions: extents.slice(next, next + partitions.length),
+      partitions: extents.slice(firstExtentIndex, firstExtentIndex + partitions.length),
       replicationFactor: partitions[0]?.replicas.length ?? 0,
       overrides: overrides.get(name) ?? unknown('no answer', 'DescribeConfigs'),
     })
-    next += partitions.length
+    firstExtentIndex += partitions.length
   }
 
   const answers = [...defaults.values()]
-  const readable =
+  const brokerDefaults =
     answers.find((answer) => answer.known) ?? answers[0] ?? unknown('no broker answers', 'DescribeConfigs')
-  return { brokers: brokers.length, topics: contents, complete, defaults: readable }
+  return { brokers: brokers.length, topics: contents, complete, defaults: brokerDefaults }
 }
 
 const toGroupContents = ({ state, offsets }: Pick<GroupOffsets, 'state' | 'offsets'>): GroupContents => ({
@@ -111,15 +111,19 @@ const toGroupContents = ({ state, offsets }: Pick<GroupOffsets, 'state' | 'offse
   offsets: new PartitionMap(offsets.map((row) => [row, { offset: row.offset, metadata: row.metadata }])),
 })
 
+/** Reads the offsets of all groups. A share group commits none, so its start offsets need a request of their own. */
 const readGroups = async (backup: ReadPorts['backup'], signal: AbortSignal): Promise<AccessAndGroups['groups']> => {
   const listed = await backup.groupOffsets(null, signal)
   const groups = new Map(listed.map((each) => [each.group, toGroupContents(each)]))
   const shareGroups = listed.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
-  const starts = shareGroups.length === 0 ? null : await backup.shareGroupOffsets(signal)
+  const shareOffsets = shareGroups.length === 0 ? null : await backup.shareGroupOffsets(signal)
   for (const { group, state } of shareGroups) {
-    const read = starts?.get(group) ?? unknown('its coordinator did not answer', 'ListGroups')
-    const contents: GroupContents = { ...toGroupContents({ state, offsets: valueOr(read, []) }), isShareGroup: true }
-    groups.set(group, read.known ? contents : { ...contents, unreadable: read.why })
+    const startOffsets = shareOffsets?.get(group) ?? unknown('its coordinator did not answer', 'ListGroups')
+    const contents: GroupContents = {
+      ...toGroupContents({ state, offsets: valueOr(startOffsets, []) }),
+      isShareGroup: true,
+    }
+    groups.set(group, startOffsets.known ? contents : { ...contents, unreadable: startOffsets.why })
   }
   return known(groups, 'OffsetFetch')
 }
@@ -173,11 +177,11 @@ export const addLogExtents = async (
   signal: AbortSignal,
 ): Promise<readonly GroupProgress[]> => {
   const partitions = new PartitionMap<TopicPartition>()
-  for (const { offsets } of groups) for (const at of offsets) partitions.set(at, at)
+  for (const { offsets } of groups) for (const commit of offsets) partitions.set(commit, commit)
 
   const [starts, ends] = [new PartitionMap<bigint | null>(), new PartitionMap<bigint | null>()]
-  for (const some of inChunks(partitions.values(), LIST_OFFSETS_CHUNK_SIZE)) {
-    const asked = some.map(({ topic, partition }) => ({ topic, partition }))
+  for (const chunk of inChunks(partitions.values(), LIST_OFFSETS_CHUNK_SIZE)) {
+    const asked = chunk.map(({ topic, partition }) => ({ topic, partition }))
     const readInto = async (into: typeof ends, kind: 'log-start' | 'high-watermark') => {
       for (const answer of await kafka.offsets({ kind }, asked, signal)) into.set(answer, valueOr(answer.offset, null))
     }
@@ -187,12 +191,12 @@ export const addLogExtents = async (
   return groups.map(({ group, state, offsets }) => ({
     group,
     state,
-    partitions: offsets.map((at) => ({
-      topic: at.topic,
-      partition: at.partition,
-      committed: at.offset,
-      start: starts.get(at) ?? null,
-      end: ends.get(at) ?? null,
+    partitions: offsets.map((commit) => ({
+      topic: commit.topic,
+      partition: commit.partition,
+      committed: commit.offset,
+      start: starts.get(commit) ?? null,
+      end: ends.get(commit) ?? null,
     })),
   }))
 }

@@ -18,6 +18,7 @@ const TAIL_LINES = 5000
  * broker's restart.
  */
 const MIN_TIMEOUTS = 2
+/** How far back timeouts count. A broker must also have run this long to be a suspect. */
 const WINDOW_MS = minutes(1.5)
 
 /** Matches a timeout, which NetworkClient writes to the main log. Most other controller lines go to controller.log. */
@@ -46,6 +47,7 @@ export const findCutOffBrokers = async (
     const startedAt = findNode(id)?.startedAt
     return uninformed === true && startedAt !== undefined && now - (valueOr(startedAt, null) ?? now) > WINDOW_MS
   }
+  // The log to read is that of the controller's node.
   const name = brokers.value.some(isSuspect) ? findNode(controller)?.name : undefined
   if (name === undefined) return brokers
 
@@ -53,7 +55,8 @@ export const findCutOffBrokers = async (
     context.ports.platform.logs(name, { tail: TAIL_LINES, previous: false }, signal),
   )
   const countTimeouts = (id: number): number =>
-    listLogTimes(valueOr(log, []), buildTimeoutPattern(id), now).filter((at) => at >= now - WINDOW_MS).length
+    listLogTimes(valueOr(log, []), buildTimeoutPattern(id), now).filter((loggedAt) => loggedAt >= now - WINDOW_MS)
+      .length
   const judge = (broker: SurveyedBroker): SurveyedBroker =>
     isSuspect(broker) && countTimeouts(broker.id) >= MIN_TIMEOUTS
       ? { ...broker, cutOffFromController: controller }

@@ -7,6 +7,9 @@
 // A survey may read only some of its parts ("aspects") again. `context.wants` says which, and the others are copied
 // from `context.base`, the previous survey. Requests belong to the `first`, `second` or `last` "wave", each of which
 // has its own deadline. `context.ports` are the clients for Kafka, ZooKeeper and the platform. See requests.ts.
+//
+// The field `members` has the platform's nodes, which are the pods, containers or processes of the cluster. The field
+// `coordination` has the view of the quorum, whether that is ZooKeeper or KRaft.
 import { omitUndefined } from '../collections.ts'
 import { type ClusterCapabilities, findLack } from '../model/capabilities.ts'
 import {
@@ -66,11 +69,11 @@ const listConnectWorkers = (
  */
 const readConnect = async (
   context: SurveyContext,
-  listing: Promise<Known<readonly ClusterNode[]>>,
+  pendingNodes: Promise<Known<readonly ClusterNode[]>>,
 ): Promise<Survey['connect']> => {
   const { connect } = context.ports
   if (connect === null) return known(null, 'configuration')
-  const nodes = await listing
+  const nodes = await pendingNodes
   const urls = context.settings.connect ?? null
   if (urls === null && !nodes.known) return nodes
 
@@ -106,6 +109,9 @@ const readNodes = async (context: SurveyContext): Promise<Known<readonly Cluster
   return readInWave(context, 'first', 'platform', (signal) => context.ports.platform.members(signal))
 }
 
+/**
+ * Reads the quorum: that of KRaft, or ZooKeeper if kdr has a client for it. `zookeeper` has ZooKeeper's raw answers.
+ */
 const readCoordination = async (
   context: SurveyContext,
   nodes: Promise<Known<readonly ClusterNode[]>>,
@@ -121,15 +127,19 @@ const readCoordination = async (
   const addresses = resolveZooKeeperAddresses(context.settings.zookeeper, members)
   // Several Kafka clusters may share an ensemble. To find the right znodes, use the cluster id that the brokers report,
   // or else that of the previous survey.
-  const before = context.base === null ? null : valueOr(context.base.clusterId, null)
-  const clusterId = suppressUnhandledRejection(metadata.then((result) => valueOr(result, null)?.clusterId ?? before))
+  const previousClusterId = context.base === null ? null : valueOr(context.base.clusterId, null)
+  const clusterId = suppressUnhandledRejection(
+    metadata.then((result) => valueOr(result, null)?.clusterId ?? previousClusterId),
+  )
   const zookeeper = await readZooKeeper(context, zk, addresses, context.timeLeft('first'), { members, clusterId })
   const view = buildZooKeeperView(zookeeper, addresses, members)
-  const served = isKnownTrue(view.quorum) ? valueOr(await metadata, null) : null
+  const servedMetadata = isKnownTrue(view.quorum) ? valueOr(await metadata, null) : null
 
   return {
     coordination: known(
-      served === null ? view : await checkZooKeeperConsistency(context, zk, view, zookeeper.topics, served),
+      servedMetadata === null
+        ? view
+        : await checkZooKeeperConsistency(context, zk, view, zookeeper.topics, servedMetadata),
       'ZooKeeper',
     ),
     zookeeper,
@@ -144,6 +154,7 @@ const readTargetIdentity = async (context: SurveyContext): Promise<TargetIdentit
   return result.known ? result.value : (context.base?.target ?? { platform: platform.kind, cluster: '', identity: '' })
 }
 
+/** Pings the endpoints. If the whole request fails, each of them counts as silent. */
 const readPings = async (
   context: SurveyContext,
   endpoints: readonly string[],
@@ -219,6 +230,10 @@ const addMissingSettings = (table: ClusterCapabilities, metadata: Known<Metadata
   return { ...table, lacking }
 }
 
+/**
+ * Reads which features of Kafka the cluster lacks. kdr asks only if it has no platform, so that the cluster may be a
+ * managed service, or if it reads the contents of topics.
+ */
 const readCapabilityTable = async (
   context: SurveyContext,
   metadata: Promise<Known<MetadataView>>,
@@ -251,16 +266,16 @@ export const discoverCluster = async (
   ]).then((pings) => pings.flat())
   void suppressUnhandledRejection(earlyPings)
   const logDirs = suppressUnhandledRejection(readLogDirs(context, pendingMetadata))
-  const quorum = readCoordination(context, nodes, pendingMetadata)
+  const pendingCoordination = readCoordination(context, nodes, pendingMetadata)
   const readReassignments = () =>
     readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))
   const [target, members, metadata, coordination, reassigning, groups, connect, capabilities] = await Promise.all([
     readTargetIdentity(context),
     nodes,
     pendingMetadata,
-    quorum,
+    pendingCoordination,
     readAspect(context, 'reassigning', 'ListPartitionReassignments', () =>
-      skipIfQuorumLost(readReassignments(), quorum),
+      skipIfQuorumLost(readReassignments(), pendingCoordination),
     ),
     readAspect(context, 'groups', 'ListGroups', () =>
       readKnown(context, timeout, 'ListGroups', (signal) => kafka.groups(signal)),
@@ -269,10 +284,16 @@ export const discoverCluster = async (
     readCapabilityTable(context, pendingMetadata),
   ])
 
-  const found = { target, members, metadata, ...coordination, reassigning, groups, connect, capabilities }
-  const hidden =
+  const answers = { target, members, metadata, ...coordination, reassigning, groups, connect, capabilities }
+  // If the cluster does not offer the request for its quorum, that reason replaces the error of the request.
+  const whyQuorumIsHidden =
     context.ports.coordination === null && capabilities !== undefined && findLack({ capabilities }, 'quorum')
-  return { ...found, ...(hidden && { coordination: unknown(hidden, 'ApiVersions') }), earlyPings, logDirs }
+  return {
+    ...answers,
+    ...(whyQuorumIsHidden && { coordination: unknown(whyQuorumIsHidden, 'ApiVersions') }),
+    earlyPings,
+    logDirs,
+  }
 }
 
 /**
@@ -320,57 +341,64 @@ export const resolveClusterId = (
 /** Reads the log of the KRaft controllers if they have a quorum and no broker answers. Otherwise returns null. */
 const readControllerFallback = async (
   context: SurveyContext,
-  first: DiscoveryResult,
+  discovered: DiscoveryResult,
 ): Promise<Known<ControllerMetadata> | null> => {
-  const kraft = first.coordination.known && first.coordination.value.kind === 'kraft'
+  const isKraft = discovered.coordination.known && discovered.coordination.value.kind === 'kraft'
   if (
-    first.metadata.known ||
-    !kraft ||
-    !isKnownTrue(getDiscoveredQuorum(first)) ||
+    discovered.metadata.known ||
+    !isKraft ||
+    !isKnownTrue(getDiscoveredQuorum(discovered)) ||
     !context.wants('brokers', 'partitions')
   )
     return null
-  return readControllerLog(context, first.members)
+  return readControllerLog(context, discovered.members)
 }
 
+/** Pings the advertised addresses that have not been pinged yet, and builds the brokers from all answers. */
 const readBrokers = async (
   context: SurveyContext,
-  first: DiscoveryResult,
-  table: Promise<Survey['partitions']>,
+  discovered: DiscoveryResult,
+  pendingPartitions: Promise<Survey['partitions']>,
   controllerLog: Promise<Known<ControllerMetadata> | null>,
 ): Promise<Survey['brokers']> => {
   if (!context.wants('brokers', 'log-dirs')) return context.base?.brokers ?? unknownNotAsked('brokers')
 
-  const registrations = first.zookeeper?.registrations ?? null
-  const nodeEndpoints = listBrokerNodeAddresses(first.members)
-  const advertised = listAdvertisedEndpoints({ metadata: first.metadata, registrations }, [
+  const registrations = discovered.zookeeper?.registrations ?? null
+  const nodeEndpoints = listBrokerNodeAddresses(discovered.members)
+  const advertised = listAdvertisedEndpoints({ metadata: discovered.metadata, registrations }, [
     ...context.settings.endpoints,
     ...nodeEndpoints,
   ])
-  const late = listUnconfiguredEndpoints(context, advertised).filter((endpoint) => !nodeEndpoints.includes(endpoint))
-  const [early, latest, logDirs] = await Promise.all([
-    first.earlyPings,
-    readPings(context, late, 'second'),
-    first.logDirs,
+  const unpinged = listUnconfiguredEndpoints(context, advertised).filter(
+    (endpoint) => !nodeEndpoints.includes(endpoint),
+  )
+  const [earlyPings, laterPings, logDirs] = await Promise.all([
+    discovered.earlyPings,
+    readPings(context, unpinged, 'second'),
+    discovered.logDirs,
   ])
-  const pings = [...early, ...latest]
-  const unlisted =
+  const pings = [...earlyPings, ...laterPings]
+
+  // A quick survey has not read the current ISRs. With KRaft, only they show whether a broker that answers, but that
+  // Metadata does not list, is registered.
+  const needsFullMetadata =
     context.quick &&
     registrations === null &&
-    first.metadata.known &&
-    hasUnlistedLiveBroker(first.members, first.metadata.value, pings)
+    discovered.metadata.known &&
+    hasUnlistedLiveBroker(discovered.members, discovered.metadata.value, pings)
   const brokers = buildSurveyedBrokers({
-    members: first.members,
-    metadata: unlisted ? await readFullMetadata(context) : first.metadata,
-    quick: context.quick && !unlisted,
+    members: discovered.members,
+    metadata: needsFullMetadata ? await readFullMetadata(context) : discovered.metadata,
+    quick: context.quick && !needsFullMetadata,
     registrations,
-    quorum: getDiscoveredQuorum(first),
+    quorum: getDiscoveredQuorum(discovered),
     pings,
     logDirs,
     unfenced: await controllerLog.then((log) => log && mapKnown(log, ({ registered }) => registered)),
     // The replica lists from ZooKeeper or the controllers are needed only if no broker has answered Metadata.
-    recorded: first.metadata.known ? unknownNotAsked('replica lists on record') : await table,
+    recorded: discovered.metadata.known ? unknownNotAsked('replica lists on record') : await pendingPartitions,
   })
+
   if (context.wants('brokers') || context.base?.brokers.known !== true) return brokers
   // Only log directories were requested: all other values of the brokers come from the previous survey.
   return mapKnown(context.base.brokers, (all) =>
@@ -381,16 +409,17 @@ const readBrokers = async (
   )
 }
 
+/** Reads the partition table from Metadata, or from the quorum's own records if no broker can answer. */
 const readPartitions = async (
   context: SurveyContext,
-  first: DiscoveryResult,
+  discovered: DiscoveryResult,
   controllerLog: Promise<Known<ControllerMetadata> | null>,
 ): Promise<Survey['partitions']> => {
   if (!context.wants('partitions')) return context.base?.partitions ?? unknownNotAsked('Metadata')
 
-  const { metadata, zookeeper } = first
+  const { metadata, zookeeper } = discovered
   const zk = context.ports.coordination
-  const quorum = getDiscoveredQuorum(first)
+  const quorum = getDiscoveredQuorum(discovered)
   if (zk === null || zookeeper === null) {
     const recorded = await controllerLog
     return recorded === null
@@ -399,15 +428,16 @@ const readPartitions = async (
   }
 
   const { registrations } = zookeeper
-  // If no broker can answer Metadata, read the partitions from ZooKeeper. kdr needs their ISRs to choose the order in
-  // which the brokers start.
-  const isOnlySource = async () =>
+  // If no broker can answer Metadata, because none is registered or kdr refuses an expired certificate, read the
+  // partitions from ZooKeeper. kdr needs their ISRs to choose the order in which the brokers start.
+  const isZooKeeperOnlySource = async () =>
     (registrations.known && registrations.value.length === 0) ||
-    (await first.earlyPings).some(({ certificateExpiredAt }) => certificateExpiredAt !== undefined)
-  if (!metadata.known && isKnownTrue(quorum) && (await isOnlySource())) {
-    const table = await readZnodePartitionTable(context, zk, zookeeper, first.members)
+    (await discovered.earlyPings).some(({ certificateExpiredAt }) => certificateExpiredAt !== undefined)
+  if (!metadata.known && isKnownTrue(quorum) && (await isZooKeeperOnlySource())) {
+    const table = await readZnodePartitionTable(context, zk, zookeeper, discovered.members)
     return table.known ? table : unknown(`${metadata.why}; recorded partitions: ${table.why}`, table.by)
   }
+
   const persisted = metadata.known ? await readLeaderlessStates(context, zk, metadata.value.partitions) : new Map()
   return buildPartitionTable({ metadata, quorum, zookeeper: { topics: zookeeper.topics, persisted } })
 }
@@ -415,9 +445,9 @@ const readPartitions = async (
 /** Reads the brokers and the partition table, given the results of `discoverCluster`. */
 export const readBrokersAndPartitions = (
   context: SurveyContext,
-  first: DiscoveryResult,
+  discovered: DiscoveryResult,
 ): Promise<[Survey['brokers'], Survey['partitions']]> => {
-  const controllerLog = suppressUnhandledRejection(readControllerFallback(context, first))
-  const table = readPartitions(context, first, controllerLog)
-  return Promise.all([readBrokers(context, first, table, controllerLog), table])
+  const controllerLog = suppressUnhandledRejection(readControllerFallback(context, discovered))
+  const pendingPartitions = readPartitions(context, discovered, controllerLog)
+  return Promise.all([readBrokers(context, discovered, pendingPartitions, controllerLog), pendingPartitions])
 }

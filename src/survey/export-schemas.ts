@@ -50,6 +50,7 @@ const readServedSchemas = async (
   return best ?? null
 }
 
+/** Encodes a record for the manifest. One that kdr has generated was never in the topic, and gets the offset -1. */
 const toRawRecord = ({ offset = -1n, key, value }: SchemaRecord & { readonly offset?: bigint }): RawSchemaRecord => ({
   offset: offset.toString(),
   key: key?.toString('base64') ?? null,
@@ -68,11 +69,15 @@ export const exportSchemas = async (
   const stored = await readPartitionRecords(ports.kafka, view.topic, signal).catch(
     unlessAborted(signal, (error) => void missing.push(`records of ${view.topic}: ${errorMessage(error)}`)),
   )
+
   let records: readonly SchemaRecord[] = (stored ?? []).filter((record) => !isCanarySubject(parseSchemaRecord(record)))
   const inTopic = new Set(replaySchemaRecords(records).versions.map(describeSchemaVersion))
-  const inMemory = (served?.versions ?? []).map(describeSchemaVersion).filter((name) => !inTopic.has(name))
-  if (stored !== undefined) missing.push(...inMemory.map((name) => `${name} is not in ${view.topic}`))
-  if (served !== null && inMemory.length > 0)
+  const onlyInMemory = (served?.versions ?? []).map(describeSchemaVersion).filter((name) => !inTopic.has(name))
+  if (stored !== undefined) missing.push(...onlyInMemory.map((name) => `${name} is not in ${view.topic}`))
+
+  // Generate records for the schemas that only the instance has. If an id means another schema in the topic, the
+  // instance's meaning wins (`savedWins`), because clients use that one.
+  if (served !== null && onlyInMemory.length > 0)
     records = [
       ...records,
       ...planSchemaMerge(records, encodeSchemaSet(served, served.fields), { savedWins: true }).records,
@@ -80,13 +85,13 @@ export const exportSchemas = async (
   const { versions, configs, modes } = replaySchemaRecords(records)
 
   // In the topic, sensitive metadata is encrypted. An import needs it in plain form, so take it from the instance.
-  const asServed = new Map(served?.versions.map((each) => [toSchemaIdentity(each), pickSchemaExtras({ ...each })]))
+  const servedExtras = new Map(served?.versions.map((each) => [toSchemaIdentity(each), pickSchemaExtras({ ...each })]))
   return {
     schema: 'kdr/schemas/1',
     clusterId,
     takenAt: formatInstant(ports.clock.now()),
     registry: served?.url ?? 'none answered',
-    versions: versions.map((each) => ({ ...each, ...asServed.get(toSchemaIdentity(each)) })),
+    versions: versions.map((each) => ({ ...each, ...servedExtras.get(toSchemaIdentity(each)) })),
     configs: { ...configs, ...served?.configs },
     modes: { ...modes, ...served?.modes },
     raw: { topic: view.topic, records: records.map(toRawRecord) },

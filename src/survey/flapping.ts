@@ -47,21 +47,22 @@ const judgeSessionLosses = (
  * previous process, because it may have been repaired.
  */
 const judgeCrashes = (
-  previous: readonly string[],
+  previousLog: readonly string[],
   id: number,
   restarts: number,
   uptime: Millis,
 ): SurveyedBroker['flaps'] => {
-  const signals = parseLogSignals(previous)
+  const signals = parseLogSignals(previousLog)
   const started = signals.find(({ kind }) => kind === 'started')
   if (started === undefined || signals.some(({ kind }) => kind === 'controlled-shutdown')) return undefined
 
-  const from = parseLogTime(started.line)
-  const to = parseLogTime(previous.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? '')
-  if (from === null || to === null) return undefined
+  const cameUpAt = parseLogTime(started.line)
+  const lastLoggedAt = parseLogTime(previousLog.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? '')
+  if (cameUpAt === null || lastLoggedAt === null) return undefined
 
-  const life = to - from
-  if (life > FLAP_WINDOW_MS || uptime > life + seconds(90)) return undefined
+  const previousUptime = lastLoggedAt - cameUpAt
+  // The broker counts as repaired only when it has outlived its previous process by a margin.
+  if (previousUptime > FLAP_WINDOW_MS || uptime > previousUptime + seconds(90)) return undefined
   const last = signals.at(-1)
   const cause = last === undefined || last === started ? '' : `, and ended with: ${last.line}`
   const because = `broker ${id} flaps: it was restarted ${restarts} times. Its last process had come up${cause}`
@@ -80,21 +81,29 @@ const listDisplacedBrokers = (partitions: Survey['partitions']): ReadonlySet<num
 }
 
 /** Returns a function that reads from a log when the sessions of one broker ended. */
-const createSessionLogReader = (context: SurveyContext, first: DiscoveryResult, partitions: Survey['partitions']) => {
-  const view = valueOr(first.coordination, null)
+const createSessionLogReader = (
+  context: SurveyContext,
+  discovered: DiscoveryResult,
+  partitions: Survey['partitions'],
+) => {
+  const view = valueOr(discovered.coordination, null)
   if (view?.kind !== 'kraft') {
-    const registrations = first.zookeeper === null ? [] : valueOr(first.zookeeper.registrations, [])
+    const registrations = discovered.zookeeper === null ? [] : valueOr(discovered.zookeeper.registrations, [])
     return async ({ id, registered }: SurveyedBroker, node: ClusterNode, startedAt: Instant) => {
-      const since = registrations.find((each) => each.id === id)?.since ?? 0
+      const registeredAt = registrations.find((each) => each.id === id)?.since ?? 0
+
+      // A broker has been away if it is not registered, or if it has registered lately and well after the start of its
+      // process, which means that it had an earlier session.
       const wasAway =
-        isKnownFalse(registered) || (context.clock.now() - since < CALM_MS && since > startedAt + seconds(15))
+        isKnownFalse(registered) ||
+        (context.clock.now() - registeredAt < CALM_MS && registeredAt > startedAt + seconds(15))
       const log = wasAway ? await readLog(context, node, false) : []
       return listLogTimes(log, ZOOKEEPER_SESSION_PATTERN, context.clock.now())
     }
   }
 
   const leaderId = valueOr(view.leaderId, null)
-  const leader = filterNodesByRole(first.members, 'controller').find(
+  const leader = filterNodesByRole(discovered.members, 'controller').find(
     ({ id }) => leaderId !== null && isKnownAs(id, leaderId),
   )
   const displaced = listDisplacedBrokers(partitions)
@@ -110,16 +119,16 @@ const createSessionLogReader = (context: SurveyContext, first: DiscoveryResult, 
 /** Returns the brokers, with `flaps` set where a log shows that they flap. */
 export const findFlappingBrokers = async (
   context: SurveyContext,
-  first: DiscoveryResult,
+  discovered: DiscoveryResult,
   brokers: Survey['brokers'],
   partitions: Survey['partitions'],
 ): Promise<Survey['brokers']> => {
   if (!brokers.known || context.quick || !context.wants('signals') || !context.wants('brokers')) return brokers
 
   const now = context.clock.now()
-  const readSessionLosses = createSessionLogReader(context, first, partitions)
+  const readSessionLosses = createSessionLogReader(context, discovered, partitions)
   const judge = async (broker: SurveyedBroker): Promise<SurveyedBroker> => {
-    const node = filterNodesByRole(first.members, 'broker').find(({ name }) => isKnownAs(broker.member, name))
+    const node = filterNodesByRole(discovered.members, 'broker').find(({ name }) => isKnownAs(broker.member, name))
     const startedAt = node === undefined ? null : valueOr(node.startedAt, null)
     if (node === undefined || startedAt === null) return broker
     const [restarts, uptime] = [valueOr(node.restarts, 0), now - startedAt]
@@ -134,6 +143,6 @@ export const findFlappingBrokers = async (
 
   const judged = await mapConcurrently(brokers.value, 8, judge)
   // If all of them lose their sessions, the cause is the quorum or the network.
-  const isShared = judged.length > 1 && judged.every(({ flaps }) => flaps?.kind === 'session')
-  return isShared ? brokers : known(judged, brokers.by)
+  const doAllLoseSessions = judged.length > 1 && judged.every(({ flaps }) => flaps?.kind === 'session')
+  return doAllLoseSessions ? brokers : known(judged, brokers.by)
 }

@@ -1,4 +1,6 @@
 // Reads which topics fill the disks that are full, for the diagnosis. A cluster without a full disk gets no request.
+//
+// `leftovers` are the files that Kafka has marked for deletion, but has not deleted yet.
 import { compact, sumBy } from '../collections.ts'
 import { type FullDiskUsage, rankTopicsBySize } from '../model/disk-usage.ts'
 import { isFullVolume } from '../model/disks.ts'

@@ -33,11 +33,13 @@ const listGroups = async ({ kafka, isIncluded }: GroupSampleScope, signal: Abort
     brokers.map(async ({ id, endpoint }) => ({ id, endpoint, list: await kafka.coordinatorGroups(endpoint, signal) })),
   )
   return {
-    groups: lists.flatMap(({ endpoint, list }): LocatedGroup[] =>
-      list.known ? list.value.groups.flatMap(({ id, state }) => (isIncluded(id) ? [{ id, state, endpoint }] : [])) : [],
+    groups: lists.flatMap(({ endpoint, list: listing }): LocatedGroup[] =>
+      listing.known
+        ? listing.value.groups.flatMap(({ id, state }) => (isIncluded(id) ? [{ id, state, endpoint }] : []))
+        : [],
     ),
-    loading: lists.flatMap(({ id, list }) => (list.known && list.value.isLoading ? [id] : [])),
-    unlisted: lists.flatMap(({ id, list }) => (list.known ? [] : [{ broker: id, why: list.why }])),
+    loading: lists.flatMap(({ id, list: listing }) => (listing.known && listing.value.isLoading ? [id] : [])),
+    unlisted: lists.flatMap(({ id, list: listing }) => (listing.known ? [] : [{ broker: id, why: listing.why }])),
   }
 }
 
@@ -48,15 +50,16 @@ const fetchCommits = async (scope: GroupSampleScope, groups: readonly LocatedGro
   const reasons = new Map<string, string>()
   let offsetCount = 0
 
-  const fetchFromCoordinator = async (endpoint: string, own: readonly LocatedGroup[]): Promise<void> => {
-    for (const some of inChunks(own, GROUPS_PER_REQUEST)) {
+  const fetchFromCoordinator = async (endpoint: string, coordinatedGroups: readonly LocatedGroup[]): Promise<void> => {
+    for (const some of inChunks(coordinatedGroups, GROUPS_PER_REQUEST)) {
       if (offsetCount >= MAX_OFFSETS) return
       const ids = some.map(({ id }) => id)
       const answers = await readKnown(scope, deadline - scope.clock.monotonic(), 'OffsetFetch', (signal) =>
         scope.kafka.committedOffsets(endpoint, ids, signal),
       )
       if (!answers.known) {
-        for (const { id } of own) reasons.set(id, answers.code === 'timeout' ? 'the time ran out' : answers.why)
+        for (const { id } of coordinatedGroups)
+          reasons.set(id, answers.code === 'timeout' ? 'the time ran out' : answers.why)
         return
       }
 
@@ -95,17 +98,23 @@ export const readGroupSample = async (scope: GroupSampleScope, timeout: Millis):
   if (!listed.known) return listed
   const { loading, unlisted } = listed.value
 
-  const at = clock.now()
+  const sampledAt = clock.now()
+  // The committed offsets get half of the time, to leave the rest for the offsets of the logs.
   const { commits, reasons } = await fetchCommits(scope, listed.value.groups, timeLeft() / 2)
-  const read = [...commits.values()].sort((a, b) => (a.group < b.group ? -1 : 1))
-  const groups = await readKnown(scope, timeLeft(), 'ListOffsets', (signal) => addLogExtents(kafka, read, signal))
+  const sortedCommits = [...commits.values()].sort((a, b) => (a.group < b.group ? -1 : 1))
+  const groups = await readKnown(scope, timeLeft(), 'ListOffsets', (signal) =>
+    addLogExtents(kafka, sortedCommits, signal),
+  )
   if (!groups.known) return groups
 
   const names = new Set(listed.value.groups.map(({ id }) => id))
-  const missing = groupBy(
+  const unreadByReason = groupBy(
     [...names].filter((name) => !commits.has(name)),
     (name) => reasons.get(name) ?? OFFSET_LIMIT_REASON,
   )
-  const unread = new Map([...missing].map(([reason, { length }]) => [reason, length]))
-  return known({ at, groups: groups.value, total: names.size, unread, loading, unlisted }, 'OffsetFetch, ListOffsets')
+  const unreadCounts = new Map([...unreadByReason].map(([reason, { length }]) => [reason, length]))
+  return known(
+    { at: sampledAt, groups: groups.value, total: names.size, unread: unreadCounts, loading, unlisted },
+    'OffsetFetch, ListOffsets',
+  )
 }

@@ -6,6 +6,8 @@
 // 3. It reports a quorum if a majority of the voters takes part. A missing answer proves nothing by itself: the quorum
 //    counts as lost only if the platform confirms that too many controllers are down.
 // 4. It checks that the brokers follow this quorum (see quorum-consistency.ts).
+//
+// A request goes out in a "wave" (`first`, `second` or `last`), which sets its deadline within the survey.
 import {
   isKnownAs,
   isKnownTrue,
@@ -33,6 +35,7 @@ import { type Instant, seconds } from '../units.ts'
 import { checkKraftConsistency, computeLeaderAge } from './quorum-consistency.ts'
 import { type RequestWave, readInWave, type SurveyContext } from './requests.ts'
 
+/** Whether the voter takes part in the quorum. Returns null if it has not fetched from this leader yet. */
 const isFetching = ({ leaderId }: Pick<QuorumState, 'leaderId'>, voter: QuorumVoter): boolean | null =>
   isVoterActive({ leaderId: known(leaderId, 'DescribeQuorum') }, voter)
 
@@ -58,15 +61,18 @@ export const readControllerLog = async (
 const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly ClusterNode[]>): Known<boolean> => {
   const controllers = filterNodesByRole(nodes, 'controller')
   const notRunning = controllers.filter(isNodeDown)
-  const voting = state.known ? state.value.voters.length : 0
-  const total =
-    voting > 0 ? voting : Math.min(countConfiguredVoters(nodes, 'kraft') ?? controllers.length, controllers.length)
+  const reportedVoters = state.known ? state.value.voters.length : 0
+  // If no leader has reported the voters, their number comes from the configuration, or else from the platform.
+  const voterCount =
+    reportedVoters > 0
+      ? reportedVoters
+      : Math.min(countConfiguredVoters(nodes, 'kraft') ?? controllers.length, controllers.length)
 
   // Standby controllers, and volume claims that an old scale-down left behind, have no vote, so it does not matter that
   // they do not run.
-  const down = notRunning.length - Math.max(0, controllers.length - total)
+  const votersDown = notRunning.length - Math.max(0, controllers.length - voterCount)
   const names = notRunning.map((node) => node.name).join(', ')
-  if (controllers.length > 0 && total - down < countMajority(total))
+  if (controllers.length > 0 && voterCount - votersDown < countMajority(voterCount))
     return known(false, `${nodes.by}: ${names} not running`)
 
   const idle = state.known ? undefined : findIdleSoleController(controllers)
@@ -114,6 +120,7 @@ const isVoterFetchPending = (state: QuorumState, nodes: Known<readonly ClusterNo
   )
 }
 
+/** Marks the voters that have not fetched yet as absent. Call it only when they have had time to fetch. */
 const markNeverFetched = (state: QuorumState): QuorumState => ({
   ...state,
   voters: state.voters.map((voter) =>
@@ -152,22 +159,23 @@ export const dropEarlierFetches = (
 const waitForVoterFetches = async (
   context: SurveyContext,
   nodes: Known<readonly ClusterNode[]>,
-  first: Known<QuorumState>,
+  firstAnswer: Known<QuorumState>,
   describeQuorum: () => QuorumAnswer,
 ): Promise<Known<QuorumState>> => {
-  if (!first.known) return first
+  if (!firstAnswer.known) return firstAnswer
 
   const { clock } = context
-  let state = first
-  let since = clock.monotonic() - computeLeaderAge(context, first.value.leaderEpoch)
+  let state = firstAnswer
+  let leaderSince = clock.monotonic() - computeLeaderAge(context, firstAnswer.value.leaderEpoch)
 
+  // Returns the state to report, or null to ask again.
   const check = async (attempt: number): Promise<Known<QuorumState> | null> => {
-    const next = attempt === 1 ? first : await describeQuorum()
+    const next = attempt === 1 ? firstAnswer : await describeQuorum()
     if (!next.known || next.value === null) return state
-    if (next.value.leaderEpoch !== state.value.leaderEpoch) since = clock.monotonic()
+    if (next.value.leaderEpoch !== state.value.leaderEpoch) leaderSince = clock.monotonic()
     state = { ...next, value: next.value }
     if (state.value.leaderId < 0) return state
-    if (!isVoterFetchPending(state.value, nodes) || clock.monotonic() - since >= FETCH_TIMEOUT_MS)
+    if (!isVoterFetchPending(state.value, nodes) || clock.monotonic() - leaderSince >= FETCH_TIMEOUT_MS)
       return known(markNeverFetched(state.value), state.by)
     return context.timeLeft('first') <= POLL_INTERVAL_MS ? state : null
   }
@@ -204,12 +212,13 @@ const limitIfQuorumLost = async (
   nodes: Known<readonly ClusterNode[]>,
   request: QuorumAnswer,
 ): QuorumAnswer => {
-  const lost = checkKraftQuorum(unknown('not asked yet', 'DescribeQuorum'), dropLeftovers(nodes))
-  if (!lost.known) return request
-  const late = clock
+  const quorumByPlatform = checkKraftQuorum(unknown('not asked yet', 'DescribeQuorum'), dropLeftovers(nodes))
+  // Without an answer from the leader, the check has only one known result: that the quorum is lost.
+  if (!quorumByPlatform.known) return request
+  const timedOut = clock
     .sleep(LOST_QUORUM_TIMEOUT_MS, surveySignal)
     .then(() => unknownBecause('no-quorum-leader', 'no leader of the controller quorum answered', 'DescribeQuorum'))
-  return Promise.race([request, late])
+  return Promise.race([request, timedOut])
 }
 
 const CONTROLLERS_SOURCE = 'DescribeQuorum of the controllers'
@@ -229,23 +238,26 @@ const raceForwardedAndDirect = async (
   direct: () => QuorumAnswer,
 ): QuorumAnswer => {
   const timer = new AbortController()
-  const late = clock.sleep(FORWARD_TIMEOUT_MS, AbortSignal.any([surveySignal, timer.signal])).catch(() => undefined)
-  const early = await Promise.race([forwarded, late]).finally(() => timer.abort())
-  if (early?.known === true) return early
-  const own = direct()
-  const first = await Promise.race([forwarded, own])
-  if (first.known) return first
-  const [forwardedResult, directResult] = await Promise.all([forwarded, own])
+  const forwardTimeout = clock
+    .sleep(FORWARD_TIMEOUT_MS, AbortSignal.any([surveySignal, timer.signal]))
+    .catch(() => undefined)
+  const promptAnswer = await Promise.race([forwarded, forwardTimeout]).finally(() => timer.abort())
+  if (promptAnswer?.known === true) return promptAnswer
+  const directAnswer = direct()
+  const firstAnswer = await Promise.race([forwarded, directAnswer])
+  if (firstAnswer.known) return firstAnswer
+  const [forwardedResult, directResult] = await Promise.all([forwarded, directAnswer])
   return directResult.known ? directResult : forwardedResult
 }
 
 /** Reads the quorum in the steps of the header. */
 export const readKraft = async (
   context: SurveyContext,
-  listing: Promise<Known<readonly ClusterNode[]>>,
+  pendingNodes: Promise<Known<readonly ClusterNode[]>>,
   metadata: Promise<Known<MetadataView>>,
 ): Promise<Known<KraftView>> => {
   const { kafka } = context.ports
+  // Asks these controllers directly, or asks through a broker if they are null.
   const describeQuorum = async (controllers: readonly string[] | null, wave: RequestWave = 'first'): QuorumAnswer => {
     const askedAt = context.clock.now()
     const answer = await readInWave(
@@ -254,28 +266,33 @@ export const readKraft = async (
       controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE,
       (signal) => kafka.quorum(controllers, signal),
     )
-    const listed = await listing
-    return mapKnown(answer, (state) => (state === null ? null : dropEarlierFetches(state, listed, askedAt)))
+    const listedNodes = await pendingNodes
+    return mapKnown(answer, (state) => (state === null ? null : dropEarlierFetches(state, listedNodes, askedAt)))
   }
 
   const request = suppressUnhandledRejection(describeQuorum(null))
-  const nodes = await listing
+  const nodes = await pendingNodes
   const addresses = listControllerAddresses(nodes)
   const forwarded = limitIfQuorumLost(context, nodes, request)
   const direct = () => limitIfQuorumLost(context, nodes, describeQuorum(addresses))
   const state = addresses.length === 0 ? await forwarded : await raceForwardedAndDirect(context, forwarded, direct)
-  const via = state.by === CONTROLLERS_SOURCE ? addresses : null
+
+  // If the controllers have answered directly, later requests go to them too.
+  const answeringControllers = state.by === CONTROLLERS_SOURCE ? addresses : null
   if (state.known && state.value === null)
     return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
 
-  const quorum = await waitForVoterFetches(context, nodes, state as Known<QuorumState>, () => describeQuorum(via))
+  const quorum = await waitForVoterFetches(context, nodes, state as Known<QuorumState>, () =>
+    describeQuorum(answeringControllers),
+  )
   const view = buildKraftView(quorum, nodes)
-  const served = isKnownTrue(view.quorum) ? await metadata : null
-  if (served?.known !== true) return known(view, KRAFT_SOURCE)
+  const servedMetadata = isKnownTrue(view.quorum) ? await metadata : null
+  if (servedMetadata?.known !== true) return known(view, KRAFT_SOURCE)
 
   const describeAgain = async () => {
-    const next = await describeQuorum(via, 'second')
+    const next = await describeQuorum(answeringControllers, 'second')
     if (!next.known || next.value === null) return null
+    // The voters have already had their time to fetch in this epoch. After a new election, they have not.
     return buildKraftView(
       known(next.value.leaderEpoch === view.epoch ? markNeverFetched(next.value) : next.value, next.by),
       nodes,
@@ -284,7 +301,12 @@ export const readKraft = async (
 
   const readLog = () => readControllerLog(context, nodes)
   return known(
-    await checkKraftConsistency(context, view, { members: nodes, metadata: served.value, describeAgain, readLog }),
+    await checkKraftConsistency(context, view, {
+      members: nodes,
+      metadata: servedMetadata.value,
+      describeAgain,
+      readLog,
+    }),
     KRAFT_SOURCE,
   )
 }

@@ -1,6 +1,10 @@
 // Reads the logs of nodes for a survey, which is one reading of the cluster's state, and picks out the "signals": lines
 // of Kafka, ZooKeeper and the JVM that matter for a recovery, such as a full disk or a completed start. The patterns
 // come from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
+//
+// The caller names the parts of the survey that it needs (`wants`). `signals` reads the logs of the nodes that do not
+// serve, `all-signals` also those of serving brokers, and `stalls` those of brokers whose replicas do not catch up. The
+// other nodes keep their signals from the previous survey (`base`).
 import { groupBy, omitUndefined } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
@@ -104,6 +108,7 @@ const classifyLine = (line: string): LogSignalKind | null =>
  */
 const METADATA_ERROR_PATTERN = /Got exception while starting SharedServer|Unexpected error in raft IO thread/
 
+/** Puts the heading from the line before in front of an error, if the two together name a damaged file. */
 const joinHeading = (heading: string | undefined, line: string): string =>
   heading !== undefined && hasDamageSignature(`${heading}: ${line}`) ? `${heading}: ${line}` : line
 
@@ -111,8 +116,8 @@ const joinHeading = (heading: string | undefined, line: string): string =>
 const MAX_DAMAGE_SIGNALS = 50
 
 const isNewDamage = (signals: readonly LogSignal[], line: string): boolean => {
-  const own = signals.filter(({ kind }) => kind === 'corrupt-data')
-  return own.length < MAX_DAMAGE_SIGNALS && own.every((signal) => getFullLine(signal) !== line)
+  const damages = signals.filter(({ kind }) => kind === 'corrupt-data')
+  return damages.length < MAX_DAMAGE_SIGNALS && damages.every((signal) => getFullLine(signal) !== line)
 }
 
 /**
@@ -122,26 +127,32 @@ const isNewDamage = (signals: readonly LogSignal[], line: string): boolean => {
  */
 export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] => {
   let signals: LogSignal[] = []
-  let afterFatal = false
+  let followsFatal = false
   let heading: string | undefined
-  let afterFetch = false
-  for (const full of lines) {
+  let isFetchError = false
+  for (const rawLine of lines) {
     // A line may quote a file of zeros.
-    const text = shortenLogLine(full.replaceAll('\0', ''), MAX_MATCHED_CHARS)
+    const text = shortenLogLine(rawLine.replaceAll('\0', ''), MAX_MATCHED_CHARS)
     const line = joinHeading(heading, text)
     heading = METADATA_ERROR_PATTERN.exec(text)?.[0]
+
     if (PROCESS_START_PATTERN.test(line)) signals = []
     if (RECOVERY_DONE_PATTERN.test(line)) signals = signals.filter((signal) => signal.kind !== 'log-recovery')
     if (isStackFrame(line)) continue
-    const kind: LogSignalKind | null = classifyLine(line) ?? (afterFatal && CAUSE_PATTERN.test(line) ? 'fatal' : null)
-    afterFatal = kind === 'fatal'
-    // Corruption that is reported by a replica fetcher is in the leader's copy, not on this broker's disk.
-    const isOfLeader = afterFetch && kind === 'corrupt-data'
-    afterFetch = INVALID_FETCH_PATTERN.test(line)
-    if (kind === null || isOfLeader || (afterFetch && kind === 'corrupt-data')) continue
+
+    const kind: LogSignalKind | null = classifyLine(line) ?? (followsFatal && CAUSE_PATTERN.test(line) ? 'fatal' : null)
+    followsFatal = kind === 'fatal'
+
+    // Corruption that is reported by a replica fetcher is in the leader's copy, not on this broker's disk. It may be
+    // named in the fetcher's own line or in the next one.
+    const isLeadersDamage = isFetchError && kind === 'corrupt-data'
+    isFetchError = INVALID_FETCH_PATTERN.test(line)
+    if (kind === null || isLeadersDamage || (isFetchError && kind === 'corrupt-data')) continue
+
     // Most container images run kafka-storage before the broker. On a bad setting that tool exits with just this one
     // line, so the line is also the fatal one.
     if (kind === 'bad-configuration' && line.startsWith(UNCAUGHT_PREFIX)) signals.push(toSignal('fatal', line))
+
     const last = signals.at(-1)
     if (last?.kind !== kind || (kind === 'fatal' && getFullLine(last) !== line)) signals.push(toSignal(kind, line))
     else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push(toSignal(kind, line))
@@ -175,10 +186,10 @@ const findLogZone = (lines: readonly string[], now: Instant): 'Z' | '' | undefin
 export const listLogTimes = (lines: readonly string[], pattern: RegExp, now: Instant): readonly Instant[] => {
   const zone = findLogZone(lines, now)
   if (zone === undefined) return []
-  let stamped = ''
+  let lastLineWithTime = ''
   return lines.flatMap((line) => {
-    if (TIMESTAMP_PATTERN.test(line)) stamped = line
-    return pattern.test(line) ? (parseLogTime(stamped, zone) ?? []) : []
+    if (TIMESTAMP_PATTERN.test(line)) lastLineWithTime = line
+    return pattern.test(line) ? (parseLogTime(lastLineWithTime, zone) ?? []) : []
   })
 }
 
@@ -187,19 +198,20 @@ export const listLogTimes = (lines: readonly string[], pattern: RegExp, now: Ins
  * because Kafka logs the error continuously while a connection waits, and kdr's ping has just opened one.
  */
 const isOutOfFiles = (lines: readonly string[], { startedAt }: ClusterNode, now: Instant): boolean => {
+  // The times of log lines are read in whole seconds, so a line may seem up to a second older than its process.
   const since = Math.max(now - MAX_CLOCK_SKEW_MS, (valueOr(startedAt, null) ?? 0) - seconds(1))
-  return listLogTimes(lines, OPEN_FILES_PATTERN, now).some((at) => at >= since)
+  return listLogTimes(lines, OPEN_FILES_PATTERN, now).some((loggedAt) => loggedAt >= since)
 }
 
 /** How far back kdr looks for repeated errors. A fetcher that gets no answer logs an error only every 30 s. */
 const REPEAT_WINDOW_MS = minutes(2)
 
-/** The errors that the running process has repeated within the window. */
+/** Finds the errors that the running process has repeated within `REPEAT_WINDOW_MS`. */
 const findRecentErrors = (lines: readonly string[], { startedAt }: ClusterNode, now: Instant) => {
   const zone = findLogZone(lines, now)
   const since = Math.max(now - REPEAT_WINDOW_MS, (valueOr(startedAt, null) ?? 0) - seconds(1))
-  const first = zone === undefined ? -1 : lines.findIndex((line) => (parseLogTime(line, zone) ?? 0) >= since)
-  const repeatedErrors = first < 0 ? [] : findRepeatedErrors(lines.slice(first))
+  const firstRecentIndex = zone === undefined ? -1 : lines.findIndex((line) => (parseLogTime(line, zone) ?? 0) >= since)
+  const repeatedErrors = firstRecentIndex < 0 ? [] : findRepeatedErrors(lines.slice(firstRecentIndex))
   return repeatedErrors.length === 0 ? {} : { repeatedErrors }
 }
 
@@ -237,9 +249,9 @@ export const readLogSignals = async (
   if (!nodes.known) return nodes
 
   const { wants, base } = context
-  const before = base?.members.known ? base.members.value : []
+  const previousNodes = base?.members.known ? base.members.value : []
   const findPrevious = ({ name, uid }: ClusterNode) =>
-    before.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
+    previousNodes.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
   const serving = valueOr(brokers, []).filter(
     ({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable),
   )
@@ -247,45 +259,53 @@ export const readLogSignals = async (
     isKnownAs(state, 'running') ? serving.find(({ member }) => isKnownAs(member, name)) : undefined
 
   const readNode = async (node: ClusterNode): Promise<ClusterNode> => {
-    const kept = wants('signals', 'all-signals')
+    const withKeptSignals = wants('signals', 'all-signals')
       ? node
       : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
-    if (!node.roles.includes('broker') && !isExitedVoter(node) && node.rollout === undefined) return kept
+    // Only the logs of brokers, of voters that are down, and of pods that cannot start in a rollout are read.
+    if (!node.roles.includes('broker') && !isExitedVoter(node) && node.rollout === undefined) return withKeptSignals
 
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) {
         const { isOutOfFiles, finalError } = findPrevious(node) ?? {}
-        return { ...kept, ...omitUndefined({ isOutOfFiles, finalError }) }
+        return { ...withKeptSignals, ...omitUndefined({ isOutOfFiles, finalError }) }
       }
       const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
       const lines = await readNodeLog(context, node, tail)
-      const { isOutOfFiles: _, repeatedErrors: __, finalError: ___, ...fresh } = node
+      const { isOutOfFiles: _, repeatedErrors: __, finalError: ___, ...withoutOldErrors } = node
       const lacksFiles = isOutOfFiles(valueOr(lines, []), node, context.clock.now())
       const errors = findUnknownErrors(valueOr(lines, []), node, context.clock.now())
-      return { ...fresh, signals: mapKnown(lines, parseLogSignals), ...errors, ...(lacksFiles && OUT_OF_FILES) }
+      return {
+        ...withoutOldErrors,
+        signals: mapKnown(lines, parseLogSignals),
+        ...errors,
+        ...(lacksFiles && OUT_OF_FILES),
+      }
     }
 
-    const { repeatedErrors: _, ...fresh } = kept
+    const { repeatedErrors: _, ...withoutOldErrors } = withKeptSignals
     // If this survey does not read the stalled replicas again, keep the errors that the previous survey found for them.
-    const earlier = wants('stalls') ? {} : omitUndefined({ repeatedErrors: findPrevious(node)?.repeatedErrors })
-    if (!wants('all-signals') && !(await isStalled(broker.id))) return { ...fresh, ...earlier }
+    const earlierErrors = wants('stalls') ? {} : omitUndefined({ repeatedErrors: findPrevious(node)?.repeatedErrors })
+    if (!wants('all-signals') && !(await isStalled(broker.id))) return { ...withoutOldErrors, ...earlierErrors }
 
     const [lines, cleanerLines] = await readServingLogs(context, node)
-    const signals = wants('all-signals') ? mapKnown(lines, parseLogSignals) : kept.signals
+    const signals = wants('all-signals') ? mapKnown(lines, parseLogSignals) : withKeptSignals.signals
     if (!lines.known) return { ...node, signals }
 
-    const start = lines.value.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
-    const current = lines.value.slice(start + 1)
-    const hasStart = start >= 0 || current.some((line) => STARTED_PATTERN.test(line))
-    const replicaEvents = parseReplicaEvents(mergeCleanerLog(current, valueOr(cleanerLines, []), hasStart))
-    const errors = (await isStalled(broker.id)) ? findRecentErrors(current, node, context.clock.now()) : earlier
-    return { ...fresh, signals, replicaEvents, ...errors }
+    const processStartIndex = lines.value.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
+    const currentLines = lines.value.slice(processStartIndex + 1)
+    const hasStart = processStartIndex >= 0 || currentLines.some((line) => STARTED_PATTERN.test(line))
+    const replicaEvents = parseReplicaEvents(mergeCleanerLog(currentLines, valueOr(cleanerLines, []), hasStart))
+    const errors = (await isStalled(broker.id))
+      ? findRecentErrors(currentLines, node, context.clock.now())
+      : earlierErrors
+    return { ...withoutOldErrors, signals, replicaEvents, ...errors }
   }
 
-  const groups = [...groupBy(nodes.value, (node) => findServing(node) === undefined).values()]
-  const read = await Promise.all(groups.map((group) => mapConcurrently(group, 8, readNode)))
-  const byName = new Map(read.flat().map((node) => [node.name, node]))
+  const queues = [...groupBy(nodes.value, (node) => findServing(node) === undefined).values()]
+  const readQueues = await Promise.all(queues.map((queue) => mapConcurrently(queue, 8, readNode)))
+  const byName = new Map(readQueues.flat().map((node) => [node.name, node]))
   return mapKnown(nodes, (all) => all.map((node) => byName.get(node.name) ?? node))
 }
 
@@ -307,7 +327,9 @@ const readNodeLog = (context: SurveyContext, node: ClusterNode, tail: number): P
   return readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
     const current = await platform.logs(node.name, { tail, previous: false }, signal)
     // A pod in a crash loop may have just restarted and not logged its error yet. Then read its previous log.
-    const isEarly = node.rollout !== undefined && !isNodeDown(node) && parseLogSignals(current).length === 0
-    return current.length > 0 && !isEarly ? current : platform.logs(node.name, { tail, previous: true }, signal)
+    const mayNotHaveFailedYet = node.rollout !== undefined && !isNodeDown(node) && parseLogSignals(current).length === 0
+    return current.length > 0 && !mayNotHaveFailedYet
+      ? current
+      : platform.logs(node.name, { tail, previous: true }, signal)
   })
 }

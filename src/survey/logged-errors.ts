@@ -46,11 +46,12 @@ const parseErrorEntry = (line: string): ErrorEntry | null => {
   return isError ? { message, exception: null } : null
 }
 
+/** Lists the errors in these lines, each with the last exception of the stack trace that follows it. */
 const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
   const entries: ErrorEntry[] = []
   let current: ErrorEntry | null = null
-  for (const full of lines) {
-    const line = shortenLogLine(full, MAX_READ_CHARS)
+  for (const rawLine of lines) {
+    const line = shortenLogLine(rawLine, MAX_READ_CHARS)
     if (!TRACE_PATTERN.test(line)) {
       current = parseErrorEntry(line)
       if (current !== null) entries.push(current)
@@ -68,6 +69,7 @@ const summarizeMessage = (message: string): string => {
   return beforeRequest.length <= MAX_QUOTED_CHARS ? beforeRequest : `${shortenLogLine(text, MAX_QUOTED_CHARS)} …`
 }
 
+/** Returns the broker that a replica fetcher reads from, or null if no fetcher has logged the entry. */
 const findLeader = ({ message }: ErrorEntry): number | null => {
   const leader = LEADER_PATTERN.exec(message)?.[1]
   return leader === undefined ? null : Number(leader)
@@ -112,11 +114,11 @@ const COLOUR_PATTERN = /\u001b\[[\d;]*m/g
  * line without a log level counts too. Returns undefined if the log ends with routine entries.
  */
 export const findFinalError = (lines: readonly string[]): string | undefined => {
-  const last = lines
+  const finalLines = lines
     .filter((line) => line.trim() !== '' && !isStackFrame(line))
     .slice(-FINAL_LINES)
     .map((line) => shortenLogLine(line.replace(COLOUR_PATTERN, '')))
-  const candidates = last.filter((line) => !ROUTINE_LEVEL_PATTERN.test(line))
+  const candidates = finalLines.filter((line) => !ROUTINE_LEVEL_PATTERN.test(line))
   const error = candidates.findLast((line) => ERROR_WORD_PATTERN.test(line))
-  return (error ?? (candidates.at(-1) === last.at(-1) ? last.at(-1) : undefined))?.trim()
+  return (error ?? (candidates.at(-1) === finalLines.at(-1) ? finalLines.at(-1) : undefined))?.trim()
 }

@@ -78,6 +78,7 @@ const readRebuildAspects = async (
   return { applications, volumes, deployment }
 }
 
+/** Reads the topics that are declared to a Kubernetes operator, such as Strimzi's KafkaTopic objects. */
 const readDeclarations = async (context: SurveyContext): Promise<Pick<Survey, 'declarations'>> => {
   const { declarations } = context.ports.platform
   if (declarations === undefined) return {}
@@ -133,25 +134,28 @@ const readReplicaDetails = async (
   return { logs, lagging, throttles, transactions, ...omitUndefined({ tiered }) }
 }
 
-/** Reads the values that only a restore or a verification needs. */
+/**
+ * Reads the values that only a restore or a verification needs: topics with their offsets (`contents`), ACLs, quotas
+ * and groups (`rights`), the running `clients`, and how far each group has read (`progress`).
+ */
 const readContentAspects = async (
   context: SurveyContext,
 ): Promise<Pick<Survey, 'contents' | 'rights' | 'clients' | 'progress'>> => {
   const { ports, topics = null, setPartitionCount } = context
-  const ask = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) =>
-    readKnown(context, context.timeLeft('last'), by, read, context.extension('last'))
+  const ask = <T>(by: string, contentsRead: (signal: AbortSignal) => Promise<T>) =>
+    readKnown(context, context.timeLeft('last'), by, contentsRead, context.extension('last'))
   const pendingContents = readAspect(context, 'contents', 'contents', () =>
     ask('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, setPartitionCount)),
   )
   const [contents, clients, rights, progress] = await Promise.all([
     pendingContents,
     readAspect<RunningClients>(context, 'clients', 'ListGroups', async () => {
-      const read = await pendingContents
-      return read.known
+      const contentsRead = await pendingContents
+      return contentsRead.known
         ? ask('ListGroups, ListOffsets', (signal) =>
-            readRunningClients(ports, read.value, context.timeLeft('last'), signal),
+            readRunningClients(ports, contentsRead.value, context.timeLeft('last'), signal),
           )
-        : read
+        : contentsRead
     }),
     readAspect(context, 'rights', 'rights', () =>
       ask('ACLs, quotas, groups', (signal) => readAccessAndGroups(ports, signal)),
@@ -169,16 +173,17 @@ const readContentAspects = async (
  */
 const createBudgetFactory = (clock: ReadPorts['clock'], settings: SurveySettings) => {
   let deadline = settings.firstDeadline ?? settings.deadline
-  let size = 0
+  let mostPartitions = 0
   return (base: Survey | null): SurveyTimeBudget => {
     const budget = createTimeBudget(
       clock,
       { ...settings, deadline },
-      Math.max(size, base?.partitions.known === true ? base.partitions.value.size : 0),
+      Math.max(mostPartitions, base?.partitions.known === true ? base.partitions.value.size : 0),
     )
+    // Only the first survey has `firstDeadline`.
     deadline = settings.deadline
     const setPartitionCount = (partitions: number): void => {
-      size = Math.max(size, partitions)
+      mostPartitions = Math.max(mostPartitions, partitions)
       budget.setPartitionCount(partitions)
     }
     return { ...budget, setPartitionCount }
@@ -203,6 +208,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
   ): Promise<Survey> => {
     const takenAt = ports.clock.now()
     const budget = nextBudget(base)
+    // An aspect also counts as wanted if the caller has asked for its cheaper form, which reads only a part of it.
     const wants = (...candidates: readonly SurveyAspect[]) =>
       candidates.some((aspect) => aspects.includes(aspect) || aspects.includes(PARTIAL_ASPECTS[aspect] ?? aspect))
     const quick = isPartialSurvey(aspects, base)
@@ -218,48 +224,53 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...budget,
     }
 
+    // These requests run in parallel and are awaited later. Without a handler, an abort before then would be an
+    // unhandled rejection.
     const metadata = suppressUnhandledRejection(readSurveyMetadata(context))
     const pendingDetails = suppressUnhandledRejection(readReplicaDetails(context, metadata))
     const restoreSigns = suppressUnhandledRejection(readRestoreSigns(context, metadata))
     const refusal = suppressUnhandledRejection(readRefusal(context))
-    const first = await discoverCluster(context, metadata)
+    const discovered = await discoverCluster(context, metadata)
 
     // Reading all schemas can take minutes, so the other parts do not wait for it.
-    const schemas = suppressUnhandledRejection(readRegistryAspect(context, first.members))
+    const pendingRegistry = suppressUnhandledRejection(readRegistryAspect(context, discovered.members))
     const contents = suppressUnhandledRejection(readContentAspects(context))
-    const rebuilding = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
-    const fullDiskUsage = suppressUnhandledRejection(readFullDiskUsage(context, first.members))
+    const rebuildAspects = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
+    const fullDiskUsage = suppressUnhandledRejection(readFullDiskUsage(context, discovered.members))
     const declarations = suppressUnhandledRejection(readDeclarations(context))
-    const [brokers, partitions] = await readBrokersAndPartitions(context, first)
+    const [brokers, partitions] = await readBrokersAndPartitions(context, discovered)
     const isStalled = async (id: number) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
-    const [nodes, coordination, withFlaps, details, registry] = await Promise.all([
-      readLogSignals(context, first.members, brokers, isStalled),
-      checkControllerActs(context, first, brokers),
-      findFlappingBrokers(context, first, brokers, partitions).then((each) => findCutOffBrokers(context, first, each)),
+    const [nodes, coordination, checkedBrokers, details, registry] = await Promise.all([
+      readLogSignals(context, discovered.members, brokers, isStalled),
+      checkControllerActs(context, discovered, brokers),
+      findFlappingBrokers(context, discovered, brokers, partitions).then((each) =>
+        findCutOffBrokers(context, discovered, each),
+      ),
       pendingDetails,
-      schemas,
+      pendingRegistry,
     ])
 
     return {
       takenAt,
-      target: first.target,
-      clusterId: resolveClusterId(context, first),
+      target: discovered.target,
+      clusterId: resolveClusterId(context, discovered),
       members: nodes,
-      brokers: withFlaps,
+      brokers: checkedBrokers,
       coordination,
       partitions,
-      ...pick(first, ['reassigning', 'groups', 'connect']),
-      ...omitUndefined({ capabilities: first.capabilities }),
+      ...pick(discovered, ['reassigning', 'groups', 'connect']),
+      ...omitUndefined({ capabilities: discovered.capabilities }),
       ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,
       ...(await restoreSigns),
       ...(await refusal),
       ...(await contents),
-      ...(await rebuilding),
+      ...(await rebuildAspects),
       ...(await declarations),
       ...(await fullDiskUsage),
       registry,
+      // These two are the results of kdr's own write tests of the registry and of Kafka. A survey only passes them on.
       schemas: base?.schemas ?? unknown('no schema was tested', 'probe'),
       canary: base?.canary ?? unknown('no canary was sent', 'canary'),
     }

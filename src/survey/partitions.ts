@@ -85,9 +85,9 @@ const listUnhealthyTopics = (table: PartitionTable): readonly string[] => {
  * have their last known ISR.
  */
 const mergePartialMetadata = (table: PartitionTable, { rows }: PartialMetadata): PartitionTable => {
-  const led = rows.filter(({ leader }) => leader >= 0)
-  const now = PartitionTable.of(table.topics, led)
-  return table.map((row) => now.find(row) ?? row)
+  const rowsWithLeader = rows.filter(({ leader }) => leader >= 0)
+  const updates = PartitionTable.of(table.topics, rowsWithLeader)
+  return table.map((row) => updates.find(row) ?? row)
 }
 
 /** Reads as much Metadata as the requested aspects need. In a large cluster all of it takes seconds. */
@@ -133,20 +133,20 @@ export const readLeaderlessStates = async (
   table: PartitionTable,
 ): Promise<ReadonlyMap<string, PartitionStateZnode>> => {
   const timeout = context.timeLeft('second')
-  const found = new Map<string, PartitionStateZnode>()
+  const states = new Map<string, PartitionStateZnode>()
   const leaderless = Array.from(table.rows()).filter((row) => row.leader < 0)
   await readKnown(context, timeout, 'znodes', (signal) =>
     mapConcurrently(leaderless, ZNODE_CONCURRENCY, async (row) => {
       const state = signal.aborted ? null : await readPartitionState(zk, row.topic, row.partition, signal)
-      if (state !== null) found.set(formatPartition(row), state)
+      if (state !== null) states.set(formatPartition(row), state)
     }),
   )
-  return found
+  return states
 }
 
 /**
- * Gives a partition without a leader its ISR from ZooKeeper. Without a stored state it has no known ISR, which
- * `elr: null` expresses (src/model/partitions.ts).
+ * Gives a partition without a leader its ISR from ZooKeeper. Without a stored state it has no known ISR, which is
+ * expressed by null as its eligible leader replicas (`elr`, see src/model/partitions.ts).
  */
 const applyZnodeState = (row: PartitionRow, persisted: ReadonlyMap<string, PartitionStateZnode>): PartitionRow => {
   if (row.leader >= 0) return row
@@ -173,10 +173,12 @@ interface PartitionSources {
   /** What kdr has read from ZooKeeper, or null if the cluster has none. */
   readonly zookeeper: {
     readonly topics: Known<readonly string[]>
+    /** The state znodes of the partitions without a leader, by partition name. */
     readonly persisted: ReadonlyMap<string, PartitionStateZnode>
   } | null
 }
 
+/** Returns why Metadata may lack topics, or null if it is proven complete, by itself or by ZooKeeper's list. */
 const explainHiddenTopics = ({ zookeeper }: PartitionSources, view: MetadataView): string | null => {
   if (view.complete.known) return null
   if (zookeeper === null || !zookeeper.topics.known) return view.complete.why
@@ -244,10 +246,10 @@ const KAFKA_DEFAULTS: Readonly<Record<string, string>> = {
  */
 const resolveTopicSetting = (
   key: string,
-  own: ZnodeConfig,
+  topicConfig: ZnodeConfig,
   { dynamic, members: nodes }: TopicConfigDefaults,
 ): Known<string> => {
-  const topicValue = own[key]
+  const topicValue = topicConfig[key]
   if (typeof topicValue === 'string') return known(topicValue, ZNODE_SOURCE)
   if (!dynamic.known)
     return unknown(
@@ -255,8 +257,8 @@ const resolveTopicSetting = (
       dynamic.by,
     )
 
-  const { defaults, single } = dynamic.value
-  if (single.has(key))
+  const { defaults, single: singleBrokerKeys } = dynamic.value
+  if (singleBrokerKeys.has(key))
     return unknown(`${key} is set in ZooKeeper for single brokers, and no broker answers`, ZNODE_SOURCE)
 
   const value = defaults[key]
@@ -268,6 +270,7 @@ const resolveTopicSetting = (
   return file.known ? file : unknown(`${key} is not set in ZooKeeper, no broker answers, and ${file.why}`, ZNODE_SOURCE)
 }
 
+/** Reads one topic's settings and partitions from its znodes. `live` has the ids of the registered brokers. */
 const readZnodeTopic = async (
   zk: ZooKeeperReader,
   name: string,
@@ -276,8 +279,11 @@ const readZnodeTopic = async (
   signal: AbortSignal,
 ) => {
   const path = `/brokers/topics/${name}`
-  const [node, own] = await Promise.all([zk.get(path, signal), readZnodeConfig(zk, `/config/topics/${name}`, signal)])
-  const { partitions, topic_id: id } = parseRequiredZnode(node, path)
+  const [znode, topicConfig] = await Promise.all([
+    zk.get(path, signal),
+    readZnodeConfig(zk, `/config/topics/${name}`, signal),
+  ])
+  const { partitions, topic_id: id } = parseRequiredZnode(znode, path)
   const assignments = Object.entries((partitions ?? {}) as Record<string, readonly number[]>)
   const rows = await mapConcurrently(
     assignments,
@@ -296,12 +302,12 @@ const readZnodeTopic = async (
     name,
     id: typeof id === 'string' ? id : null,
     internal: name.startsWith('__'),
-    minIsr: mapKnown(resolveTopicSetting('min.insync.replicas', own, defaults), Number),
+    minIsr: mapKnown(resolveTopicSetting('min.insync.replicas', topicConfig, defaults), Number),
     uncleanElection: mapKnown(
-      resolveTopicSetting('unclean.leader.election.enable', own, defaults),
+      resolveTopicSetting('unclean.leader.election.enable', topicConfig, defaults),
       (value) => value === 'true',
     ),
-    cleanupPolicy: resolveTopicSetting('cleanup.policy', own, defaults),
+    cleanupPolicy: resolveTopicSetting('cleanup.policy', topicConfig, defaults),
   }
   return { info, rows }
 }
@@ -334,15 +340,15 @@ const readDynamicBrokerConfigs = async (
 export const readZnodePartitionTable = (
   context: WaveScope,
   zk: ZooKeeperReader,
-  read: ZooKeeperResponses,
+  responses: ZooKeeperResponses,
   nodes: Survey['members'],
 ): Promise<Known<PartitionTable>> =>
   readInWave(context, 'second', ZNODE_SOURCE, async (signal) => {
-    if (!read.topics.known) throw new Error(read.topics.why)
-    if (!read.registrations.known) throw new Error(read.registrations.why)
-    const live = new Set(read.registrations.value.map(({ id }) => id))
+    if (!responses.topics.known) throw new Error(responses.topics.why)
+    if (!responses.registrations.known) throw new Error(responses.registrations.why)
+    const live = new Set(responses.registrations.value.map(({ id }) => id))
     const defaults = { dynamic: await readDynamicBrokerConfigs(zk, signal), members: nodes }
-    const topics = await mapConcurrently(read.topics.value, ZNODE_CONCURRENCY, (name) =>
+    const topics = await mapConcurrently(responses.topics.value, ZNODE_CONCURRENCY, (name) =>
       readZnodeTopic(zk, name, defaults, live, signal),
     )
     return PartitionTable.of(

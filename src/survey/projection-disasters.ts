@@ -78,16 +78,25 @@ export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null => {
   const names = listNodeNames(survey, view.kind === 'zookeeper' ? 'zookeeper' : 'controller')
   if (names.length === 0) return null
 
-  const lost =
+  const lostQuorum =
     view.kind === 'zookeeper'
       ? projectEnsembleLost(view)
       : { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
-  const combined = listSurveyedBrokerIds(survey).filter((id) => names.includes(findBrokerNode(survey, id)?.name ?? ''))
-  const silent = combined.reduce((each, id) => projectBroker(each, id, { reachable: asProjected(false) }), survey)
-  const now = projectPart(projectNodesStopped(silent, names), 'brokers', (all) =>
+  // A broker that shares its node with a controller fails with it.
+  const combinedBrokerIds = listSurveyedBrokerIds(survey).filter((id) =>
+    names.includes(findBrokerNode(survey, id)?.name ?? ''),
+  )
+  const withSilentBrokers = combinedBrokerIds.reduce(
+    (each, id) => projectBroker(each, id, { reachable: asProjected(false) }),
+    survey,
+  )
+  const projected = projectPart(projectNodesStopped(withSilentBrokers, names), 'brokers', (all) =>
     all.map((broker) => ({ ...broker, registered: QUORUM_LOST })),
   )
-  return { survey: { ...now, coordination: asProjected(lost) }, description: `as if ${names.join(', ')} had failed` }
+  return {
+    survey: { ...projected, coordination: asProjected(lostQuorum) },
+    description: `as if ${names.join(', ')} had failed`,
+  }
 }
 
 /** Projects that the brokers which `select` chooses have failed. Returns null if it chooses none. */
@@ -107,19 +116,20 @@ export const projectThrottleLeft = (survey: Survey): ProjectedDisaster | null =>
 
   const row = listPartitionRows(survey).find(({ leader, isr }) => leader >= 0 && isr.length > 1)
   const broker = row?.isr.find((id) => id !== row.leader)
-  const quiet = { ...survey, transactions: asProjected([]), lagging: asProjected([]) }
-  if (row === undefined || broker === undefined) return { survey: quiet, description: 'as it is now' }
+  const withoutLag = { ...survey, transactions: asProjected([]), lagging: asProjected([]) }
+  if (row === undefined || broker === undefined) return { survey: withoutLag, description: 'as it is now' }
 
   const partition = formatPartition(row)
   const rate = 20_000
-  const shrink = (each: PartitionRow) =>
+  const dropFromIsr = (each: PartitionRow) =>
     formatPartition(each) === partition ? { ...each, isr: each.isr.filter((id) => id !== broker) } : each
 
   return {
     survey: {
-      ...projectPart(quiet, 'partitions', (table) => table.map(shrink)),
+      ...projectPart(withoutLag, 'partitions', (table) => table.map(dropFromIsr)),
       lagging: asProjected([{ partition, broker, behind: 1, end: 0, throttledTo: rate }]),
       throttles: asProjected([
+        // The second key of each pair throttles the follower, and the first the leader.
         { type: 'topic', name: row.topic, values: { [THROTTLE_KEYS.topic[1]]: '*' } },
         { type: 'broker', name: String(broker), values: { [THROTTLE_KEYS.broker[1]]: String(rate) } },
       ]),
@@ -140,6 +150,7 @@ export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null =>
   return names.length === 0 ? null : { survey: stopped, description: `as if ${names.join(', ')} had failed` }
 }
 
+/** Projects that a topic has been deleted. Without a name, the survey keeps all its topics. */
 export const projectTopicDeleted = (survey: Survey, name = 'a topic'): ProjectedDisaster => ({
   survey: projectTopics(
     projectPart(survey, 'partitions', (table) =>
@@ -155,9 +166,9 @@ export const projectTopicDeleted = (survey: Survey, name = 'a topic'): Projected
 })
 
 export const projectGroupDeleted = (survey: Survey, name = 'a group'): ProjectedDisaster => ({
-  survey: projectAccessAndGroups(survey, (rights) => ({
-    ...rights,
-    groups: mapKnown(rights.groups, (all) => new Map([...all].filter(([group]) => group !== name))),
+  survey: projectAccessAndGroups(survey, (access) => ({
+    ...access,
+    groups: mapKnown(access.groups, (all) => new Map([...all].filter(([group]) => group !== name))),
   })),
   description: `as if ${name} had lost its offsets`,
 })
@@ -168,17 +179,17 @@ export const projectGroupDeleted = (survey: Survey, name = 'a group'): Projected
  */
 export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null => {
   const nodes = valueOr(survey.members, [])
-  const quorum = projectQuorumLost(projectBrokersDown(survey, listSurveyedBrokerIds(survey)))
-  if (nodes.length === 0 || quorum === null) return null
+  const withoutQuorum = projectQuorumLost(projectBrokersDown(survey, listSurveyedBrokerIds(survey)))
+  if (nodes.length === 0 || withoutQuorum === null) return null
 
-  const lost = nodes.reduce(
+  const withoutDisks = nodes.reduce(
     (now, node) => projectNode(now, node.name, { ...STOPPED_NODE, volumes: projectVolumes(node, 'gone') }),
-    quorum.survey,
+    withoutQuorum.survey,
   )
   const changes = nodes.map(({ name }) => ({ what: `node ${name}`, change: 'create' as const, diff: [] }))
 
   return {
-    survey: projectPart(lost, 'deployment', (plan) => ({ ...plan, changes })),
+    survey: projectPart(withoutDisks, 'deployment', (plan) => ({ ...plan, changes })),
     description: 'as if every node were lost with its disk',
   }
 }
@@ -199,13 +210,14 @@ const buildRebuiltBroker = (id: number, node: string | null): SurveyedBroker => 
   logDirs: unknown('not built yet', PROJECTED_SOURCE),
 })
 
+/** Lists one broker for each node, numbered from 1 where the id is not known. Without nodes, it lists `ids`. */
 const listRebuiltBrokers = (
   nodes: readonly ClusterNode[],
   ids: readonly number[] = DEFAULT_BROKER_IDS,
 ): readonly SurveyedBroker[] =>
   nodes.length === 0
     ? ids.map((id) => buildRebuiltBroker(id, null))
-    : nodes.map(({ id, name }, at) => buildRebuiltBroker(valueOr(id, at + 1), name))
+    : nodes.map(({ id, name }, index) => buildRebuiltBroker(valueOr(id, index + 1), name))
 
 /** Projects a newly built cluster, in which every node runs and there are no topics, groups or ACLs. */
 export const projectRebuiltCluster = (now: Survey): Survey => {
@@ -213,19 +225,25 @@ export const projectRebuiltCluster = (now: Survey): Survey => {
     ({ roles }) => roles.includes('zookeeper') || roles.includes('controller'),
   )
   const brokerNodes = filterNodesByRole(now.members, 'broker')
-  const voting = quorumNodes.reduce((survey, { name }) => projectQuorumNodeUp(survey, name), now)
-  const started = brokerNodes.reduce((survey, { name }) => projectNode(survey, name, RUNNING_NODE), voting)
+  const withQuorum = quorumNodes.reduce((survey, { name }) => projectQuorumNodeUp(survey, name), now)
+  const withBrokers = brokerNodes.reduce((survey, { name }) => projectNode(survey, name, RUNNING_NODE), withQuorum)
   const brokers = listRebuiltBrokers(brokerNodes, valueOr(now.deployment, null)?.brokerIds)
   const defaults = unknown('no broker answers yet', PROJECTED_SOURCE)
-  const none = asProjected(new Set<string>())
+  const emptySet = asProjected(new Set<string>())
 
   return {
-    ...projectPart(started, 'deployment', ({ stoppedServices: _, ...plan }) => ({ ...plan, changes: [] })),
+    ...projectPart(withBrokers, 'deployment', ({ stoppedServices: _, ...plan }) => ({ ...plan, changes: [] })),
     clusterId: asProjected(PROJECTED_SOURCE),
     brokers: asProjected(brokers),
     partitions: asProjected(PartitionTable.of([], [])),
     contents: asProjected({ brokers: brokers.length, topics: new Map(), complete: asProjected(true), defaults }),
     clients: asProjected({ groups: [], written: [], unwatched: [] }),
-    rights: asProjected({ acls: none, quotas: none, users: none, settings: none, groups: asProjected(new Map()) }),
+    rights: asProjected({
+      acls: emptySet,
+      quotas: emptySet,
+      users: emptySet,
+      settings: emptySet,
+      groups: asProjected(new Map()),
+    }),
   }
 }

@@ -25,6 +25,7 @@ export const PROJECTED_SOURCE = 'projected'
 
 export const asProjected = <T>(value: T): Known<T> => known(value, PROJECTED_SOURCE)
 
+/** The fields of a survey that are always there and are `Known`, which is a value or the reason why it is missing. */
 type SurveyPart = Exclude<
   keyof Survey,
   | 'takenAt'
@@ -98,25 +99,30 @@ export const projectVolumes = ({ volumes }: ClusterNode, state: 'intact' | 'gone
  * paired with the nodes in the order of both lists, which is only a guess.
  */
 export const projectDisksInspected = (survey: Survey, names: readonly string[]): Survey => {
-  const all = valueOr(survey.brokers, [])
-  const owners = new Map(all.flatMap(({ id, member: node }) => (node.known ? [[node.value, id] as const] : [])))
-  const left = all.filter(({ member: node }) => !node.known).map(({ id }) => id)
+  const surveyedBrokers = valueOr(survey.brokers, [])
+  const idByNode = new Map(
+    surveyedBrokers.flatMap(({ id, member: node }) => (node.known ? [[node.value, id] as const] : [])),
+  )
+  const unmatchedIds = surveyedBrokers.filter(({ member: node }) => !node.known).map(({ id }) => id)
   const brokerNames = names.filter((name) => findNodeByName(survey, name)?.roles.includes('broker') !== false)
 
   const guessId = (name: string) => {
-    const own = findNodeByName(survey, name)?.id
-    return owners.get(name) ?? (own?.known ? own.value : left.shift())
+    const ownId = findNodeByName(survey, name)?.id
+    return idByNode.get(name) ?? (ownId?.known ? ownId.value : unmatchedIds.shift())
   }
 
-  const ids = new Map(brokerNames.map((name) => [name, guessId(name) ?? parsePodOrdinal(name) + 1]))
-  const nodeById = new Map([...ids].map(([name, id]) => [id, asProjected(name)]))
-  const added = [...nodeById.keys()].filter((id) => !all.some((broker) => broker.id === id)).map(buildAbsentBroker)
-  const now = projectEachNode(survey, (node) => {
-    const id = ids.get(node.name)
+  // The last guess is that the pod kafka-0 runs broker 1, and so on.
+  const guessedIds = new Map(brokerNames.map((name) => [name, guessId(name) ?? parsePodOrdinal(name) + 1]))
+  const nodeById = new Map([...guessedIds].map(([name, id]) => [id, asProjected(name)]))
+  const added = [...nodeById.keys()]
+    .filter((id) => !surveyedBrokers.some((broker) => broker.id === id))
+    .map(buildAbsentBroker)
+  const inspected = projectEachNode(survey, (node) => {
+    const id = guessedIds.get(node.name)
     if (!names.includes(node.name)) return node
     return { ...node, ...(id !== undefined && { id: asProjected(id) }), volumes: projectVolumes(node, 'intact') }
   })
-  return projectPart(now, 'brokers', (brokers) =>
+  return projectPart(inspected, 'brokers', (brokers) =>
     [...brokers, ...added].map((broker) => ({ ...broker, member: nodeById.get(broker.id) ?? broker.member })),
   )
 }
@@ -138,6 +144,7 @@ export const projectPodOrdering = (survey: Survey, name: string, ordered: boolea
     const { workload, waiting } = node
     if (!workload.known || workload.value?.name !== name) return node
     const changed = { ...node, workload: asProjected({ ...workload.value, ordered }) }
+    // A pod that only the order has kept from being created is created now.
     const isFreed = !ordered && waiting.known && waiting.value?.reason === 'NotCreated'
     return isFreed ? { ...changed, state: asProjected('pending'), waiting: asProjected(null) } : changed
   })
@@ -148,6 +155,7 @@ export const projectApplication = (survey: Survey, name: string, change: Partial
 export const projectRegistry = (survey: Survey, change: (view: RegistryView) => RegistryView): Survey =>
   projectPart(survey, 'registry', (view) => (view === null ? null : change(view)))
 
+/** Projects that just these ZooKeeper servers run. A leader among them stays, and otherwise the first one leads. */
 const projectEnsemble = (view: ZooKeeperView, running: ReadonlySet<string>): ZooKeeperView => {
   const up = view.servers.filter(({ member: node }) => running.has(node))
   const hasQuorum = up.length > view.servers.length / 2
@@ -169,6 +177,7 @@ const projectEnsemble = (view: ZooKeeperView, running: ReadonlySet<string>): Zoo
   }
 }
 
+/** Projects that the controllers `ids` run, out of `total`. If they are a majority, the first one leads. */
 const projectVoters = (view: KraftView, ids: readonly number[], total: number): KraftView => {
   const hasQuorum = ids.length > total / 2
   const voters = ids.map((id) => ({ id, logEndOffset: 0n, lastFetchAgo: 0, lastCaughtUpAgo: 0 }))
@@ -178,16 +187,16 @@ const projectVoters = (view: KraftView, ids: readonly number[], total: number): 
 
 /** Projects that a quorum node runs and has the others' data. If that completes a majority, there is a quorum. */
 export const projectQuorumNodeUp = (survey: Survey, name: string): Survey => {
-  const before = findNodeByName(survey, name)
-  const now =
-    before === undefined
+  const startedNode = findNodeByName(survey, name)
+  const withNode =
+    startedNode === undefined
       ? survey
-      : projectNode(survey, name, { ...RUNNING_NODE, volumes: projectVolumes(before, 'intact') })
-  const running = valueOr(now.members, []).filter(({ state }) => isKnownAs(state, 'running'))
-  return projectPart(now, 'coordination', (view) => {
+      : projectNode(survey, name, { ...RUNNING_NODE, volumes: projectVolumes(startedNode, 'intact') })
+  const running = valueOr(withNode.members, []).filter(({ state }) => isKnownAs(state, 'running'))
+  return projectPart(withNode, 'coordination', (view) => {
     if (view.kind === 'zookeeper') return projectEnsemble(view, new Set(running.map((node) => node.name)))
     const ids = running.flatMap(({ roles, id }) => (roles.includes('controller') && id.known ? [id.value] : []))
-    return projectVoters(view, ids, filterNodesByRole(now.members, 'controller').length)
+    return projectVoters(view, ids, filterNodesByRole(withNode.members, 'controller').length)
   })
 }
 
@@ -206,19 +215,19 @@ export const projectTopics = (
   projectPart(survey, 'contents', (contents) => {
     const all = new Map(contents.topics)
     for (const { name, partitions, replicationFactor } of topics) {
-      const fresh: TopicContents = {
+      const emptyTopic: TopicContents = {
         partitions: Array.from({ length: partitions }, () => asProjected(EMPTY_EXTENT)),
         replicationFactor,
         overrides: asProjected(new Map()),
       }
-      const after = change(all.get(name) ?? fresh, name)
-      if (after === null) all.delete(name)
-      else all.set(name, after)
+      const changed = change(all.get(name) ?? emptyTopic, name)
+      if (changed === null) all.delete(name)
+      else all.set(name, changed)
     }
     return { ...contents, topics: all }
   })
 
-export const projectAccessAndGroups = (survey: Survey, change: (rights: AccessAndGroups) => AccessAndGroups): Survey =>
+export const projectAccessAndGroups = (survey: Survey, change: (access: AccessAndGroups) => AccessAndGroups): Survey =>
   projectPart(survey, 'rights', change)
 
 // The rest of this file predicts leaders, ISRs and replicas, as the controller would change them.
@@ -333,12 +342,15 @@ export const projectReassigned = (
 export const projectCancelledMoves = (survey: Survey, cancelled: readonly TopicPartition[]): Survey => {
   const names = new Set(cancelled.map(formatPartition))
   const isCancelled = (move: TopicPartition) => names.has(formatPartition(move))
-  const now = projectSelectedRows(survey, valueOr(survey.reassigning, []).filter(isCancelled), (row, { adding }) =>
-    adding.length === 0
-      ? row
-      : { ...adding.reduce(leaveIsr, row), replicas: row.replicas.filter((id) => !adding.includes(id)) },
+  const withOldReplicas = projectSelectedRows(
+    survey,
+    valueOr(survey.reassigning, []).filter(isCancelled),
+    (row, { adding }) =>
+      adding.length === 0
+        ? row
+        : { ...adding.reduce(leaveIsr, row), replicas: row.replicas.filter((id) => !adding.includes(id)) },
   )
-  return projectPart(now, 'reassigning', (all) => all.filter((move) => !isCancelled(move)))
+  return projectPart(withOldReplicas, 'reassigning', (all) => all.filter((move) => !isCancelled(move)))
 }
 
 const switchUncleanOff = (survey: Survey, isSelected: (topic: TopicInfo) => boolean): Survey =>

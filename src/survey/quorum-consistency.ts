@@ -112,16 +112,16 @@ const compareWithControllerLog = async (
   { metadata, readLog }: ConsistencySources,
   detached: readonly number[],
 ): Promise<KraftView> => {
-  const record = await readLog()
+  const controllerLog = await readLog()
   const served = listServedTopics(metadata)
-  if (!record.known || served.length === 0) return { ...view, detached }
-  const missing = subtractNames(served, listServedTopics(record.value))
+  if (!controllerLog.known || served.length === 0) return { ...view, detached }
+  const missing = subtractNames(served, listServedTopics(controllerLog.value))
   return isMostlyMissing(missing, served) ? { ...view, forgot: describeMissingTopics(missing) } : view
 }
 
 /**
- * Whether Metadata still lists a broker that has exited. That is suspicious: controllers that knew the broker would
- * have fenced it within seconds.
+ * Whether Metadata still lists a broker that has exited with an error. That is suspicious: controllers that knew the
+ * broker would have fenced it within seconds.
  */
 const listsExitedBroker = ({ members, metadata }: ConsistencySources): boolean =>
   filterNodesByRole(members, 'broker').some(
@@ -149,18 +149,19 @@ const findForgottenTopics = async (view: KraftView, sources: ConsistencySources)
  */
 export const checkKraftConsistency = async (
   context: SurveyContext,
-  first: KraftView,
+  firstView: KraftView,
   sources: ConsistencySources,
 ): Promise<KraftView> => {
   const { clock } = context
   const listed = sources.metadata.brokers.filter(({ id }) => !isBrokerStopped(sources.members, id))
-  const absent = listed.filter(({ id }) => !isFollowingLeader(first, id))
-  if (!isKnownTrue(first.quorum)) return first
-  if (absent.length === 0) return listsExitedBroker(sources) ? findForgottenTopics(first, sources) : first
+  const notFollowing = listed.filter(({ id }) => !isFollowingLeader(firstView, id))
+  if (!isKnownTrue(firstView.quorum)) return firstView
+  if (notFollowing.length === 0) return listsExitedBroker(sources) ? findForgottenTopics(firstView, sources) : firstView
 
-  const deadline = clock.monotonic() + FOLLOW_TIMEOUT_MS - computeLeaderAge(context, first.epoch)
-  const answering = await readMetadataOffsets(context, absent)
-  let view = first
+  // The brokers' time to follow has begun with the leader's election, so the leader's age is subtracted.
+  const deadline = clock.monotonic() + FOLLOW_TIMEOUT_MS - computeLeaderAge(context, firstView.epoch)
+  const answering = await readMetadataOffsets(context, notFollowing)
+  let view = firstView
   const allFollow = () => answering.every(({ id }) => isFollowingLeader(view, id))
 
   const isDecided = async (): Promise<boolean> => {
@@ -193,8 +194,8 @@ export const checkZooKeeperConsistency = async (
   metadata: MetadataView,
 ): Promise<ZooKeeperView> => {
   const served = listServedTopics(metadata)
-  const isOwn = isKnownTrue(view.quorum) && isKnownAs(view.clusterId, metadata.clusterId)
-  if (!isOwn || !topics.known) return view
+  const isSameCluster = isKnownTrue(view.quorum) && isKnownAs(view.clusterId, metadata.clusterId)
+  if (!isSameCluster || !topics.known) return view
   if (!isMostlyMissing(subtractNames(served, topics.value), served))
     return { ...view, unservedTopics: subtractNames(topics.value, served) }
 
@@ -203,6 +204,8 @@ export const checkZooKeeperConsistency = async (
     const { rows } = await context.ports.kafka.partialMetadata(missing, signal)
     return unique(rows.map(({ topic }) => topic))
   })
+
+  // The difference is neither confirmed nor ruled out, so the quorum becomes unknown instead of healthy.
   if (!confirmed.known)
     return {
       ...view,

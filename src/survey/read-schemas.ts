@@ -24,63 +24,69 @@ import { MIB } from '../units.ts'
 const REGISTRY_CONCURRENCY = 8
 const FETCH_LIMITS = { maxBytes: 4 * MIB, maxWait: 500 } as const
 
+/** Reads the versions of a subject one by one. Only the list with `deleted: true` has the soft-deleted ones. */
 const readSubjectVersions = async (
   registry: SchemaRegistryReader,
-  at: string,
+  url: string,
   subject: string,
   signal: AbortSignal,
 ): Promise<readonly SchemaVersion[]> => {
-  const all = await registry.versions(at, subject, { deleted: true }, signal)
-  const listed = new Set(await registry.versions(at, subject, { deleted: false }, signal))
+  const all = await registry.versions(url, subject, { deleted: true }, signal)
+  const notDeleted = new Set(await registry.versions(url, subject, { deleted: false }, signal))
   return mapConcurrently(all, 2, async (version) => ({
-    ...(await registry.schema(at, subject, version, signal)),
-    deleted: !listed.has(version),
+    ...(await registry.schema(url, subject, version, signal)),
+    deleted: !notDeleted.has(version),
   }))
 }
 
 /** Lists all versions with few requests. Returns null if the registry cannot list them reliably. */
 const listVersionsInBulk = async (
   registry: SchemaRegistryReader,
-  at: string,
+  url: string,
   signal: AbortSignal,
 ): Promise<readonly SchemaVersion[] | null> => {
-  const all = await registry.list(at, { deleted: true }, signal)
-  const live = all === null ? null : await registry.list(at, { deleted: false }, signal)
+  const all = await registry.list(url, { deleted: true }, signal)
+  const live = all === null ? null : await registry.list(url, { deleted: false }, signal)
   // Karapace 3 inverts `deleted` in this request.
   if (all === null || live === null || live.length > all.length) return null
-  const listed = new Set(live.map(toVersionKey))
-  return all.map((version) => ({ ...version, deleted: !listed.has(toVersionKey(version)) })).sort(compareSchemaVersions)
+  const liveKeys = new Set(live.map(toVersionKey))
+  return all
+    .map((version) => ({ ...version, deleted: !liveKeys.has(toVersionKey(version)) }))
+    .sort(compareSchemaVersions)
 }
 
 /** Reads every version that one instance serves, sorted by subject and version, without kdr's own subjects. */
 export const readSchemaVersions = async (
   registry: SchemaRegistryReader,
-  at: string,
+  url: string,
   signal: AbortSignal,
 ): Promise<readonly SchemaVersion[]> => {
-  const whole = await listVersionsInBulk(registry, at, signal)
-  if (whole !== null) return whole.filter((version) => !isOwnSubject(version))
-  const subjects = (await registry.subjects(at, { deleted: true }, signal)).filter(
+  const inBulk = await listVersionsInBulk(registry, url, signal)
+  if (inBulk !== null) return inBulk.filter((version) => !isOwnSubject(version))
+  const subjects = (await registry.subjects(url, { deleted: true }, signal)).filter(
     (subject) => !isOwnSubject({ subject }),
   )
-  const found = await mapConcurrently([...subjects].sort(), REGISTRY_CONCURRENCY, (subject) =>
-    readSubjectVersions(registry, at, subject, signal),
+  const bySubject = await mapConcurrently([...subjects].sort(), REGISTRY_CONCURRENCY, (subject) =>
+    readSubjectVersions(registry, url, subject, signal),
   )
-  return found.flat()
+  return bySubject.flat()
 }
 
-/** Reads the settings of these versions' subjects and contexts, and the global ones that are in effect. */
+/**
+ * Reads the settings of these versions' subjects and contexts, and the global ones that are in effect. `configs` has
+ * only the compatibility levels, and `fields` the whole configurations.
+ */
 export const readSubjectSettings = async (
   registry: SchemaRegistryReader,
-  at: string,
+  url: string,
   versions: readonly SchemaKey[],
   signal: AbortSignal,
 ) => {
   const subjects = unique([GLOBAL_SUBJECT, ...versions.flatMap(({ subject }) => [getSubjectContext(subject), subject])])
   const all = await mapConcurrently(subjects, REGISTRY_CONCURRENCY, async (subject) => ({
     subject,
-    config: await registry.config(at, subject || null, signal),
-    mode: await registry.mode(at, subject || null, signal),
+    config: await registry.config(url, subject || null, signal),
+    mode: await registry.mode(url, subject || null, signal),
   }))
   const fields = new Map(all.flatMap(({ subject, config }) => (config === null ? [] : [[subject, config]])))
   const modes = Object.fromEntries(all.flatMap(({ subject, mode }) => (mode === null ? [] : [[subject, mode]])))
@@ -92,16 +98,16 @@ type PartitionFetcher = Pick<KafkaReader, 'offsets' | 'fetch'>
 /** Reads log start offsets and high watermarks. Throws if a leader does not answer. */
 export const readPartitionExtents = async (
   kafka: PartitionFetcher,
-  all: readonly TopicPartition[],
+  partitions: readonly TopicPartition[],
   signal: AbortSignal,
 ) => {
   const read = async (kind: 'log-start' | 'high-watermark') =>
-    (await kafka.offsets({ kind }, all, signal)).map(({ offset, ...at }) => {
+    (await kafka.offsets({ kind }, partitions, signal)).map(({ offset, ...at }) => {
       if (!offset.known) throw new Error(`${formatPartition(at)}: ${offset.why}`)
       return offset.value
     })
   const [starts, ends] = await Promise.all([read('log-start'), read('high-watermark')])
-  return all.map((at, index) => ({ at, start: starts[index] ?? 0n, end: ends[index] ?? 0n }))
+  return partitions.map((at, index) => ({ at, start: starts[index] ?? 0n, end: ends[index] ?? 0n }))
 }
 
 /** The error code for a topic that kdr's login may not read. */

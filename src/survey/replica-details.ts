@@ -1,5 +1,6 @@
 // Reads the details that only some recoveries need in a survey, which is one reading of the cluster's state: the log
-// end offset and the lag of every replica, replication throttles, and open transactions.
+// end offset and the lag of every replica, replication throttles, and open transactions. The last part of this file
+// reads the offsets of large clusters in chunks.
 import { sumBy } from '../collections.ts'
 import { onCode } from '../errors.ts'
 import { type Known, valueOr } from '../model/known.ts'
@@ -26,7 +27,7 @@ export const readLogEndOffsets = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, LogEndOffsets>> => {
   const rows = [...view.partitions.rows()]
-  const high = await kafka.offsets({ kind: 'high-watermark' }, rows, signal)
+  const watermarks = await kafka.offsets({ kind: 'high-watermark' }, rows, signal)
   const readCopies = async (broker: number) => {
     const hosted = rows.filter(({ replicas }) => replicas.includes(broker))
     if (hosted.length === 0) return []
@@ -40,14 +41,17 @@ export const readLogEndOffsets = async (
   }
 
   const copies = await Promise.all(view.brokers.map(({ id }) => readCopies(id)))
-  const local = new PartitionMap<LogEndOffsets['local'][number][]>(rows.map((row) => [row, []]))
-  for (const { at, copy } of copies.flat()) local.get(at)?.push(copy)
+  const copiesByPartition = new PartitionMap<LogEndOffsets['local'][number][]>(rows.map((row) => [row, []]))
+  for (const { at, copy } of copies.flat()) copiesByPartition.get(at)?.push(copy)
 
   return new Map(
     rows.map((row, at) => {
-      const offset = high[at]?.offset
+      const offset = watermarks[at]?.offset
       const highWatermark = offset?.known === true ? Number(offset.value) : null
-      return [formatPartition(row), { highWatermark, leaderEpoch: row.leaderEpoch, local: local.get(row) ?? [] }]
+      return [
+        formatPartition(row),
+        { highWatermark, leaderEpoch: row.leaderEpoch, local: copiesByPartition.get(row) ?? [] },
+      ]
     }),
   )
 }
@@ -111,19 +115,20 @@ const readOpenProducers = async (
  */
 const findUnstablePartitions = async (
   kafka: KafkaReader,
-  led: readonly TopicPartition[],
+  partitions: readonly TopicPartition[],
   signal: AbortSignal,
 ): Promise<readonly TopicPartition[]> => {
-  const [high, stable] = await Promise.all([
-    kafka.offsets({ kind: 'high-watermark' }, led, signal),
-    kafka.offsets({ kind: 'last-stable' }, led, signal),
+  const [watermarks, stableOffsets] = await Promise.all([
+    kafka.offsets({ kind: 'high-watermark' }, partitions, signal),
+    kafka.offsets({ kind: 'last-stable' }, partitions, signal),
   ])
-  return led.filter((_, at) => {
-    const [end, last] = [high[at]?.offset, stable[at]?.offset]
-    return end?.known !== true || last?.known !== true || last.value < end.value
+  return partitions.filter((_, index) => {
+    const [highWatermark, lastStable] = [watermarks[index]?.offset, stableOffsets[index]?.offset]
+    return highWatermark?.known !== true || lastStable?.known !== true || lastStable.value < highWatermark.value
   })
 }
 
+/** Reads a setting from the first broker. Returns null if it is not set, and undefined if it could not be read. */
 const readBrokerConfig = async (
   kafka: KafkaReader,
   view: MetadataView,
@@ -151,17 +156,31 @@ const lacksCoordinator = ({ partitions, brokers }: MetadataView): boolean =>
     ({ topic, leader }) => topic === '__transaction_state' && !brokers.some(({ id }) => id === leader),
   )
 
+/**
+ * Judges whether an open transaction hangs. It does if no coordinator knows its producer, or if the coordinator's
+ * transaction (`coordinated`) does not include this partition. If `mayBeHidden` says that kdr may not see every
+ * coordinator's transactions, the first case is only `unclear`.
+ */
 const classifyTransaction = (
   open: OpenProducer,
   coordinated: TransactionState | undefined,
-  hidden: boolean,
+  mayBeHidden: boolean,
 ): OpenTransaction => {
   const partition = formatPartition(open)
-  const one = { partition, producerId: open.producerId, openSince: open.openSince, state: coordinated?.state ?? null }
-  if (coordinated === undefined) return { ...one, hangs: hidden ? 'unclear' : true }
+  const transaction = {
+    partition,
+    producerId: open.producerId,
+    openSince: open.openSince,
+    state: coordinated?.state ?? null,
+  }
+  if (coordinated === undefined) return { ...transaction, hangs: mayBeHidden ? 'unclear' : true }
   const { transactionalId, partitions, timing } = coordinated
-  if (partitions === undefined) return one
-  return { ...one, hangs: !partitions.includes(partition), ...(timing && { owner: { transactionalId, ...timing } }) }
+  if (partitions === undefined) return transaction
+  return {
+    ...transaction,
+    hangs: !partitions.includes(partition),
+    ...(timing && { owner: { transactionalId, ...timing } }),
+  }
 }
 
 /**
@@ -175,34 +194,34 @@ export const readOpenTransactions = async (
   clock: Pick<Clock, 'now'>,
   signal: AbortSignal,
 ): Promise<readonly OpenTransaction[]> => {
-  const led = [...view.partitions.rows()].filter(({ leader }) => leader >= 0)
-  const first = await readOpenProducers(kafka, await findUnstablePartitions(kafka, led, signal), signal)
-  if (first.length === 0) return []
+  const rowsWithLeader = [...view.partitions.rows()].filter(({ leader }) => leader >= 0)
+  const openBefore = await readOpenProducers(kafka, await findUnstablePartitions(kafka, rowsWithLeader, signal), signal)
+  if (openBefore.length === 0) return []
 
   // Before Kafka 3.0, coordinators do not list transactions (KIP-664).
   const listed = await kafka.transactions(signal).catch(onCode(null, 'api-not-offered'))
-  const key = (each: OpenProducer) => `${formatPartition(each)} ${each.producerId} ${each.openSince}`
-  const still = new Set((await readOpenProducers(kafka, first, signal)).map(key))
-  const stillOpen = first.filter((each) => still.has(key(each)))
+  const toKey = (each: OpenProducer) => `${formatPartition(each)} ${each.producerId} ${each.openSince}`
+  const openAfter = new Set((await readOpenProducers(kafka, openBefore, signal)).map(toKey))
+  const stillOpen = openBefore.filter((each) => openAfter.has(toKey(each)))
   if (listed === null) {
     // A transaction whose last record is younger than the longest allowed timeout does not hang. An older timestamp
     // does not prove the opposite, because the producer chooses it.
     const now = clock.now()
-    const longest = Number(
+    const maxTimeout = Number(
       (await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.defaultMs,
     )
     return stillOpen.map((each) => ({
       ...classifyTransaction(each, undefined, true),
-      hangs: now - each.lastTimestamp < longest ? false : 'unclear',
+      hangs: now - each.lastTimestamp < maxTimeout ? false : 'unclear',
       lastRecordAt: each.lastTimestamp,
     }))
   }
 
-  const coordinated = new Map(listed.map((each) => [each.producerId, each]))
-  const hidden =
-    stillOpen.some(({ producerId }) => !coordinated.has(producerId)) &&
+  const byProducerId = new Map(listed.map((each) => [each.producerId, each]))
+  const mayBeHidden =
+    stillOpen.some(({ producerId }) => !byProducerId.has(producerId)) &&
     (lacksCoordinator(view) || !(await seesAllTransactions(kafka, view, signal)))
-  return stillOpen.map((each) => classifyTransaction(each, coordinated.get(each.producerId), hidden))
+  return stillOpen.map((each) => classifyTransaction(each, byProducerId.get(each.producerId), mayBeHidden))
 }
 
 // The next part reads the live replicas outside the ISR, and how many records each one still has to copy. This shows
@@ -226,20 +245,21 @@ export const readLaggingReplicas = async (
   const rows = [...view.partitions.rows()].filter((row) => row.leader >= 0 && live.some((id) => isOutOfSync(id, row)))
   if (rows.length === 0) return []
 
-  const ends = indexOffsets(await kafka.offsets({ kind: 'high-watermark' }, rows, signal))
+  const watermarks = indexOffsets(await kafka.offsets({ kind: 'high-watermark' }, rows, signal))
   const copies = live.map(async (broker): Promise<readonly LaggingReplica[]> => {
-    const own = rows.filter((row) => isOutOfSync(broker, row))
-    if (own.length === 0) return []
-    const answers = await kafka.offsets({ kind: 'local-end', broker }, own, signal)
-    const local = indexOffsets(answers)
+    const outOfSync = rows.filter((row) => isOutOfSync(broker, row))
+    if (outOfSync.length === 0) return []
+    const answers = await kafka.offsets({ kind: 'local-end', broker }, outOfSync, signal)
+    const replicaEnds = indexOffsets(answers)
 
-    return own.map((row, at) => {
-      const [end, copied, answer] = [ends.get(row), local.get(row), answers[at]?.offset]
+    return outOfSync.map((row, index) => {
+      const [highWatermark, replicaEnd, answer] = [watermarks.get(row), replicaEnds.get(row), answers[index]?.offset]
       return {
         partition: formatPartition(row),
         broker,
-        behind: end === undefined || copied === undefined ? null : Math.max(0, end - copied),
-        end: copied ?? null,
+        behind:
+          highWatermark === undefined || replicaEnd === undefined ? null : Math.max(0, highWatermark - replicaEnd),
+        end: replicaEnd ?? null,
         ...(answer?.known === false && KAFKA_ERROR_PATTERN.test(answer.why) && { refusal: answer.why }),
       }
     })
@@ -277,19 +297,20 @@ const KAFKA_ERROR_PATTERN = /^[A-Z][A-Z_\d]+$/
 const isUnanswered = (offset: Known<bigint>): boolean =>
   !offset.known && offset.code !== 'not-asked' && !KAFKA_ERROR_PATTERN.test(offset.why)
 
-/** The leaders that were silent for all their partitions, with the reason. */
+/** Finds the leaders that were silent for all their partitions, each with the reason. */
 const findSilentLeaders = (
   rows: readonly PartitionWithLeader[],
   answers: readonly OffsetResult[],
 ): ReadonlyMap<number, Known<bigint>> => {
   const silent = new Map<number, Known<bigint>>()
-  const others = new Set([-1])
-  for (const [at, { leader }] of rows.entries()) {
-    const offset = answers[at]?.offset
+  // -1 means that a partition has no leader. That is no broker, so it never counts as silent.
+  const notSilent = new Set([-1])
+  for (const [index, { leader }] of rows.entries()) {
+    const offset = answers[index]?.offset
     if (offset !== undefined && isUnanswered(offset)) silent.set(leader, offset)
-    else others.add(leader)
+    else notSilent.add(leader)
   }
-  for (const leader of others) silent.delete(leader)
+  for (const leader of notSilent) silent.delete(leader)
   return silent
 }
 
@@ -308,10 +329,10 @@ export const createLeaderOffsetReader = (kafka: Pick<KafkaReader, 'offsets'>, si
     const asked = rows.filter(({ leader }) => !skipped.has(leader))
     const answers = asked.length === 0 ? [] : await kafka.offsets({ kind }, asked, signal)
     for (const [leader, why] of findSilentLeaders(asked, answers)) silent.set(leader, why)
-    const next = answers.values()
+    const remainingAnswers = answers.values()
     return rows.map(({ topic, partition, leader }) => {
       const offset = skipped.get(leader)
-      return offset === undefined ? next.next().value : { topic, partition, offset, leaderEpoch: null }
+      return offset === undefined ? remainingAnswers.next().value : { topic, partition, offset, leaderEpoch: null }
     })
   }
 }

@@ -70,7 +70,10 @@ const explainTimeout = (message: string, signal: AbortSignal): Error => {
     : new KdrError(`${message}: ${pending.what}`, { code: 'timeout', hint: pending.hint })
 }
 
-/** Like `readOrThrow`, but returns an error as an unknown value. Throws only if the survey's signal is aborted. */
+/**
+ * Like `readOrThrow`, but returns an error as an unknown value. `by` names the source of the value. Throws only if the
+ * survey's signal is aborted.
+ */
 export const readKnown = async <T>(
   scope: RequestScope,
   timeout: Millis,
@@ -140,15 +143,15 @@ export const createTimeBudget = (
 ): SurveyTimeBudget => {
   const start = clock.monotonic()
   let total = deadline + (fixed ? 0 : partitions * EXTRA_MS_PER_PARTITION)
-  let late = 0
-  const timeLeft = (wave: RequestWave) => total * WAVE_DEADLINE_SHARES[wave] + late - (clock.monotonic() - start)
+  let postponedBy = 0
+  const timeLeft = (wave: RequestWave) => total * WAVE_DEADLINE_SHARES[wave] + postponedBy - (clock.monotonic() - start)
 
   return {
     timeLeft,
     extension: (wave) => async () => Math.max(0, Math.floor(timeLeft(wave))),
     setPartitionCount: (partitionCount) => {
       if (fixed) return
-      late += Math.max(0, -timeLeft('first'))
+      postponedBy += Math.max(0, -timeLeft('first'))
       total = Math.max(total, deadline + partitionCount * EXTRA_MS_PER_PARTITION)
     },
   }

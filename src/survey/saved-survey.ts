@@ -92,7 +92,7 @@ const collectSavedSurvey = async (
   // Read the high watermark first. A lower last stable offset then really means an open transaction, and the latest
   // timestamp covers every record below that watermark.
   const ends = await listOffsets({ kind: 'high-watermark' })
-  const [starts, stable, latest, policies] = await Promise.all([
+  const [starts, stableOffsets, latestTimes, policies] = await Promise.all([
     listOffsets({ kind: 'log-start' }),
     listOffsets({ kind: 'last-stable' }),
     listOffsets({ kind: 'latest-time' }),
@@ -110,7 +110,7 @@ const collectSavedSurvey = async (
   }
 
   const highWatermark = ends.map(toOffsetOrNull)
-  const unanswered = rows.filter((_, at) => highWatermark[at] === null)
+  const unanswered = rows.filter((_, index) => highWatermark[index] === null)
   return {
     takenAt,
     cluster,
@@ -121,11 +121,11 @@ const collectSavedSurvey = async (
     columns: {
       logStart: starts.map(toOffsetOrNull),
       highWatermark,
-      lastStable: stable.map(toOffsetOrNull),
+      lastStable: stableOffsets.map(toOffsetOrNull),
       leaderEpoch: topics.flatMap(({ partitions }) =>
         partitions.map(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch)),
       ),
-      lastTimestamp: latest.map(({ timestamp }) => timestamp ?? null),
+      lastTimestamp: latestTimes.map(({ timestamp }) => timestamp ?? null),
     },
     groups: valueOr(groups, null)?.map(toSavedGroup) ?? null,
     missing: describeGaps(unanswered, listing.complete, groups),
@@ -178,6 +178,7 @@ export const isLogUnbroken = ({ was, now }: Pick<PartitionThenAndNow, 'was' | 'n
   was.leaderEpoch === now.leaderEpoch &&
   (now.highWatermark ?? -1n) >= (was.highWatermark ?? 0n)
 
+/** Pairs each partition of the survey `was` with itself in `now`, if both have its high watermark. */
 const pairPartitions = (was: SavedSurvey, now: SavedSurvey): readonly PartitionThenAndNow[] => {
   const current = new Map(
     Array.from(iterateSavedPartitions(now), (row) => [
@@ -187,11 +188,11 @@ const pairPartitions = (was: SavedSurvey, now: SavedSurvey): readonly PartitionT
   )
 
   return Array.from(iterateSavedPartitions(was)).flatMap((row): PartitionThenAndNow[] => {
-    const at = { topic: row.topic.name, partition: row.partition }
-    const found = current.get(formatPartition(at))
-    return found === undefined || row.highWatermark === null || found.highWatermark === null
+    const partitionKey = { topic: row.topic.name, partition: row.partition }
+    const currentRow = current.get(formatPartition(partitionKey))
+    return currentRow === undefined || row.highWatermark === null || currentRow.highWatermark === null
       ? []
-      : [{ ...at, was: row, now: found }]
+      : [{ ...partitionKey, was: row, now: currentRow }]
   })
 }
 
@@ -209,10 +210,10 @@ const findDivergenceByEpoch = async (
     was.leaderEpoch === null ? [] : [{ topic, partition, epoch: was.leaderEpoch }],
   )
   const answers = asked.length === 0 ? [] : await kafka.endOfEpoch(asked, signal)
-  const found = new PartitionMap(answers.map((answer) => [answer, answer]))
+  const answerByPartition = new PartitionMap(answers.map((answer) => [answer, answer]))
 
   return pairs.map((pair) => {
-    const { endOffset: end, epoch = null } = found.get(pair) ?? {}
+    const { endOffset: end, epoch = null } = answerByPartition.get(pair) ?? {}
     if (end?.known !== true) return { pair, end: null, why: end?.why ?? 'the leader epoch could not be read' }
     // The leader answered with a lower epoch than kdr asked for. That epoch ended at or before the old end of the log.
     // If it now reaches further, its last records are different ones, and kdr cannot tell where the old ones end.
@@ -234,9 +235,11 @@ const findDivergenceByEpoch = async (
  */
 const SURVEY_WINDOW_MS = minutes(10)
 
+/** Returns the time of the survey's newest record, but at least the time at which it was taken. */
 const findLatestTimestamp = ({ takenAt, columns }: SavedSurvey): Instant =>
   columns.lastTimestamp.reduce<Instant>(
-    (latest, at) => (at !== null && at > latest && at < takenAt + SURVEY_WINDOW_MS ? at : latest),
+    (latest, timestamp) =>
+      timestamp !== null && timestamp > latest && timestamp < takenAt + SURVEY_WINDOW_MS ? timestamp : latest,
     takenAt,
   )
 
@@ -244,17 +247,20 @@ const findLatestTimestamp = ({ takenAt, columns }: SavedSurvey): Instant =>
 const findDivergenceByTime = async (
   kafka: KafkaReader,
   pairs: readonly PartitionThenAndNow[],
-  last: Instant,
+  latestTimestamp: Instant,
   signal: AbortSignal,
 ): Promise<readonly Divergence[]> => {
-  const answers = pairs.length === 0 ? [] : await kafka.offsets({ kind: 'since', time: last + 1 }, pairs, signal)
-  return pairs.map((pair, at) => {
-    const offset = answers[at]?.offset
+  const answers =
+    pairs.length === 0 ? [] : await kafka.offsets({ kind: 'since', time: latestTimestamp + 1 }, pairs, signal)
+  return pairs.map((pair, index) => {
+    const offset = answers[index]?.offset
     if (offset?.known !== true) return { pair, end: null, why: offset?.why ?? 'no answer' }
+    // Kafka answers with -1 if no record is that new. The whole log then counts as earlier records.
     return { pair, end: offset.value < 0n ? pair.now.highWatermark : offset.value, why: null }
   })
 }
 
+/** Reads the timestamp of the last record before the divergence. Returns null if there is none, or the read fails. */
 const readLastKeptTimestamp = async (
   kafka: KafkaReader,
   { pair: { topic, partition, now }, end }: Divergence,
@@ -281,18 +287,24 @@ export const readDivergencePoints = async (
 ): Promise<ReadonlyMap<string, DivergencePoint>> => {
   const pairs = pairPartitions(was, now)
   const recreated = pairs.filter((pair) => isLogRecreated(pair.was, pair.now))
-  const led = pairs.filter((pair) => !isLogRecreated(pair.was, pair.now) && !isLogUnbroken(pair))
-  const [ends, times] = await Promise.all([
-    findDivergenceByEpoch(kafka, led, signal),
+  const mayBeTruncated = pairs.filter((pair) => !isLogRecreated(pair.was, pair.now) && !isLogUnbroken(pair))
+  const [byEpoch, byTime] = await Promise.all([
+    findDivergenceByEpoch(kafka, mayBeTruncated, signal),
     findDivergenceByTime(kafka, recreated, findLatestTimestamp(was), signal),
   ])
-  const all = [...ends, ...times]
-  const short = all.filter(
+
+  const divergences = [...byEpoch, ...byTime]
+  const withPossibleLoss = divergences.filter(
     ({ pair, end }) => end !== null && (end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)),
   )
-  const until = new Map<PartitionThenAndNow, Instant | null>()
-  await mapConcurrently(short.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async (each) =>
-    until.set(each.pair, await readLastKeptTimestamp(kafka, each, signal)),
+  const lastKeptTimes = new Map<PartitionThenAndNow, Instant | null>()
+  await mapConcurrently(withPossibleLoss.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async (each) =>
+    lastKeptTimes.set(each.pair, await readLastKeptTimestamp(kafka, each, signal)),
   )
-  return new Map(all.map(({ pair, end, why }) => [formatPartition(pair), { end, until: until.get(pair) ?? null, why }]))
+  return new Map(
+    divergences.map(({ pair, end, why }) => [
+      formatPartition(pair),
+      { end, until: lastKeptTimes.get(pair) ?? null, why },
+    ]),
+  )
 }

@@ -56,16 +56,16 @@ const listEndpoints = (
   { settings }: RegistrySurveyContext,
   nodes: Known<readonly ClusterNode[]>,
 ): readonly RegistryEndpoint[] => {
-  const all = filterNodesByRole(nodes, 'schema-registry')
-  const at = (url: string) => all.find((node) => isListeningAt(node, url)) ?? null
-  const named = settings.urls.map((url) => ({ url, member: at(url) }))
+  const registryNodes = filterNodesByRole(nodes, 'schema-registry')
+  const findNodeAt = (url: string) => registryNodes.find((node) => isListeningAt(node, url)) ?? null
+  const configured = settings.urls.map((url) => ({ url, member: findNodeAt(url) }))
   const scheme = settings.urls[0]?.startsWith('https:') === true ? 'https' : 'http'
-  const rest = all.filter((node) => named.every((endpoint) => endpoint.member !== node))
+  const unconfigured = registryNodes.filter((node) => configured.every((endpoint) => endpoint.member !== node))
 
   // Also include the platform's instances that no configured URL leads to, because one of them may be down.
   return [
-    ...named,
-    ...rest.flatMap((node) =>
+    ...configured,
+    ...unconfigured.flatMap((node) =>
       node.addresses[0] === undefined ? [] : [{ url: `${scheme}://${node.addresses[0]}`, member: node }],
     ),
   ]
@@ -76,6 +76,7 @@ const INSTANCE_FAILURE_PATTERN = /^registry-(unreachable|500|501|5\d{4})$/
 
 type InstanceHealth = Pick<RegistryInstance, 'reads' | 'empty'>
 
+/** Asks an instance for its subjects. `reads` says whether it answers, and `empty` that it has no subject. */
 const checkInstance = async (context: RegistrySurveyContext, url: string): Promise<InstanceHealth> => {
   const result = await readKnown(
     context,
@@ -119,8 +120,8 @@ const readInstance = async (
   // An instance that the platform has stopped cannot answer, so kdr does not wait for it.
   if (node !== null && isKnownAs(node.state, 'stopped')) {
     const by = `${node.name} is stopped`
-    const nothing = unknown('the instance does not run', by)
-    return { url, member: node.name, reads: known(false, by), mode: nothing, held: nothing }
+    const notRunning = unknown('the instance does not run', by)
+    return { url, member: node.name, reads: known(false, by), mode: notRunning, held: notRunning }
   }
 
   const health = checkInstance(context, url)
@@ -214,6 +215,7 @@ const readSchemasTopicContents = async (
       const { versions, ...rest } = replaySchemaRecords(records)
       return { records: records.length, keys: versions.map(toSchemaKey), ...rest }
     } catch (error) {
+      // If kdr may not read the topic, the schemas of an instance stand in for it, marked with `isDenied`.
       if (!hasCode(error, TOPIC_DENIED_CODE) || serving?.held.known !== true) throw error
       const { configs, modes } = await readSubjectSettings(registry, serving.url, serving.held.value, signal)
       return { records: 0, keys: serving.held.value, configs, modes, isDenied: true as const }
@@ -225,17 +227,18 @@ const readSchemasTopicContents = async (
 const resolveNodeSetting = (
   nodes: Known<readonly ClusterNode[]>,
   key: string,
-  named: string,
+  kdrValue: string,
   defaultValue: string,
 ): string => {
-  if (named !== defaultValue) return named
+  if (kdrValue !== defaultValue) return kdrValue
   const registries = filterNodesByRole(nodes, 'schema-registry')
-  const [own, ...others] = new Set(
+  const [nodeValue, ...others] = new Set(
     registries.flatMap(({ configured }) => (configured?.known === true ? (configured.value[key] ?? []) : [])),
   )
-  return own === undefined || others.length > 0 ? named : own
+  return nodeValue === undefined || others.length > 0 ? kdrValue : nodeValue
 }
 
+/** Takes the names of the registry's topic and group from the configuration of its instances, where that applies. */
 const applyNodeSettings = (
   context: RegistrySurveyContext,
   nodes: Known<readonly ClusterNode[]>,
@@ -277,29 +280,29 @@ const buildStandaloneView = (
  * one.
  */
 export const readRegistryView = async (
-  given: RegistrySurveyContext,
+  givenContext: RegistrySurveyContext,
   nodes: Known<readonly ClusterNode[]>,
 ): Promise<Known<RegistryView | null>> => {
-  const context = applyNodeSettings(given, nodes)
+  const context = applyNodeSettings(givenContext, nodes)
   const { topic, group } = context.settings
   const endpoints = listEndpoints(context, nodes)
   if (endpoints.length === 0) return nodes.known ? known(null, nodes.by) : unknown(nodes.why, nodes.by)
 
-  const reading = Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
+  const pendingInstances = Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
   if (endpoints.every(({ url }) => APICURIO_PATH_PATTERN.test(url)))
-    return known(buildStandaloneView(context.settings, await reading), 'Schema Registry')
+    return known(buildStandaloneView(context.settings, await pendingInstances), 'Schema Registry')
 
-  const described = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
+  const pendingGroup = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
     parseRegistryGroup(await context.ports.kafka.describeGroup(group, signal)),
   )
-  const [instances, stored, result] = await Promise.all([
-    reading,
-    readSchemasTopicContents(context, reading),
-    described,
+  const [instances, stored, groupState] = await Promise.all([
+    pendingInstances,
+    readSchemasTopicContents(context, pendingInstances),
+    pendingGroup,
   ])
-  const leader = result.known
-    ? known(await checkLeader(context, result.value.leader, endpoints, instances), result.by)
-    : result
+  const leader = groupState.known
+    ? known(await checkLeader(context, groupState.value.leader, endpoints, instances), groupState.by)
+    : groupState
   const isCompared = stored.known && !stored.value.isDenied && instances.every(({ held }) => held.known)
 
   return known(
@@ -307,7 +310,7 @@ export const readRegistryView = async (
       topic,
       group,
       instances,
-      identities: mapKnown(result, ({ identities }) => identities),
+      identities: mapKnown(groupState, ({ identities }) => identities),
       leader,
       stored,
       ...(context.schemasTimeout !== null && !isCompared && { isUncompared: true as const }),

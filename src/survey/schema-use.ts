@@ -26,21 +26,23 @@ const HEARTBEATS_PATTERN = /(?:^|[._-])heartbeats$/
 
 type SamplingWorld = Pick<ReadWorld, 'kafka' | 'backup' | 'reportProgress'>
 
+/** Fetches the first and the last records of at most `limit` partitions that are not empty. */
 const sampleTopic = async (
   { kafka }: SamplingWorld,
-  all: readonly TopicPartition[],
+  partitions: readonly TopicPartition[],
   limit: number,
   signal: AbortSignal,
 ) => {
-  const filled = (await readPartitionExtents(kafka, all, signal)).filter(({ start, end }) => start < end)
+  const nonEmpty = (await readPartitionExtents(kafka, partitions, signal)).filter(({ start, end }) => start < end)
   const pages: (readonly KafkaRecord[])[] = []
-  for (const { at, start, end } of filled.slice(0, limit)) {
-    let next = start
-    for (const from of [start, ...TAIL_OFFSETS.map((back) => end - back)]) {
-      if (from < next) continue
-      const page = await kafka.fetch(at, from, FETCH_LIMITS, signal)
+  for (const { at, start, end } of nonEmpty.slice(0, limit)) {
+    let readUpTo = start
+    for (const fetchOffset of [start, ...TAIL_OFFSETS.map((back) => end - back)]) {
+      // An earlier fetch has already covered this offset.
+      if (fetchOffset < readUpTo) continue
+      const page = await kafka.fetch(at, fetchOffset, FETCH_LIMITS, signal)
       pages.push(page.records)
-      next = page.next
+      readUpTo = page.next
     }
   }
   return pages.flat()
@@ -48,7 +50,7 @@ const sampleTopic = async (
 
 /**
  * Whether the bytes may be a big-endian long, which from 2^24 on looks like an id with three bytes of data. Data that
- * is a string of two letters does not count as a number.
+ * is an Avro string of two letters, whose length is encoded as 4, does not count as a number.
  */
 const looksLikeLong = (bytes: Buffer): boolean =>
   bytes.length === 8 && !(bytes[HEADER_BYTES] === 4 && /^\w\w$/.test(bytes.toString('latin1', HEADER_BYTES + 1)))
@@ -62,16 +64,25 @@ const hasSchemaHeader = ({ headers = [] }: KafkaRecord, of: SchemaUse['of']): bo
  * record with a zero byte has a plausible id, and the data does not look like numbers, length prefixes or a counter.
  */
 const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubject: boolean, highestId: number) => {
-  const prefixed = records.filter((record) => !hasSchemaHeader(record, of))
-  const candidates = prefixed.flatMap(({ [of]: bytes, timestamp }) =>
+  const withoutHeader = records.filter((record) => !hasSchemaHeader(record, of))
+  const candidates = withoutHeader.flatMap(({ [of]: bytes, timestamp }) =>
     bytes?.[0] === 0 ? [{ bytes, timestamp, id: bytes.length < HEADER_BYTES ? 0 : bytes.readInt32BE(1) }] : [],
   )
-  const framed = candidates.filter(({ id }) => id > 0 && id <= highestId + RESERVED_IDS * (hasSubject ? 1000 : 3))
-  const isNumbers = framed.every(({ bytes }) => bytes.length === 8) && framed.some(({ bytes }) => looksLikeLong(bytes))
-  const isSized = framed.every(({ bytes }) => bytes.readInt32BE(0) === bytes.length - 4)
-  const byId = groupBy(framed, ({ id }) => id)
-  const isCounter = byId.size >= 10 && byId.size === framed.length
-  if (!hasSubject && (framed.length < candidates.length || isNumbers || isSized || isCounter)) return []
+  // An id is plausible if it is not far above the highest known one. The ids of lost schemas may be higher, also
+  // because kdr skips `RESERVED_IDS` after each loss. A subject for the topic allows a much wider margin.
+  const plausible = candidates.filter(({ id }) => id > 0 && id <= highestId + RESERVED_IDS * (hasSubject ? 1000 : 3))
+
+  const looksLikeNumbers =
+    plausible.every(({ bytes }) => bytes.length === 8) && plausible.some(({ bytes }) => looksLikeLong(bytes))
+  const looksLikeLengthPrefixes = plausible.every(({ bytes }) => bytes.readInt32BE(0) === bytes.length - 4)
+  const byId = groupBy(plausible, ({ id }) => id)
+  const looksLikeCounter = byId.size >= 10 && byId.size === plausible.length
+  if (
+    !hasSubject &&
+    (plausible.length < candidates.length || looksLikeNumbers || looksLikeLengthPrefixes || looksLikeCounter)
+  )
+    return []
+
   return [...byId].map(([id, all]) => {
     const oldest = all.reduce((a, b) => (b.timestamp < a.timestamp ? b : a))
     return { of, id, hasSubject, since: oldest.timestamp, data: Buffer.from(oldest.bytes.subarray(HEADER_BYTES)) }
@@ -80,7 +91,8 @@ const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubje
 
 /**
  * Samples the topics in `names`, or all if it is null, and returns the ids in use. `versions` are the current and the
- * earlier schemas. Once `isLate` returns true, no further topic is read.
+ * earlier schemas. Once `isLate` returns true, no further topic is read. `byHeader` lists the topics whose records name
+ * their schema in a header.
  */
 export const sampleSchemaUse = async (
   world: SamplingWorld,
@@ -93,7 +105,10 @@ export const sampleSchemaUse = async (
   const topics = (await world.backup.topics(names, signal)).topics.filter(
     ({ name }) => !KAFKA_STATE_TOPICS.has(name) && !isMirrorStateTopic(name) && !HEARTBEATS_PATTERN.test(name),
   )
-  const limit = Math.max(SAMPLED_PARTITIONS.minPerTopic, Math.floor(SAMPLED_PARTITIONS.all / topics.length))
+  const partitionsPerTopic = Math.max(
+    SAMPLED_PARTITIONS.minPerTopic,
+    Math.floor(SAMPLED_PARTITIONS.all / topics.length),
+  )
   const unread: { topic: string; hasSubject: boolean; why: string }[] = []
   const byHeader: string[] = []
   let done = 0
@@ -101,12 +116,16 @@ export const sampleSchemaUse = async (
     if (isLate()) return []
 
     const sides = (['key', 'value'] as const).map((of) => ({ of, hasSubject: subjects.has(`${topic}-${of}`) }))
-    const all = partitions.map((_, partition) => ({ topic, partition }))
-    const records = await sampleTopic(world, all, limit, signal).catch(unlessAborted(signal, errorMessage))
+    const topicPartitions = partitions.map((_, partition) => ({ topic, partition }))
+    const records = await sampleTopic(world, topicPartitions, partitionsPerTopic, signal).catch(
+      unlessAborted(signal, errorMessage),
+    )
     world.reportProgress({
       detail: 'reading schema ids',
       measure: { done: ++done, total: topics.length, unit: 'topics' },
     })
+
+    // A text in place of the records is the message of the error.
     if (typeof records === 'string') {
       unread.push({ topic, hasSubject: sides.some(({ hasSubject }) => hasSubject), why: records })
       return []

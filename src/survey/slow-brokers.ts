@@ -33,6 +33,7 @@ const listSilentEndpoints = ({ brokers, members: nodes }: Survey): readonly stri
     .flatMap(({ addresses }) => addresses.slice(0, 1))
 }
 
+/** Stands for the leader of the quorum in a list of silent addresses. */
 const QUORUM_LEADER = 'quorum leader'
 
 /** Whether ZooKeeper may be in an election: a server is down, and a majority answers without a leader. */
@@ -46,6 +47,7 @@ const mayZooKeeperBeElecting = (now: Survey): boolean => {
   return answering.length >= view.majority.value && answering.length < view.servers.length
 }
 
+/** Lists what kdr could wait for: the quorum's leader during an election, and otherwise the silent brokers. */
 const listSilent = (now: Survey): readonly string[] =>
   mayBeElecting(now) || mayZooKeeperBeElecting(now) ? [QUORUM_LEADER] : listSilentEndpoints(now)
 
@@ -94,11 +96,11 @@ const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly 
  */
 export const withWaitForSlowBrokers = (
   observe: SurveyTaker,
-  slow: SlowAccess,
+  slowAccess: SlowAccess,
   usualTimeout: Millis,
   firstTimeout = usualTimeout,
 ): SurveyTaker => {
-  const { clock } = slow
+  const { clock } = slowAccess
   let waitedFor: readonly string[] = []
   let nextTimeout = firstTimeout
 
@@ -110,29 +112,37 @@ export const withWaitForSlowBrokers = (
     if (base !== null || !now.brokers.known) return now
 
     const silent = listSilent(now)
-    const fresh = silent.filter((endpoint) => !waitedFor.includes(endpoint))
+    const newlySilent = silent.filter((endpoint) => !waitedFor.includes(endpoint))
     waitedFor = silent
-    const took = clock.monotonic() - began
-    const isElection = fresh.includes(QUORUM_LEADER)
+    const surveyDuration = clock.monotonic() - began
+    const isElection = newlySilent.includes(QUORUM_LEADER)
 
     // If the broker stays silent, a second survey takes as long as the first, so it is repeated only if there is time
     // for that. After an election it is always repeated, because the first is outdated.
-    const repeats = isElection || 3 * took < timeout
-    const left = timeout - (repeats ? 2 : 1) * took
-    if (fresh.length === 0 || left <= 0) return now
+    const alwaysRepeats = isElection || 3 * surveyDuration < timeout
+
+    const waitLimit = timeout - (alwaysRepeats ? 2 : 1) * surveyDuration
+    if (newlySilent.length === 0 || waitLimit <= 0) return now
 
     const scope = { clock, surveySignal: signal }
     const answered = mayZooKeeperBeElecting(now)
-      ? await readKnown(scope, Math.min(left, ZOOKEEPER_ELECTION_TIMEOUT_MS), 'srvr', (limit) =>
-          waitForZooKeeperLeader(slow, now, limit),
+      ? await readKnown(scope, Math.min(waitLimit, ZOOKEEPER_ELECTION_TIMEOUT_MS), 'srvr', (limit) =>
+          waitForZooKeeperLeader(slowAccess, now, limit),
         )
-      : await readKnown(scope, left, 'ApiVersions', (limit) =>
-          isElection ? waitForQuorumLeader(slow, limit) : waitForAnswers(slow, fresh, limit),
+      : await readKnown(scope, waitLimit, 'ApiVersions', (limit) =>
+          isElection ? waitForQuorumLeader(slowAccess, limit) : waitForAnswers(slowAccess, newlySilent, limit),
         )
-    if (!isKnownTrue(answered) && !repeats) return now
+    if (!isKnownTrue(answered) && !alwaysRepeats) return now
 
-    const later = await (isKnownTrue(answered) && !isElection ? slow.observe : observe)(aspects, base, signal, ...rest)
-    waitedFor = listSilent(later).filter((each) => silent.includes(each))
-    return later
+    // A broker that has answered late may be slow again, so it is surveyed with the longer timeouts.
+    const secondSurvey = await (isKnownTrue(answered) && !isElection ? slowAccess.observe : observe)(
+      aspects,
+      base,
+      signal,
+      ...rest,
+    )
+    // A broker that only the second survey found silent has not been waited for yet.
+    waitedFor = listSilent(secondSurvey).filter((each) => silent.includes(each))
+    return secondSurvey
   }
 }

@@ -37,6 +37,7 @@ interface ControllerFacts {
   readonly brokers: readonly SurveyedBroker[]
   readonly registrations: readonly BrokerRegistration[]
   readonly controller: number
+  /** The znode /controller, which the controller created at its election. */
   readonly znode: ZNode
   readonly signal: AbortSignal
 }
@@ -44,6 +45,7 @@ interface ControllerFacts {
 /** Returns a proof that the controller has stalled, or null. */
 type StallCheck = (facts: ControllerFacts) => Promise<string | null> | string | null
 
+/** Whether the controller should have reacted by now to a change at the time `since`. */
 const isOverdue = ({ context, metadata }: ControllerFacts, since: Instant | undefined): boolean =>
   since !== undefined &&
   context.clock.now() - since > REACTION_MS + metadata.partitions.size * REACTION_MS_PER_PARTITION
@@ -57,8 +59,8 @@ const isRegistered = ({ registrations }: ControllerFacts, broker: number): boole
  * controller does not resign.
  */
 const checkEpoch: StallCheck = async ({ zk, znode, signal }) => {
-  const changed = (await zk.get('/controller_epoch', signal))?.modified?.zxid
-  return changed !== undefined && changed > znode.czxid
+  const changedZxid = (await zk.get('/controller_epoch', signal))?.modified?.zxid
+  return changedZxid !== undefined && changedZxid > znode.czxid
     ? '/controller_epoch was changed after its election, so ZooKeeper refuses its writes'
     : null
 }
@@ -67,6 +69,7 @@ const checkEpoch: StallCheck = async ({ zk, znode, signal }) => {
 const mayBeOutdated = ({ brokers }: ControllerFacts): boolean =>
   brokers.some(({ reachable, registered }) => isKnownTrue(reachable) && !isKnownTrue(registered))
 
+/** Detects a controller that was elected long ago, but that Metadata still does not name. */
 const checkAnnounced: StallCheck = (facts) =>
   !mayBeOutdated(facts) &&
   facts.metadata.controllerId !== facts.controller &&
@@ -86,8 +89,9 @@ const findRowInService = (facts: ControllerFacts, broker: number): PartitionRow 
 }
 
 /**
- * Detects a broker that has started, but got no metadata because the controller has ignored it. A broken connection to
- * that broker looks different: the other brokers then know it, and it is in no ISR with them.
+ * Detects a broker that has started, but got no metadata (`uninformed`) because the controller has ignored it. Metadata
+ * then lacks that broker, or still shows it in an ISR with others. A broken connection to that broker looks different:
+ * the other brokers then know it, and it is in no ISR with them.
  */
 const checkNewBrokers: StallCheck = (facts) => {
   const ignored = facts.registrations.find(
@@ -106,10 +110,11 @@ const checkNewBrokers: StallCheck = (facts) => {
 const checkNewTopics: StallCheck = async (facts) => {
   for (const topic of (facts.view.unservedTopics ?? []).slice(0, MAX_CHECKED_TOPICS)) {
     const path = `/brokers/topics/${topic}`
+    // The controller creates the children of a topic's znode when it gives the partitions their first leaders.
     if ((await facts.zk.children(path, facts.signal))?.length !== 0) continue
-    const node = await facts.zk.get(path, facts.signal)
-    if (node === null || !isOverdue(facts, node.modified?.at)) continue
-    const replicas = Object.values(parseJsonObject(node.data)?.partitions ?? {}).flat()
+    const topicZnode = await facts.zk.get(path, facts.signal)
+    if (topicZnode === null || !isOverdue(facts, topicZnode.modified?.at)) continue
+    const replicas = Object.values(parseJsonObject(topicZnode.data)?.partitions ?? {}).flat()
     if (replicas.length > 0 && replicas.every((id) => isRegistered(facts, Number(id))))
       return `it has given the new topic ${topic} no leaders`
   }
@@ -135,8 +140,8 @@ const checkLostBrokers: StallCheck = async (facts) => {
       return state !== null && isInService(facts, { ...row, ...state }, id)
     }
     const schedule = { every: seconds(0.25), timeout: WATCH_MS, signal }
-    const ignored = await poll(context.clock, isIgnored, { until: (still) => !still, ...schedule })
-    return ignored && (await facts.zk.get(`/brokers/ids/${id}`, signal)) === null
+    const isStillInService = await poll(context.clock, isIgnored, { until: (still) => !still, ...schedule })
+    return isStillInService && (await facts.zk.get(`/brokers/ids/${id}`, signal)) === null
       ? `broker ${id} has left the cluster, and is still in the ISR of ${formatPartition(row)}`
       : null
   }
@@ -157,11 +162,12 @@ export const checkControllerActs = async (
   const [view, zk] = [valueOr(coordination, null), context.ports.coordination]
   if (view?.kind !== 'zookeeper' || zk === null || zookeeper?.registrations.known !== true) return coordination
   const controller = valueOr(view.controller, null)
+  // During a migration to KRaft, or if ZooKeeper has lost topics (`forgot`), the checks do not apply.
   const isUsual = isKnownFalse(view.migrating) && view.forgot === undefined
   if (context.quick || controller === null || !isUsual || !metadata.known || !brokers.known) return coordination
 
   const registrations = zookeeper.registrations.value
-  const found = await readInWave(context, 'last', CONTROLLER_ZNODE, async (signal) => {
+  const stallProof = await readInWave(context, 'last', CONTROLLER_ZNODE, async (signal) => {
     const znode = await zk.get(CONTROLLER_ZNODE, signal)
     if (znode === null || parseJsonObject(znode.data)?.brokerid !== controller) return null
     const facts = {
@@ -185,6 +191,6 @@ export const checkControllerActs = async (
     }
     return null
   })
-  const stalled = valueOr(found, null)
+  const stalled = valueOr(stallProof, null)
   return stalled === null ? coordination : known({ ...view, stalled }, coordination.by)
 }

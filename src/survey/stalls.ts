@@ -98,14 +98,14 @@ export const mergeCleanerLog = (
   hasStart: boolean,
 ): readonly string[] => {
   if (cleaner.length === 0) return main
-  const [timed, own] = [attachTimes(main), attachTimes(cleaner)]
-  const since = timed.find(({ time }) => time !== '')?.time
-  const older = own.filter(({ time }) => since === undefined || time < since)
-  const started = older.findLastIndex(({ line }) => CLEANER_STARTED_PATTERN.test(line))
-  const recent = [...timed, ...own.slice(older.length)].sort(
+  const [mainLines, cleanerLines] = [attachTimes(main), attachTimes(cleaner)]
+  const mainBeginsAt = mainLines.find(({ time }) => time !== '')?.time
+  const olderCleanerLines = cleanerLines.filter(({ time }) => mainBeginsAt === undefined || time < mainBeginsAt)
+  const cleanerStartIndex = olderCleanerLines.findLastIndex(({ line }) => CLEANER_STARTED_PATTERN.test(line))
+  const recent = [...mainLines, ...cleanerLines.slice(olderCleanerLines.length)].sort(
     (a, b) => Number(a.time > b.time) - Number(a.time < b.time),
   )
-  return [...(hasStart ? [] : older.slice(started + 1)), ...recent].map(({ line }) => line)
+  return [...(hasStart ? [] : olderCleanerLines.slice(cleanerStartIndex + 1)), ...recent].map(({ line }) => line)
 }
 
 /**
@@ -114,36 +114,45 @@ export const mergeCleanerLog = (
  * log shows a new folder, a new fetcher or a restarted cleaner.
  */
 export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLogEvent[] => {
-  const fetchers = new Map<string | null, ReplicaLogEvent>()
-  const cleaners = new Map<string | null, ReplicaLogEvent>()
-  const tableOf = (event: ReplicaLogEvent) => (isCleanerEvent(event) ? cleaners : fetchers)
+  const fetcherEvents = new Map<string | null, ReplicaLogEvent>()
+  const cleanerEvents = new Map<string | null, ReplicaLogEvent>()
+  const selectEvents = (event: ReplicaLogEvent) => (isCleanerEvent(event) ? cleanerEvents : fetcherEvents)
   let wasCleanerRevived = false
-  let traced: ReplicaLogEvent | null = null
+  // This is the last event, to which the following lines of a stack trace belong.
+  let lastEvent: ReplicaLogEvent | null = null
 
   for (const line of lines) {
     if (TRACE_PATTERN.test(line)) {
-      const error: string | null = traced === null || /^\s/.test(line) ? null : findException(line)
-      if (traced === null || error === null) continue
-      traced = { ...(traced as ReplicaLogEvent), error }
-      tableOf(traced).set(traced.partition, traced)
+      const error: string | null = lastEvent === null || /^\s/.test(line) ? null : findException(line)
+      if (lastEvent === null || error === null) continue
+      lastEvent = { ...(lastEvent as ReplicaLogEvent), error }
+      selectEvents(lastEvent).set(lastEvent.partition, lastEvent)
       continue
     }
-    traced = matchEvent(line)
-    if (traced !== null) {
-      const before = fetchers.get(traced.partition)
+
+    lastEvent = matchEvent(line)
+    if (lastEvent !== null) {
+      const previousEvent = fetcherEvents.get(lastEvent.partition)
       // "Marked as failed" names no offset and no reason, so take them from the fetch error before it.
-      if (traced.kind === 'fetcher-failed' && before?.kind === 'fetch-error' && before.leader === traced.leader)
-        traced = { ...before, kind: traced.kind }
-      if (traced.kind === 'cleaner-died') traced = { ...traced, repeated: wasCleanerRevived }
-      tableOf(traced).set(traced.partition, traced)
+      if (
+        lastEvent.kind === 'fetcher-failed' &&
+        previousEvent?.kind === 'fetch-error' &&
+        previousEvent.leader === lastEvent.leader
+      )
+        lastEvent = { ...previousEvent, kind: lastEvent.kind }
+      if (lastEvent.kind === 'cleaner-died') lastEvent = { ...lastEvent, repeated: wasCleanerRevived }
+      selectEvents(lastEvent).set(lastEvent.partition, lastEvent)
       continue
     }
-    const replaced = FOLDER_REPLACED_PATTERN.exec(line)?.[1]
-    if (replaced !== undefined) for (const events of [fetchers, cleaners]) events.delete(replaced)
-    else if (FETCHER_ADDED_PATTERN.test(line)) for (const name of line.split(/[\s(),]+/)) fetchers.delete(name)
-    else if (CLEANER_STARTED_PATTERN.test(line) && cleaners.delete(null)) wasCleanerRevived = true
+
+    const replacedPartition = FOLDER_REPLACED_PATTERN.exec(line)?.[1]
+    if (replacedPartition !== undefined)
+      for (const events of [fetcherEvents, cleanerEvents]) events.delete(replacedPartition)
+    else if (FETCHER_ADDED_PATTERN.test(line)) for (const name of line.split(/[\s(),]+/)) fetcherEvents.delete(name)
+    // The death of the cleaner concerns no single partition, so its key is null.
+    else if (CLEANER_STARTED_PATTERN.test(line) && cleanerEvents.delete(null)) wasCleanerRevived = true
   }
-  return [...fetchers.values(), ...cleaners.values()]
+  return [...fetcherEvents.values(), ...cleanerEvents.values()]
 }
 
 /** The default of replica.fetch.max.bytes. A follower refuses the whole answer if one batch in it is damaged. */
@@ -215,14 +224,15 @@ export const listStillLagging = (
 ): readonly LaggingReplica[] => {
   if (!wants('stalls')) return []
   if (base === null) return valueOr(lagging, [])
-  const before = new Set(valueOr(base.lagging, []).map(toReplicaKey))
-  return valueOr(lagging, []).filter((each) => before.has(toReplicaKey(each)))
+  const laggedBefore = new Set(valueOr(base.lagging, []).map(toReplicaKey))
+  return valueOr(lagging, []).filter((each) => laggedBefore.has(toReplicaKey(each)))
 }
 
 /** Returns a lookup of the lowest rate that throttles a follower (KIP-73). It gives null if none does. */
 const createRateLookup = (throttles: readonly ReplicationThrottle[]) => {
   const values = new Map(throttles.map((each) => [`${each.type} ${each.name}`, each.values]))
   return ({ topic, partition, leader }: PartitionRow, follower: number): number | null => {
+    // `THROTTLE_KEYS` has the leader's key first and the follower's second, so `side` selects the right one.
     const rates = [leader, follower].flatMap((broker, side) => {
       const list = values.get(`topic ${topic}`)?.[THROTTLE_KEYS.topic[side] ?? '']?.split(/\s*,\s*/) ?? []
       const rate = values.get(`broker ${broker}`)?.[THROTTLE_KEYS.broker[side] ?? '']
@@ -246,13 +256,18 @@ export const explainLag = async (
   if (stalled.length === 0 || !lagging.known || !metadata.known) return lagging
 
   const view = metadata.value
-  const ends = new Map((base === null ? [] : valueOr(base.lagging, [])).map((each) => [toReplicaKey(each), each.end]))
+  const previousEnds = new Map(
+    (base === null ? [] : valueOr(base.lagging, [])).map((each) => [toReplicaKey(each), each.end]),
+  )
+  // Damage in the leader's records stops a replica completely, so only replicas that have not moved are checked.
   const unmoved = stalled.filter(
     (each) =>
-      each.end !== null && (each.behind ?? 0) > 0 && (base === null || ends.get(toReplicaKey(each)) === each.end),
+      each.end !== null &&
+      (each.behind ?? 0) > 0 &&
+      (base === null || previousEnds.get(toReplicaKey(each)) === each.end),
   )
   const topics = unique(stalled.map(({ partition }) => parsePartition(partition).topic))
-  const [throttles, checked] = await Promise.all([
+  const [throttles, leaderChecks] = await Promise.all([
     readInWave(context, 'last', 'DescribeConfigs', (signal) =>
       readReplicationThrottles(ports.kafka, view, signal, topics),
     ),
@@ -265,7 +280,7 @@ export const explainLag = async (
   ])
 
   const findRate = createRateLookup(valueOr(throttles, []))
-  const damages = new Map(checked)
+  const damages = new Map(leaderChecks)
   const explained = lagging.value.map((each) => {
     const row = view.partitions.find(parsePartition(each.partition))
     const throttledTo = (row && findRate(row, each.broker)) ?? undefined

@@ -41,6 +41,7 @@ const readReplicaStarts = async (
   )
 }
 
+/** Reads where each partition of these topics begins, and which of its in-sync replicas lack the epochs to there. */
 const readLogStarts = async (kafka: KafkaReader, view: MetadataView, topics: string[], signal: AbortSignal) => {
   const rows = topics.flatMap((name) => [...view.partitions.rowsOf(name)]).filter(({ leader }) => leader >= 0)
   const readBroker = async ({ id }: MetadataView['brokers'][number]) => {
@@ -48,20 +49,20 @@ const readLogStarts = async (kafka: KafkaReader, view: MetadataView, topics: str
     return [id, inSync.length === 0 ? null : await readReplicaStarts(kafka, id, inSync, signal)] as const
   }
 
-  const replicas = new Map(await Promise.all(view.brokers.map(readBroker)))
+  const startsByBroker = new Map(await Promise.all(view.brokers.map(readBroker)))
   const configs = await kafka.configs('topic', topics, RETENTION_KEYS, signal)
   return rows.map((row): TieredLog => {
     const { topic, partition, leader, isr } = row
-    const [led, retention] = [replicas.get(leader)?.get(row), configs.get(topic)]
-    if (led === undefined) throw new Error(`the leader of ${formatPartition(row)} is not registered`)
+    const [leaderStart, retention] = [startsByBroker.get(leader)?.get(row), configs.get(topic)]
+    if (leaderStart === undefined) throw new Error(`the leader of ${formatPartition(row)} is not registered`)
     if (retention?.known !== true) throw new Error(`the retention of ${topic} could not be read: ${retention?.why}`)
     return {
       topic,
       partition,
-      start: led.start,
-      isEmpty: led.isEmpty,
+      start: leaderStart.start,
+      isEmpty: leaderStart.isEmpty,
       keepsForever: RETENTION_KEYS.every((key) => Number(retention.value.get(key)) < 0),
-      withoutEpochs: isr.filter((id) => replicas.get(id)?.get(row)?.lacksEpochs),
+      withoutEpochs: isr.filter((id) => startsByBroker.get(id)?.get(row)?.lacksEpochs),
     }
   })
 }
@@ -83,15 +84,15 @@ const fetchFirstRecord = (context: SurveyContext, { topic, partition, start }: T
  */
 const addFirstRecords = async (context: SurveyContext, logs: readonly TieredLog[]): Promise<readonly TieredLog[]> => {
   const earlier = context.base?.tiered === undefined ? [] : valueOr(context.base.tiered, [])
-  const before = new PartitionMap(earlier.map((log) => [log, log.firstRecord]))
+  const earlierResults = new PartitionMap(earlier.map((log) => [log, log.firstRecord]))
   const chosen = logs
     .filter(({ isEmpty }) => !isEmpty)
     .sort((a, b) => a.partition - b.partition)
     .slice(0, MAX_FIRST_RECORDS)
-  const read = await Promise.all(
-    chosen.map((log) => (before.get(log)?.known ? before.get(log) : fetchFirstRecord(context, log))),
+  const results = await Promise.all(
+    chosen.map((log) => (earlierResults.get(log)?.known ? earlierResults.get(log) : fetchFirstRecord(context, log))),
   )
-  return logs.map((log) => ({ ...log, ...omitUndefined({ firstRecord: read[chosen.indexOf(log)] }) }))
+  return logs.map((log) => ({ ...log, ...omitUndefined({ firstRecord: results[chosen.indexOf(log)] }) }))
 }
 
 /** Reads the start of every tiered log. It makes no request in a cluster without a tiered topic. */

@@ -1,5 +1,6 @@
 // Reads what ZooKeeper stores about the cluster: registrations, cluster id, controller and topics. Paths and JSON are
-// as in kafka.zk.ZkData.
+// as in kafka.zk.ZkData. The field `members` has the platform's nodes, which are the pods, containers or processes of
+// the cluster.
 import { compact, parseJsonObject, unique } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { formatHostPort } from '../model/connection.ts'
@@ -64,6 +65,7 @@ const isOwnEnsemble = (servers: readonly string[], hints: ClusterHints): boolean
 }
 
 interface ChrootSearch {
+  /** The Kafka clusters that were found, each with its chroot. */
   readonly trees: readonly KafkaChroot[]
   /** Why there may be more clusters, or null if kdr searched the whole ensemble. */
   readonly incompleteReason: string | null
@@ -108,10 +110,10 @@ const searchChroots = async (zk: ZNodeReader, signal: AbortSignal): Promise<Chro
       const clusterId = node === null ? null : parseClusterIdZnode(node.data)
       if (clusterId !== null) trees.push({ chroot: folder, clusterId })
       if (names === null && folder === '') incompleteReason ??= 'its root znode could not be listed'
-      const others = (names ?? []).filter(
+      const foldersToSearch = (names ?? []).filter(
         (name) => !(folder === '' && name === 'zookeeper') && !(clusterId !== null && KAFKA_ZNODE_PATTERN.test(name)),
       )
-      return others.map((name) => `${folder}/${name}`)
+      return foldersToSearch.map((name) => `${folder}/${name}`)
     } catch (error) {
       signal.throwIfAborted()
       incompleteReason ??= errorMessage(error)
@@ -140,26 +142,28 @@ const formatChroots = (trees: readonly KafkaChroot[]): string =>
 
 const CHROOT_HINT = 'if the cluster uses a chroot, name it in zookeeper.servers of the configuration (zk-1:2181/kafka)'
 
-const explainUncertainChroot = (incompleteReason: string | null, own: boolean): string | null => {
+const explainUncertainChroot = (incompleteReason: string | null, isOwn: boolean): string | null => {
   if (incompleteReason !== null) return `kdr could not search all of ZooKeeper: ${incompleteReason}`
-  return own ? null : 'this ZooKeeper may be that of another cluster'
+  return isOwn ? null : 'this ZooKeeper may be that of another cluster'
 }
 
 /**
- * Chooses the cluster's chroot. `ids` are its known ids, and `own` says whether the ensemble certainly belongs to it.
+ * Chooses the cluster's chroot. `ids` are its known ids, and `isOwn` says whether the ensemble certainly belongs to it.
  */
 const chooseChroot = (
   { trees, incompleteReason }: ChrootSearch,
   ids: readonly string[],
-  own: boolean,
+  isOwn: boolean,
 ): ChrootChoice => {
-  const [match, second] = trees.filter(({ clusterId }) => ids.includes(clusterId))
-  if (match !== undefined && second === undefined) return { chroot: match.chroot }
-  const [only] = trees
-  if (ids.length === 0 && own && incompleteReason === null && only !== undefined && trees.length === 1)
-    return { chroot: only.chroot }
-  if (own && incompleteReason === null && (ids.length > 0 || trees.length === 0)) return { nowhere: true }
-  const why = explainUncertainChroot(incompleteReason, own)
+  const [match, secondMatch] = trees.filter(({ clusterId }) => ids.includes(clusterId))
+  if (match !== undefined && secondMatch === undefined) return { chroot: match.chroot }
+
+  // Without a known id, kdr accepts the only cluster of its own ensemble.
+  const [onlyTree] = trees
+  if (ids.length === 0 && isOwn && incompleteReason === null && onlyTree !== undefined && trees.length === 1)
+    return { chroot: onlyTree.chroot }
+  if (isOwn && incompleteReason === null && (ids.length > 0 || trees.length === 0)) return { nowhere: true }
+  const why = explainUncertainChroot(incompleteReason, isOwn)
   return { unsure: compact([CHROOT_HINT, trees.length > 0 && `found: ${formatChroots(trees)}`, why]).join('; ') }
 }
 
@@ -283,23 +287,27 @@ export const findAndReadClusterZnodes = async (
   const { ensemble } = zk
   const configuredChroot = findConfiguredChroot(hints)
   if (ensemble?.chroot === null && configuredChroot !== null) ensemble.setChroot(configuredChroot)
-  const found = await readClusterZnodes(request, zk)
-  const { clusterId } = found
-  const disks = listClusterIdsOnDisk(hints)
-  if (!clusterId.known || (clusterId.value !== null && disks.includes(clusterId.value))) return found
+
+  const znodes = await readClusterZnodes(request, zk)
+  const { clusterId } = znodes
+  const idsOnDisk = listClusterIdsOnDisk(hints)
+  if (!clusterId.known || (clusterId.value !== null && idsOnDisk.includes(clusterId.value))) return znodes
 
   const searchEnsemble = () => request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal))
+  // If the chroot has no cluster at all, a search is needed in any case, so it begins without waiting for the brokers'
+  // id.
   const earlySearch = clusterId.value === null ? suppressUnhandledRejection(searchEnsemble()) : null
-  const ids = unique(compact([await hints.clusterId, ...disks]))
-  if (clusterId.value !== null && (ids.length === 0 || ids.includes(clusterId.value))) return found
+  const knownIds = unique(compact([await hints.clusterId, ...idsOnDisk]))
+  if (clusterId.value !== null && (knownIds.length === 0 || knownIds.includes(clusterId.value))) return znodes
 
   const search = await (earlySearch ?? searchEnsemble())
   const choice = chooseChroot(
     search.known ? search.value : { trees: [], incompleteReason: search.why },
-    ids,
+    knownIds,
     isOwnEnsemble(servers, hints),
   )
-  if ('nowhere' in choice) return found
+  // The cluster is really missing from its ensemble, so kdr reports the empty or foreign znodes that it has read.
+  if ('nowhere' in choice) return znodes
 
   const content = clusterId.value === null ? `no ${CLUSTER_ID_ZNODE}` : `cluster ${clusterId.value}`
   if ('unsure' in choice) return buildUnknownZnodes(`ZooKeeper has ${content}: ${choice.unsure}`)

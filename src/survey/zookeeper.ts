@@ -57,13 +57,13 @@ const stripPort = (address: string): string => address.slice(0, address.lastInde
  * one node has that host.
  */
 const findZooKeeperNode = (address: string, nodes: Known<readonly ClusterNode[]>): ClusterNode | undefined => {
-  const own = filterNodesByRole(nodes, 'zookeeper')
-  const exact = own.find(({ addresses }) => addresses.includes(address))
+  const zookeeperNodes = filterNodesByRole(nodes, 'zookeeper')
+  const exact = zookeeperNodes.find(({ addresses }) => addresses.includes(address))
   if (exact !== undefined) return exact
-  const [near, ...more] = own.filter(({ addresses }) =>
+  const [sameHost, ...otherSameHost] = zookeeperNodes.filter(({ addresses }) =>
     addresses.some((each) => stripPort(each) === stripPort(address)),
   )
-  return more.length === 0 ? near : undefined
+  return otherSameHost.length === 0 ? sameHost : undefined
 }
 
 const buildZooKeeperServer = (
@@ -112,6 +112,10 @@ const countEnsembleVotes = (votes: EnsembleVoterConfig | null, configured: numbe
   return unknown('neither the ensemble nor its servers show which servers vote', CONFIG_ZNODE)
 }
 
+/**
+ * Computes how many voters make a quorum. If no configuration says how many there are, the servers that kdr has asked
+ * count. The result is unknown if the votes have weights or groups.
+ */
 const computeEnsembleMajority = (
   servers: readonly ZooKeeperServer[],
   votes: EnsembleVoterConfig | null,
@@ -124,36 +128,39 @@ const computeEnsembleMajority = (
 }
 
 /**
- * Decides whether ZooKeeper has a quorum. It has one if a session could read after a sync, which needs a leader with a
- * majority, or if enough servers lead and follow. The quorum is lost if the remaining voters are no majority. A single
- * server that reports to follow may not have noticed yet that it is alone.
+ * Decides whether ZooKeeper has a quorum. It has one if a session could read after a sync (`syncedRead`), which needs a
+ * leader with a majority, or if enough servers lead and follow. The quorum is lost if the remaining voters are no
+ * majority. A single server that reports to follow may not have noticed yet that it is alone.
  */
 const checkZooKeeperQuorum = (
   servers: readonly ZooKeeperServer[],
   votes: EnsembleVoterConfig | null,
-  served: Known<unknown>,
-  configured: number | null,
+  syncedRead: Known<unknown>,
+  configuredVoters: number | null,
 ): Known<boolean> => {
   const by = `srvr of ${servers.length} servers`
   const voters = listVoters(servers, votes)
   const withMode = (...modes: readonly string[]) => voters.filter((server) => hasServerMode(server, ...modes))
   const [leader, second] = withMode('leader', 'standalone')
-  const majority = computeEnsembleMajority(servers, votes, configured)
-  const out = withMode('not-serving').length
+  const majority = computeEnsembleMajority(servers, votes, configuredVoters)
+  const notServing = withMode('not-serving').length
 
   // One configured name may stand for a whole ensemble, so a voter that kdr has not asked does not count as lost.
-  const left = Math.max(voters.length, votes?.voters.length ?? configured ?? 0) - out
+  const mayServe = Math.max(voters.length, votes?.voters.length ?? configuredVoters ?? 0) - notServing
+
   if (servers.length === 0) return unknown('no ZooKeeper server is known', by)
   if (second !== undefined) return unknown(`${leader?.member} and ${second.member} both lead`, by)
   if (
-    (voters.length > 0 && out === voters.length) ||
-    (majority.known && left < majority.value && (votes !== null || !served.known))
+    (voters.length > 0 && notServing === voters.length) ||
+    // Unless the ensemble itself has listed its voters, a synced read is better evidence than kdr's count.
+    (majority.known && mayServe < majority.value && (votes !== null || !syncedRead.known))
   )
     // A new leader serves a moment before its followers do. So if one leads, an election may just have ended.
     return leader === undefined
       ? known(false, by)
       : unknown(`${leader.member} leads, but its followers do not serve`, by)
-  if (served.known) return known(true, served.by)
+
+  if (syncedRead.known) return known(true, syncedRead.by)
   if (!majority.known) return majority
   if (leader !== undefined && withMode('leader', 'standalone', 'follower').length >= majority.value)
     return known(true, by)
@@ -200,30 +207,35 @@ export const readZooKeeper = async (
 
 /** Builds kdr's view of ZooKeeper from its answers. Without a quorum, the values of its znodes are unknown. */
 export const buildZooKeeperView = (
-  read: ZooKeeperResponses,
+  responses: ZooKeeperResponses,
   addresses: readonly string[],
   nodes: Known<readonly ClusterNode[]>,
 ): ZooKeeperView => {
-  const servers = addresses.map((address) => buildZooKeeperServer(address, read.fourLetterReplies, nodes))
-  const votes = read.votes?.known === true ? read.votes.value : null
-  const configured = countConfiguredVoters(nodes, 'zookeeper')
-  const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknownNotAsked(CONFIG_ZNODE), configured)
+  const servers = addresses.map((address) => buildZooKeeperServer(address, responses.fourLetterReplies, nodes))
+  const votes = responses.votes?.known === true ? responses.votes.value : null
+  const configuredVoters = countConfiguredVoters(nodes, 'zookeeper')
+  const quorum = checkZooKeeperQuorum(
+    servers,
+    votes,
+    responses.votes ?? unknownNotAsked(CONFIG_ZNODE),
+    configuredVoters,
+  )
 
   // Without a quorum the tree is not reliable: a single server may have old data.
-  const tree = <T>(value: Known<T>): Known<T> =>
+  const requireQuorum = <T>(value: Known<T>): Known<T> =>
     isKnownTrue(quorum) || !value.known ? value : unknown('there may be no quorum', value.by)
 
   return {
     kind: 'zookeeper',
     servers,
     quorum,
-    majority: computeEnsembleMajority(servers, votes, configured),
-    votes: countEnsembleVotes(votes, configured),
-    chroot: read.chroot ?? '',
-    clusterId: tree(read.clusterId),
-    brokerIds: tree(mapKnown(read.registrations, (all) => all.map((registration) => registration.id))),
-    controller: tree(read.controller),
-    migrating: tree(read.migrating),
+    majority: computeEnsembleMajority(servers, votes, configuredVoters),
+    votes: countEnsembleVotes(votes, configuredVoters),
+    chroot: responses.chroot ?? '',
+    clusterId: requireQuorum(responses.clusterId),
+    brokerIds: requireQuorum(mapKnown(responses.registrations, (all) => all.map((registration) => registration.id))),
+    controller: requireQuorum(responses.controller),
+    migrating: requireQuorum(responses.migrating),
   }
 }
 
@@ -234,16 +246,17 @@ const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(wo
  * one server, but kdr has to ask each one for its own state.
  */
 const listPeerAddresses = (
-  named: readonly ClusterNode[],
+  configuredNodes: readonly ClusterNode[],
   all: readonly ClusterNode[],
-  [first = '']: readonly string[],
+  [firstAddress = '']: readonly string[],
 ): readonly string[] => {
-  const statefulSets = new Set(named.flatMap((node) => getWorkloadName(node) ?? []))
-  const others = all.filter(
-    (node) => statefulSets.has(getWorkloadName(node) ?? '') && !named.includes(node) && !isScaleDownLeftover(node),
+  const statefulSets = new Set(configuredNodes.flatMap((node) => getWorkloadName(node) ?? []))
+  const peers = all.filter(
+    (node) =>
+      statefulSets.has(getWorkloadName(node) ?? '') && !configuredNodes.includes(node) && !isScaleDownLeftover(node),
   )
-  const port = first.slice(first.lastIndexOf(':'))
-  return others.flatMap(({ addresses }) => addresses.slice(0, 1).map((address) => `${stripPort(address)}${port}`))
+  const port = firstAddress.slice(firstAddress.lastIndexOf(':'))
+  return peers.flatMap(({ addresses }) => addresses.slice(0, 1).map((address) => `${stripPort(address)}${port}`))
 }
 
 /**
@@ -261,10 +274,10 @@ export const resolveZooKeeperAddresses = (
   nodes: Known<readonly ClusterNode[]>,
 ): readonly string[] => {
   const servers = filterNodesByRole(nodes, 'zookeeper')
-  const own = servers.flatMap(({ addresses }) => addresses.slice(0, 1))
-  const named = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
-  if (named.length > 0) return [...configured, ...listPeerAddresses(named, servers, configured)]
-  if (own.length > 0) return own
+  const nodeAddresses = servers.flatMap(({ addresses }) => addresses.slice(0, 1))
+  const configuredNodes = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
+  if (configuredNodes.length > 0) return [...configured, ...listPeerAddresses(configuredNodes, servers, configured)]
+  if (nodeAddresses.length > 0) return nodeAddresses
   if (configured.length > 0) return configured
   return unique(
     valueOr(nodes, []).flatMap(({ zookeeperConnect }) =>

@@ -11,6 +11,9 @@
 //
 // To spell advice means to turn it into a string with those flags, which `spellCommands` does. The compiler refuses
 // advice in a plain template, with `+` and in `join`.
+//
+// In the names here, a "message" is either a plain string or advice. Its `parts` are strings and kdr commands, and its
+// `layout` is the same list with the commands of other tools kept apart. The `selection` has the operator's flags.
 import { isPlainObject } from '../collections.ts'
 import type {
   Advice,
@@ -80,6 +83,7 @@ class AdviceValue implements AdviceFields {
  * to `joinAdvice`.
  */
 type UseJoinAdviceInstead = symbol & { readonly useJoinAdvice: true }
+/** Is `never` unless the items may be advice. `0 extends 1 & Item` is true only for `any`, which is let through. */
 type ListWithAdvice<Item> = 0 extends 1 & Item ? never : [Extract<Item, Advice>] extends [never] ? never : unknown
 
 declare global {
@@ -114,6 +118,7 @@ interface NextPart {
   readonly nextOf: Message
 }
 
+/** Marks a value of `advise`, so that its next command becomes that of the whole text. */
 export const asNext = (message: Message): NextPart => ({ nextOf: message })
 
 type TemplateValue = Message | NextPart | number | bigint | null | undefined
@@ -125,10 +130,11 @@ const isNextPart = (value: TemplateValue): value is NextPart => isPlainObject(va
  * marks one. A line break in the source, together with its indentation, becomes one space.
  */
 export const advise = (texts: TemplateStringsArray, ...values: readonly TemplateValue[]): Message => {
-  const parts = texts.flatMap((text, at) => {
-    const prose = texts.raw[at]?.includes('\n') ? text.replace(/\n +/g, ' ') : text
-    if (at === values.length) return [prose]
-    const value = values[at]
+  const parts = texts.flatMap((text, index) => {
+    // The raw text tells a line break of the source from a written `\n`, which has to stay.
+    const prose = texts.raw[index]?.includes('\n') ? text.replace(/\n +/g, ' ') : text
+    if (index === values.length) return [prose]
+    const value = values[index]
     const inner = isNextPart(value) ? value.nextOf : value
     return [prose, ...(isAdvice(inner) ? inner.layout : [String(inner)])]
   })
@@ -250,17 +256,20 @@ export const toAdviceRecord = (hint: Message): AdviceRecord => {
   const parts = listTextParts(hint).filter((part) => part !== '')
   if (next === null || grantsSomething(next)) return { command: null, text: parts }
 
-  const at = parts.indexOf(next)
-  const command: AdvisedCommand = at === 0 ? next : { ...next, isNext: true }
-  return { command, text: parts.with(at, command) }
+  const nextIndex = parts.indexOf(next)
+  // A next command that begins the text needs no mark. Anywhere else, `isNext` tells it from the other commands.
+  const command: AdvisedCommand = nextIndex === 0 ? next : { ...next, isNext: true }
+  return { command, text: parts.with(nextIndex, command) }
 }
 
+/** Converts stored advice back into a message. This is the reverse of `toAdviceRecord`. */
 export const fromAdviceRecord = ({ command, text }: AdviceRecord): Message => {
   if (command !== null && text.length === 1) return adviseCommand(omitIsNext(command))
 
   const parts = text.map((part) => (isCommandPart(part) ? omitIsNext(part) : part))
-  const at = text.findIndex((part) => isCommandPart(part) && part.isNext)
-  const next = command === null ? '' : (parts[Math.max(at, 0)] ?? '')
+  const markedIndex = text.findIndex((part) => isCommandPart(part) && part.isNext)
+  // If no part has the mark `isNext`, the next command is the first part.
+  const next = command === null ? '' : (parts[Math.max(markedIndex, 0)] ?? '')
   return buildMessage(parts, isCommandPart(next) ? next : null)
 }
 

@@ -2,6 +2,9 @@
 // consumer groups. They are plain text and sets, so that a step can compare what exists with what it expects.
 //
 // A `Known` value is either a value with its source, or the reason why kdr could not read it.
+//
+// A "load" is the phase of a restore in which it writes the records. Meanwhile a topic has temporary settings, so that
+// it neither expires nor compacts them.
 import { days, type Millis } from '../units.ts'
 import { shellQuote } from './escaping.ts'
 import type { Known } from './known.ts'
@@ -166,8 +169,8 @@ export interface GroupProgress {
 export const OFFSETS_TOPIC = '__consumer_offsets'
 
 /**
- * The partition of `__consumer_offsets` whose leader coordinates the group: Utils.abs(groupId.hashCode) % partitions
- * (GroupMetadataManager.partitionFor).
+ * Returns the partition of `__consumer_offsets` whose leader coordinates the group: Utils.abs(groupId.hashCode) %
+ * partitions (GroupMetadataManager.partitionFor). Kafka's `abs` gives 0 for the lowest 32-bit number.
  */
 export const computeCoordinatorPartition = (group: string, partitions: number): number => {
   let hash = 0
@@ -258,6 +261,7 @@ export const keepsLoadedRecords = (overrides: TopicOverrideValues): boolean =>
   hasUsualLoadConfigs(overrides) ||
   (overrides.get('retention.ms') === markRetention(CENTURY_MS) && !overrides.get('cleanup.policy')?.includes('compact'))
 
+/** Whether a topic has the temporary settings that a load sets on a cluster which accepts them all. */
 const hasUsualLoadConfigs = (overrides: TopicOverrideValues): boolean =>
   overrides.get('retention.ms') === '-1' &&
   overrides.get('retention.bytes') === '-1' &&
@@ -303,6 +307,7 @@ export interface DeclaredTopics {
 export const listTopicResources = (declared: DeclaredTopics, topics: readonly string[]): readonly string[] =>
   topics.flatMap((topic) => declared.topics.get(topic)?.resources ?? [])
 
+/** Returns the command that gives these topics back to the operator (`manage`), or takes them from it. */
 export const formatManageCommand = (
   declared: DeclaredTopics,
   action: keyof DeclaredTopics['commands'],

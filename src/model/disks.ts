@@ -229,16 +229,22 @@ export const classifyKafkaDirs = (
   dirs: readonly DataDirListing[],
   by: string,
 ): readonly DataDirStatus[] => {
-  const logDir = dirs.find(({ path }) => path === metadataDir) ?? dirs[0]
-  if (!roles.includes('controller') || logDir === undefined) return dirs.map((dir) => computeBrokerDirStatus(dir, by))
-  const log = classifyControllerDir(logDir, by)
-  const metadata = log.known ? { metadata: log.value === 'intact' } : {}
+  const metadataLogDir = dirs.find(({ path }) => path === metadataDir) ?? dirs[0]
+  if (!roles.includes('controller') || metadataLogDir === undefined)
+    return dirs.map((dir) => computeBrokerDirStatus(dir, by))
+  const metadataLogState = classifyControllerDir(metadataLogDir, by)
+  const metadata = metadataLogState.known ? { metadata: metadataLogState.value === 'intact' } : {}
   if (roles.includes('broker'))
-    return dirs.map((dir) => ({ ...computeBrokerDirStatus(dir, by), ...(dir === logDir ? metadata : {}) }))
-  const otherDirState = log.known && log.value === 'gone' ? known('blank' as const, log.by) : log
+    return dirs.map((dir) => ({ ...computeBrokerDirStatus(dir, by), ...(dir === metadataLogDir ? metadata : {}) }))
+
+  // A directory that still has its meta.properties is not gone, even if the one with the log is. It counts as blank.
+  const otherDirState =
+    metadataLogState.known && metadataLogState.value === 'gone'
+      ? known('blank' as const, metadataLogState.by)
+      : metadataLogState
   return dirs.map((dir) =>
-    dir === logDir
-      ? { state: log, ...metadata }
+    dir === metadataLogDir
+      ? { state: metadataLogState, ...metadata }
       : { state: dir.names?.includes(META_PROPERTIES) ? otherDirState : classifyUnmarkedDir(dir, META_PROPERTIES, by) },
   )
 }

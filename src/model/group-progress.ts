@@ -82,16 +82,18 @@ export const watchPositions = (
   const byKey = new Map(earlier.map((each) => [toPositionKey(each.group, each), each]))
 
   return groups.flatMap(({ group, state, partitions }) =>
-    partitions.flatMap((now): WatchedPosition[] => {
-      if (!isOutsideLog(now) && !isBehind(now)) return []
-      const before = byKey.get(toPositionKey(group, now))
-      const same = before?.committed === now.committed && isOutsideLog(before) === isOutsideLog(now) ? before : null
-      const wasInterrupted = same?.wasInterrupted === true || state !== 'Stable'
-      const history = { since: same?.since ?? at, subscribers: same?.subscribers ?? null, wasInterrupted }
-      if (isGroupRunning({ state })) return [{ group, ...now, ...history, seenAt: at, memberSeenAt: at }]
+    partitions.flatMap((current): WatchedPosition[] => {
+      if (!isOutsideLog(current) && !isBehind(current)) return []
+      const previous = byKey.get(toPositionKey(group, current))
+      const unmoved =
+        previous?.committed === current.committed && isOutsideLog(previous) === isOutsideLog(current) ? previous : null
+      const wasInterrupted = unmoved?.wasInterrupted === true || state !== 'Stable'
+      const history = { since: unmoved?.since ?? at, subscribers: unmoved?.subscribers ?? null, wasInterrupted }
+      if (isGroupRunning({ state })) return [{ group, ...current, ...history, seenAt: at, memberSeenAt: at }]
 
-      const mayRestart = same !== null && isOutsideLog(now) && at - same.memberSeenAt < MEMBER_MEMORY_MS
-      return mayRestart ? [{ ...same, ...now, ...history, seenAt: at }] : []
+      // The group has no members now. Its offset outside the log stays watched for a while, in case they keep crashing.
+      const mayRestart = unmoved !== null && isOutsideLog(current) && at - unmoved.memberSeenAt < MEMBER_MEMORY_MS
+      return mayRestart ? [{ ...unmoved, ...current, ...history, seenAt: at }] : []
     }),
   )
 }

@@ -89,10 +89,11 @@ export const formatAlterConfigCommand = (
   changes: Readonly<Record<string, string | null>>,
 ): string => {
   const set = Object.entries(changes).flatMap(([key, value]) =>
+    // kafka-configs separates settings by commas, so a value with a comma goes into brackets.
     value === null ? [] : [`${key}=${value.includes(',') ? `[${value}]` : value}`],
   )
   const unset = Object.entries(changes).flatMap(([key, value]) => (value === null ? [key] : []))
-  const how = [
+  const changeArgs = [
     ...(set.length > 0 ? ['--add-config', set.join(',')] : []),
     ...(unset.length > 0 ? ['--delete-config', unset.join(',')] : []),
   ]
@@ -102,6 +103,6 @@ export const formatAlterConfigCommand = (
     type.endsWith('s') ? type : `${type}s`,
     '--entity-name',
     name,
-    ...how,
+    ...changeArgs,
   ])
 }

@@ -149,11 +149,14 @@ export const pickRebuildFlags = (argv: readonly string[]): readonly string[] =>
       )
     : []
 
+/** Whether the words are `recover complete-loss --gone` with its list of lost nodes, and no other flag. */
 const isGoneCommand = (words: readonly string[]): boolean =>
   words.length === 4 && words.slice(0, 3).join(' ') === 'recover complete-loss --gone'
 
+/** Returns the flags that make this command work on the selected cluster. The list is empty if it needs none. */
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
+  // The word after the command's name is its argument, unless it is a flag. An argument already names the cluster.
   if (selectors.includes('argument') && words[words[0] === 'runs' ? 2 : 1]?.startsWith('-') === false) return []
   if (words.some((word) => LOCATING_FLAGS.includes(word))) return []
   if (selectors.includes('argument') && pair !== undefined) return ['--cluster', pair]
@@ -174,29 +177,34 @@ export const addSelection = (words: readonly string[], selection: CommandSelecti
   const cluster = selection?.cluster
   const selectors = findSelectors(words)
   const clusterFlags = cluster === undefined ? [] : listClusterFlags(words, cluster)
-  const at = clusterFlags.length === 0 ? -1 : words.indexOf('--cluster')
-  const flag = (name: Selector, value: string | undefined) =>
+  const clusterFlagIndex = clusterFlags.length === 0 ? -1 : words.indexOf('--cluster')
+  const toFlag = (name: Selector, value: string | undefined) =>
     value === undefined || !selectors.includes(name) || words.includes(`--${name}`) ? [] : [`--${name}`, value]
   return [
-    ...(at < 0 ? [...words, ...clusterFlags] : words.toSpliced(at, 2, ...clusterFlags)),
+    ...(clusterFlagIndex < 0 ? [...words, ...clusterFlags] : words.toSpliced(clusterFlagIndex, 2, ...clusterFlags)),
     ...((isGoneCommand(omitFlags(words, ['--cluster'])) && selection?.rebuildFlags) || []),
-    ...flag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
-    ...flag('store', selection?.store),
-    ...(selection?.deployment ?? []).flatMap((path) => flag('deployment', path)),
-    ...flag('store-as-of', selection?.storeAsOf === undefined ? undefined : formatInstant(selection.storeAsOf)),
-    ...flag('timeout', selection?.timeout === undefined ? undefined : formatTimeout(selection.timeout)),
+    ...toFlag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
+    ...toFlag('store', selection?.store),
+    ...(selection?.deployment ?? []).flatMap((path) => toFlag('deployment', path)),
+    ...toFlag('store-as-of', selection?.storeAsOf === undefined ? undefined : formatInstant(selection.storeAsOf)),
+    ...toFlag('timeout', selection?.timeout === undefined ? undefined : formatTimeout(selection.timeout)),
   ]
 }
 
 /** The timeouts that kdr advises in turn. If 2 min were not enough, it advises `kdr doctor` instead. */
 const LONGER_TIMEOUTS = [seconds(30), minutes(2)]
 
+/** Returns the words of the command to advise after a timeout of `current` has passed. */
 export const chooseLongerTimeout = (current: Millis = 0): readonly string[] => {
   const longer = LONGER_TIMEOUTS.find((each) => each > current)
   return longer === undefined ? ['doctor'] : ['diagnose', '--timeout', formatTimeout(longer)]
 }
 
-/** All words of a command, as this operator has to type them. */
+/**
+ * Returns all words of a command, as this operator has to type them. If the command already names its cluster
+ * (`hasCluster`), the selected one is not added. The advice to try a longer timeout gets one that is longer than the
+ * operator's.
+ */
 export const resolveCommand = (
   { words, hasCluster }: AdvisedCommand,
   selection?: CommandSelection,

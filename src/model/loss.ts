@@ -85,8 +85,8 @@ interface LossWitnesses {
 
 /** Drops the outdated findings of the disks. A later finding of the disks or the leaders includes the earlier ones. */
 export const listCurrentFindings = (findings: readonly LossFinding[]): readonly LossFinding[] => {
-  const last = findings.findLastIndex(({ witness }) => witness === 'disks' || witness === 'leaders')
-  return findings.filter(({ witness }, at) => witness !== 'disks' || at === last)
+  const lastIndex = findings.findLastIndex(({ witness }) => witness === 'disks' || witness === 'leaders')
+  return findings.filter(({ witness }, index) => witness !== 'disks' || index === lastIndex)
 }
 
 const buildLoss = (
@@ -105,8 +105,8 @@ const buildLoss = (
 export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnesses): Loss => {
   const current = listCurrentFindings(findings)
   const partitions = mergeLostRecords(current.map((each) => each.partitions))
-  const lacking = sumBy(shortfalls, (each) => each.records ?? 0)
-  const records = Math.max(sumLostRecords(partitions), lacking)
+  const shortfallRecords = sumBy(shortfalls, (each) => each.records ?? 0)
+  const records = Math.max(sumLostRecords(partitions), shortfallRecords)
   const reasons = current.flatMap(({ doubts, unchecked }) =>
     unchecked ? [...doubts, `not checked: ${unchecked}`] : doubts,
   )

@@ -81,9 +81,9 @@ const { WebAssembly } = globalThis as unknown as {
  * the address space is limited.
  */
 export const allocatePageAligned = (bytes: number): Buffer => {
-  const units = Math.ceil(bytes / WASM_PAGE_BYTES)
+  const pages = Math.ceil(bytes / WASM_PAGE_BYTES)
   try {
-    return Buffer.from(new WebAssembly.Memory({ initial: units, maximum: units, shared: true }).buffer, 0, bytes)
+    return Buffer.from(new WebAssembly.Memory({ initial: pages, maximum: pages, shared: true }).buffer, 0, bytes)
   } catch {
     return allocateShared(bytes)
   }
@@ -112,21 +112,22 @@ export class SlabPool {
   /** Lends at least this many bytes. They still have their old content. */
   take(bytes: number): Slab {
     const size = Math.max(1, Math.ceil(bytes / SLAB_STEP_BYTES)) * SLAB_STEP_BYTES
-    const at = this.#free.findLastIndex(({ length }) => length === size)
-    const [memory] = at < 0 ? [] : this.#free.splice(at, 1)
+    const index = this.#free.findLastIndex(({ length }) => length === size)
+    const [memory] = index < 0 ? [] : this.#free.splice(index, 1)
     if (memory !== undefined) this.#idleBytes -= size
     return this.#lend(memory ?? this.#allocate(size), size)
   }
 
   #lend(bytes: Buffer, size: number): Slab {
-    let lent = true
+    let isLent = true
     const release = (): void => {
-      if (!lent) return
-      lent = false
+      if (!isLent) return
+      isLent = false
       if (size > this.#maxIdleBytes) return
       // If the pool is full, drop the buffers that have been idle longest. Segments grow during a large backup, so old
       // sizes are no longer asked for.
       while (this.#idleBytes + size > this.#maxIdleBytes) {
+        // Dropping a buffer to keep another one of the same size would gain nothing.
         if (this.#free[0]?.length === size) return
         this.#idleBytes -= (this.#free.shift() as Buffer).length
       }
@@ -164,6 +165,7 @@ export class AlignedBufferPool {
     let buffer = this.#free.pop() ?? null
     try {
       if (buffer === null || buffer.length < bytes) {
+        // Drop the small buffer first, so that it is not put back into the pool if the allocation fails.
         buffer = null
         buffer = allocatePageAligned(Math.max(2 ** Math.ceil(Math.log2(bytes)), this.#minBytes))
       }

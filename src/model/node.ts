@@ -368,6 +368,7 @@ export interface ClusterNode {
   /** Each start gives it any free address, perhaps the last one of another node. */
   readonly maySwapAddress?: true
   readonly volumes: readonly NodeVolume[]
+  /** Set if the node's container is gone, and may have left volumes behind. */
   readonly detached?: DetachedVolumes
   /** Descriptions of unused volumes that would fit the node, but have another cluster id than the backups. */
   readonly foreignVolumes?: readonly string[]
@@ -413,7 +414,10 @@ export const STRANDED_PHASE = 'Stranded'
 export const listStrandedVolumes = ({ volumes }: Pick<ClusterNode, 'volumes'>): readonly VolumeBacking[] =>
   volumes.flatMap(({ backing }) => (backing?.phase === STRANDED_PHASE ? [backing] : []))
 
-/** Volume claims that kdr replaces when it starts the node: their volume is stranded, or proven lost. */
+/**
+ * Lists the volume claims that kdr replaces when it starts the node: their volume is stranded, or the node has an
+ * operator and the volume is proven lost.
+ */
 export const listLostClaims = ({ operator, volumes }: Pick<ClusterNode, 'operator' | 'volumes'>): readonly string[] =>
   volumes.flatMap(({ state, backing }) => {
     const isLost = operator && isKnownAs(state, 'gone') && backing?.phase !== 'Released'
@@ -513,6 +517,7 @@ const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[
   return roles.includes('schema-registry') ? [`SCHEMA_REGISTRY_${name}`] : [`KAFKA_${name}`, `KAFKA_CFG_${name}`]
 }
 
+/** Collects the settings that kdr needs of a node with these roles. `get` looks up one key of its configuration. */
 export const collectNodeSettings = (
   roles: readonly NodeRole[],
   get: (key: string) => string | undefined,
@@ -547,8 +552,8 @@ export const readContainerSettings = (
   const own = args.find((word) => word === '--override' || word.endsWith('.properties'))
   if (own !== undefined) return unknown(`the command line of the container names ${own}`, by)
   const envNames = listSettingKeys(roles).flatMap((key) => listEnvNames(key, roles))
-  const hidden = unread.find((name) => name === '*' || envNames.includes(name))
-  if (hidden !== undefined) return unknown('some variables of the container have other sources', by)
+  const unreadSetting = unread.find((name) => name === '*' || envNames.includes(name))
+  if (unreadSetting !== undefined) return unknown('some variables of the container have other sources', by)
   return known(collectVariableSettings(roles, variable), by)
 }
 
@@ -597,8 +602,8 @@ export const extendOrdinalRange = (
 ): Pick<NodeWorkload, 'first' | 'replicas'> => {
   const ordinal = parsePodOrdinal(name)
   if (replicas === 0 && roles.includes('broker')) return { first: ordinal, replicas: 1 }
-  const from = Math.min(first, ordinal)
-  return { first: from, replicas: Math.max(first + replicas, ordinal + 1) - from }
+  const lowestOrdinal = Math.min(first, ordinal)
+  return { first: lowestOrdinal, replicas: Math.max(first + replicas, ordinal + 1) - lowestOrdinal }
 }
 
 const getNodeStatefulSet = ({ workload }: ClusterNode): NodeWorkload | null =>

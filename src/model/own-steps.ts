@@ -59,6 +59,7 @@ export interface OwnRequest {
   readonly ca: string | null
 }
 
+/** The action of a step that runs a command or sends a request. `sentence` describes it for the operator. */
 export interface OwnCall {
   readonly sentence: string
   /** The commands that do the same by hand, without secrets. */

@@ -3,6 +3,7 @@
 // and for which replica may lead.
 import { type Known, mapKnown, unknown } from './known.ts'
 
+/** A node of the tree in which lists of broker ids are looked up. `list` is the number of the list that ends here. */
 interface IdTrieNode {
   list: number | null
   readonly next: Map<number, IdTrieNode>
@@ -20,18 +21,18 @@ class BrokerIdListPool {
 
   /** Stores a list unless it is already there, and returns its number. */
   put(ids: readonly number[]): number {
-    let at = this.#root
+    let node = this.#root
     for (const id of ids) {
-      let next = at.next.get(id)
+      let next = node.next.get(id)
       if (next === undefined) {
         next = createTrieNode()
-        at.next.set(id, next)
+        node.next.set(id, next)
       }
-      at = next
+      node = next
     }
     // Frozen, because many rows share it.
-    at.list ??= this.#all.push(Object.freeze([...ids])) - 1
-    return at.list
+    node.list ??= this.#all.push(Object.freeze([...ids])) - 1
+    return node.list
   }
 
   get(list: number): readonly number[] | undefined {
@@ -134,6 +135,7 @@ export class PartitionTable {
     this.#first = new Int32Array(topics.length + 1)
     const columns = allocateColumns(size)
     let at = 0
+    // The index `topics.length` stands for the rows whose topic is not in `topics`.
     for (const topic of [topics.length, ...sortIndexesByName(topics)]) {
       this.#first[topic] = at
       const rows = [...rowsOf(topic)].sort((a, b) => a.partition - b.partition)
@@ -262,8 +264,10 @@ export const isProbeTopic = (name: string): boolean => name.startsWith('__kdr_')
  * it has a single entry (PartitionChangeBuilder.canElectLastKnownLeader).
  */
 const findLastKnownLeader = ({ leader, isr, elr, lastKnownElr }: PartitionRow): number | null => {
-  const [last, ...others] = lastKnownElr ?? []
-  return leader < 0 && isr.length === 0 && elr?.length === 0 && last !== undefined && others.length === 0 ? last : null
+  const [lastLeader, ...others] = lastKnownElr ?? []
+  return leader < 0 && isr.length === 0 && elr?.length === 0 && lastLeader !== undefined && others.length === 0
+    ? lastLeader
+    : null
 }
 
 /**
@@ -291,8 +295,8 @@ export const findCrashedLastLeader = (row: PartitionRow): number | null =>
  * null: none, or not known.
  */
 export const listElectableReplicas = (row: PartitionRow): readonly number[] | null => {
-  const last = findCrashedLastLeader(row)
-  return last === null ? getLastKnownIsr(row) : [last]
+  const lastLeader = findCrashedLastLeader(row)
+  return lastLeader === null ? getLastKnownIsr(row) : [lastLeader]
 }
 
 // The following map holds one value for each partition. It nests maps by topic and number, because a string key for

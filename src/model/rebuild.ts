@@ -181,6 +181,7 @@ export interface DeploymentSummary extends Pick<SavedDeployment, 'lacks'> {
   readonly objects: Readonly<Record<string, number>>
 }
 
+/** Reduces a saved deployment to the number of its objects of each kind, which contains no secrets. */
 export const summarizeDeployment = ({ objects, lacks }: SavedDeployment): DeploymentSummary => ({
   objects: Object.fromEntries(
     Array.from(

@@ -100,8 +100,8 @@ const listUrlEncodings = (secret: string): readonly string[] => {
 const listBase64Encodings = (secret: string): readonly string[] =>
   [0, 1, 2].flatMap((offset) => {
     const bytes = Buffer.concat([Buffer.alloc(offset), Buffer.from(secret)])
-    const fixed = bytes.toString('base64').slice(Math.ceil((offset * 8) / 6), Math.floor((bytes.length * 8) / 6))
-    return fixed.length < 5 ? [] : [fixed, fixed.replaceAll('+', '-').replaceAll('/', '_')]
+    const stablePart = bytes.toString('base64').slice(Math.ceil((offset * 8) / 6), Math.floor((bytes.length * 8) / 6))
+    return stablePart.length < 5 ? [] : [stablePart, stablePart.replaceAll('+', '-').replaceAll('/', '_')]
   })
 
 const HTML_ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
@@ -115,6 +115,7 @@ const decodeEscape = (sequence: string): string => {
   if (sequence.startsWith('\\')) return JSON_ESCAPES[sequence.slice(1)] ?? sequence.slice(1)
 
   const entity = sequence.slice(1, -1)
+  // With a zero in place of `#`, `Number` reads both the decimal `#47` and the hexadecimal `#x2F`.
   return HTML_ENTITIES[entity] ?? String.fromCodePoint(Number(entity.replace('#', '0')))
 }
 
@@ -168,11 +169,11 @@ export const findSecretRanges = (text: string, forms: readonly string[], layers 
     for (let at = text.indexOf(form); at >= 0; at = text.indexOf(form, at + 1)) ranges.push([at, at + form.length])
 
   const unescaped = layers === 0 || forms.length === 0 ? text : unescapeOnce(text)
-  const hidden = unescaped === text ? [] : findSecretRanges(unescaped, forms, layers - 1)
-  if (hidden.length === 0) return ranges
+  const escapedRanges = unescaped === text ? [] : findSecretRanges(unescaped, forms, layers - 1)
+  if (escapedRanges.length === 0) return ranges
 
   const { starts, ends } = mapUnescapedChars(text)
-  return ranges.concat(hidden.map(([from, to]) => [starts[from] ?? 0, ends[to - 1] ?? text.length]))
+  return ranges.concat(escapedRanges.map(([from, to]) => [starts[from] ?? 0, ends[to - 1] ?? text.length]))
 }
 
 /** Enough to see what a server or program objects to. */

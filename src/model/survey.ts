@@ -202,18 +202,21 @@ export interface Survey {
   readonly target: TargetIdentity
   /** From ZooKeeper or Metadata; unknown if they differ. */
   readonly clusterId: Known<string>
+  /** The platform's nodes: the pods, containers or processes of the cluster. */
   readonly members: Known<readonly ClusterNode[]>
   /** Every expected broker, from nodes, registrations or replica lists. */
   readonly brokers: Known<readonly SurveyedBroker[]>
+  /** The metadata quorum. */
   readonly coordination: Known<ZooKeeperView | KraftView>
   readonly partitions: Known<PartitionTable>
   /** Partitions with a running reassignment. */
   readonly reassigning: Known<readonly OngoingReassignment[]>
   readonly groups: Known<readonly GroupInfo[]>
+  /** The committed offsets of the consumer groups, with the start and end of their logs. */
   readonly progress: Known<readonly GroupProgress[]>
-  /** From the REST interface; empty: there is none; null: kdr is configured not to check Connect. */
+  /** The Connect workers, from their REST interface. It is null if kdr is configured not to check Connect. */
   readonly connect: Known<readonly ConnectWorker[] | null>
-  /** By partition name. */
+  /** The log end offsets of the replicas, by partition name. */
   readonly logs: Known<ReadonlyMap<string, LogEndOffsets>>
   readonly lagging: Known<readonly LaggingReplica[]>
   /** The partitions with tiered storage. Omitted if they were not asked for, or kdr sees none. */
@@ -228,8 +231,11 @@ export interface Survey {
   readonly transactions: Known<readonly OpenTransaction[]>
   /** The Schema Registry, or null if none is expected. */
   readonly registry: Known<RegistryView | null>
+  /** The result of kdr's own test of the Schema Registry. */
   readonly schemas: Known<RegistryProbeResult>
+  /** The topics with their settings and offsets. */
   readonly contents: Known<ClusterContents>
+  /** The ACLs, quotas, SCRAM users, broker settings and consumer groups. */
   readonly rights: Known<AccessAndGroups>
   /** In a dry run, the lost records by partition that the operator would have accepted in earlier steps. */
   readonly projectedLosses?: readonly { readonly name: string; readonly records: number }[]
@@ -278,6 +284,10 @@ export interface MirrorView extends Omit<MirrorStatus, 'connectors'> {
   readonly heartbeat: Known<Instant>
 }
 
+/**
+ * The state of a "move": a failover or failback that takes the clients of a pair `from` one cluster (the source) `to`
+ * the other (the target). A pair is a primary cluster and the standby that MirrorMaker copies it to.
+ */
 export interface PairView {
   readonly settings: PairSettings
   readonly from: PairMember
@@ -290,12 +300,15 @@ export interface PairView {
   readonly source: Survey
   /** The record of the last move, or null if no run has moved this pair yet. */
   readonly record: Known<PairRecord | null>
-  /** From the source to the target, and back. */
+  /** The mirror from the source to the target. `outgoing` is the mirror in the opposite direction. */
   readonly incoming: MirrorView
   readonly outgoing: MirrorView
   /** The topics that have grown in the last seconds, or that kdr has not watched for so long. */
   readonly growing: { readonly source: ReadonlySet<string>; readonly target: ReadonlySet<string> }
-  /** The moved topics that have transactional producers. Read only if the write block is of the kind `size`. */
+  /**
+   * The moved topics that have transactional producers. They are read only if the write block, which keeps applications
+   * from writing to the idle cluster, is of the kind `size`.
+   */
   readonly transactional: Known<readonly string[]>
   /**
    * The partitions in which the mirror is behind, each with the reason. With the aspect `lag` only a large lag counts,
@@ -530,10 +543,11 @@ export const withDiagnosisReason = (diagnosis: Diagnosis, because: Message): Dia
 const renameOnKraft = (word: string, name: string, { coordination }: Survey): string =>
   word === 'zookeeper' && valueOr(coordination, null)?.kind === 'kraft' ? name : word
 
-export const nameVerdict = (verdict: string, now: Survey): string => renameOnKraft(verdict, 'controllers', now)
+export const nameVerdict = (verdict: string, survey: Survey): string => renameOnKraft(verdict, 'controllers', survey)
 
-export const nameNextCommand = (next: readonly string[], now: Survey): readonly string[] =>
-  next.map((word, at) => (at === 1 ? renameOnKraft(word, 'quorum', now) : word))
+/** Shows `recover zookeeper` as `recover quorum` on a KRaft cluster. */
+export const nameNextCommand = (next: readonly string[], survey: Survey): readonly string[] =>
+  next.map((word, index) => (index === 1 ? renameOnKraft(word, 'quorum', survey) : word))
 
 /** Whether Kafka itself does not work. Services that depend on it are repaired later. */
 export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>

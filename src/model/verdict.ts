@@ -35,6 +35,7 @@ export interface OpenedNames {
   readonly groups: readonly string[]
 }
 
+/** The moment `at` which a restore has opened these topics and groups to clients. */
 export interface Opening extends OpenedNames {
   /** RFC 3339. */
   readonly at: string

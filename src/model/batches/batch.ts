@@ -31,6 +31,7 @@ const multiplyPolynomials = (a: number, b: number): number => {
   let product = 0
   let factor = b
   for (let rest = a | 0; rest !== 0; rest <<= 1) {
+    // The sign of the 32-bit number is its highest bit.
     if (rest < 0) product ^= factor
     factor = (factor & 1) === 0 ? factor >>> 1 : (factor >>> 1) ^ CRC32C_POLYNOMIAL
   }
@@ -50,9 +51,9 @@ const getShiftPower = (index: number): number => {
  * Computes how a checksum changes when a part of the data changes. It needs both versions of that part, and the number
  * of unchanged bytes after it. Checksums are linear, so those bytes need not be read.
  */
-export const computeCrcDelta = (before: Uint8Array, after: Uint8Array, following: number): number => {
+export const computeCrcDelta = (before: Uint8Array, after: Uint8Array, followingBytes: number): number => {
   let change = crc32c(before) ^ crc32c(after)
-  for (let index = 0, rest = following; rest > 0; index += 1, rest >>>= 1) {
+  for (let index = 0, rest = followingBytes; rest > 0; index += 1, rest >>>= 1) {
     if ((rest & 1) === 1) change = multiplyPolynomials(getShiftPower(index), change)
   }
   return change >>> 0

@@ -43,14 +43,15 @@ const computeLz4HeaderBytes = (flags: number): number =>
 const computeLz4MaxSize = (frame: Buffer): number => {
   if (frame.length < 7 || frame.readUInt32LE(0) !== LZ4_MAGIC) throw new RangeError('this is not an LZ4 frame')
   const flags = frame.readUInt8(4)
-  const largest = 2 ** (8 + 2 * ((frame.readUInt8(5) >> 4) & 7))
+  // The frame's block descriptor encodes the largest size of a block: 4 stands for 64 KiB, and 7 for 4 MiB.
+  const maxBlockBytes = 2 ** (8 + 2 * ((frame.readUInt8(5) >> 4) & 7))
   const blockSumBytes = (flags & LZ4_FLAG.blockSums) === 0 ? 0 : 4
   let maxSize = 0
   for (let at = computeLz4HeaderBytes(flags); at + 4 <= frame.length; ) {
     const size = frame.readUInt32LE(at)
     if (size === 0) break
     const length = size % LZ4_UNCOMPRESSED_BIT
-    maxSize += size >= LZ4_UNCOMPRESSED_BIT ? length : Math.min(largest, length * MAX_LZ4_RATIO)
+    maxSize += size >= LZ4_UNCOMPRESSED_BIT ? length : Math.min(maxBlockBytes, length * MAX_LZ4_RATIO)
     at += 4 + length + blockSumBytes
   }
   return maxSize
@@ -87,22 +88,25 @@ const readZstdContentSize = (frame: Buffer, at: number, fieldBytes: number): num
   return fieldBytes === 8 ? Number(frame.readBigUInt64LE(at)) : frame.readUIntLE(at, fieldBytes)
 }
 
-/** RFC 8878, 3.1.1.1: flags, window descriptor, id of a dictionary, size of the content. */
+/**
+ * Parses the header of a zstd frame: flags, window descriptor, id of a dictionary and size of the content (RFC 8878,
+ * 3.1.1.1). `end` is the position after the header.
+ */
 const parseZstdHeader = (
   frame: Buffer,
 ): { readonly window: number; readonly end: number; readonly hasChecksum: boolean } => {
   if (frame.length < 6) throw zstdFrameError('is incomplete')
   if (frame.readUInt32LE(0) !== ZSTD_MAGIC) throw zstdFrameError('has no valid header')
   const flags = frame.readUInt8(4)
-  const single = (flags & 0x20) !== 0
+  const isSingleSegment = (flags & 0x20) !== 0
   const idBytes = [0, 1, 2, 4][flags & 3] ?? 0
-  const sizeBytes = [single ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
-  const sizeAt = (single ? 5 : 6) + idBytes
+  const sizeBytes = [isSingleSegment ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
+  const sizeAt = (isSingleSegment ? 5 : 6) + idBytes
   if (sizeAt + sizeBytes > frame.length) throw zstdFrameError('is incomplete')
   const size = readZstdContentSize(frame, sizeAt, sizeBytes)
   const exponent = frame.readUInt8(5)
   return {
-    window: single ? size : 2 ** (10 + (exponent >> 3)),
+    window: isSingleSegment ? size : 2 ** (10 + (exponent >> 3)),
     end: sizeAt + sizeBytes,
     hasChecksum: (flags & 4) !== 0,
   }
@@ -111,12 +115,12 @@ const parseZstdHeader = (
 /** The end of the frame, from the lengths of its blocks. */
 const findZstdFrameEnd = (frame: Buffer, from: number, hasChecksum: boolean): number => {
   let at = from
-  for (let last = false; !last; ) {
+  for (let isLastBlock = false; !isLastBlock; ) {
     if (at + 3 > frame.length) throw zstdFrameError('is incomplete')
-    const head = frame.readUIntLE(at, 3)
-    last = (head & 1) === 1
+    const blockHeader = frame.readUIntLE(at, 3)
+    isLastBlock = (blockHeader & 1) === 1
     // A block that repeats one byte has only that byte.
-    at += 3 + (((head >> 1) & 3) === 1 ? 1 : head >> 3)
+    at += 3 + (((blockHeader >> 1) & 3) === 1 ? 1 : blockHeader >> 3)
   }
   return at + (hasChecksum ? 4 : 0)
 }
@@ -157,6 +161,7 @@ export const CODEC_GZIP = 1
 const CODEC_LZ4 = 3
 export const CODEC_ZSTD = 4
 
+/** The first bytes of the frame format of snappy-java, which is named Xerial after that library's project. */
 const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
 const XERIAL_HEADER_BYTES = 16
 /** The block size of snappy-java. */
@@ -190,10 +195,11 @@ const encodeInt32 = (value: number): Buffer => {
   return bytes
 }
 
-const wrapXerial = (data: Buffer, block: BufferTransform): Buffer => {
+/** Compresses data block by block, and puts the blocks into a frame of snappy-java. */
+const wrapXerial = (data: Buffer, compressBlock: BufferTransform): Buffer => {
   const parts = [XERIAL_MAGIC, encodeInt32(1), encodeInt32(1)]
   for (let at = 0; at < data.length; at += XERIAL_BLOCK_BYTES) {
-    const packed = block(data.subarray(at, at + XERIAL_BLOCK_BYTES))
+    const packed = compressBlock(data.subarray(at, at + XERIAL_BLOCK_BYTES))
     parts.push(encodeInt32(packed.length), packed)
   }
   return Buffer.concat(parts)
@@ -280,9 +286,9 @@ export const viewIfUncompressed = (codec: number, data: Buffer): Buffer | null =
  */
 export const decompressRecords = (codec: number, data: Buffer): Buffer => {
   if (codec === 0) return data
-  const { decompress: run, name } = getCodec(codec)
+  const { decompress, name } = getCodec(codec)
   try {
-    return run(data)
+    return decompress(data)
   } catch (error) {
     throw new KdrError(`a record batch compressed with ${name} could not be read: ${errorMessage(error)}`, {
       code: 'corrupt-batch',
@@ -297,8 +303,8 @@ export const canCompressWith = (codec: number): boolean => codec === 0 || getCod
 /** Compresses the records of a batch. Throws `codec-unknown` or `codec-unavailable`. */
 export const compressRecords = (codec: number, data: Buffer): Buffer => {
   if (codec === 0) return data
-  const { compress: run, name } = getCodec(codec)
-  if (run !== null) return run(data)
+  const { compress, name } = getCodec(codec)
+  if (compress !== null) return compress(data)
   throw new KdrError(`this version of Node.js cannot compress with ${name}`, {
     code: 'codec-unavailable',
     exit: 'usage',

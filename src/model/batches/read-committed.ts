@@ -11,6 +11,7 @@ interface AbortedRange {
 
 const ABORT_MARKER_TYPE = 0
 
+/** Whether a control batch ends its transaction with an abort. Its key has a version, then the type of the marker. */
 export const isAbortMarker = (marker: BatchView): boolean => {
   const key = decodeRecords(marker)[0]?.key
   return key != null && key.length >= 4 && key.readInt16BE(2) === ABORT_MARKER_TYPE
@@ -21,19 +22,23 @@ export const isAbortMarker = (marker: BatchView): boolean => {
  * tracks each aborted transaction from its first offset to its abort marker.
  */
 export const createCommittedFilter = (aborted: readonly AbortedRange[]): ((batch: BatchView) => boolean) => {
-  const waiting = [...aborted].sort((a, b) => (a.firstOffset < b.firstOffset ? -1 : 1))
-  const open = new Set<bigint>()
-  let at = 0
+  const byFirstOffset = [...aborted].sort((a, b) => (a.firstOffset < b.firstOffset ? -1 : 1))
+  const abortingProducers = new Set<bigint>()
+  let nextIndex = 0
   return (batch) => {
-    for (let next = waiting[at]; next !== undefined && next.firstOffset <= batch.lastOffset; next = waiting[at]) {
-      open.add(next.producerId)
-      at += 1
+    for (
+      let next = byFirstOffset[nextIndex];
+      next !== undefined && next.firstOffset <= batch.lastOffset;
+      next = byFirstOffset[nextIndex]
+    ) {
+      abortingProducers.add(next.producerId)
+      nextIndex += 1
     }
     if (batch.control) {
-      if (open.has(batch.producerId) && isAbortMarker(batch)) open.delete(batch.producerId)
+      if (abortingProducers.has(batch.producerId) && isAbortMarker(batch)) abortingProducers.delete(batch.producerId)
       return false
     }
-    return !batch.transactional || !open.has(batch.producerId)
+    return !batch.transactional || !abortingProducers.has(batch.producerId)
   }
 }
 
@@ -65,15 +70,15 @@ export const selectCommittedBatches = (
   let next = from
   let hasGaps = false
   for (const batch of validBatches) {
-    let kept: boolean
+    let isKept: boolean
     try {
-      kept = isCommitted(batch)
+      isKept = isCommitted(batch)
     } catch (error) {
       if (!(error instanceof KdrError)) throw error
       return { batches, next, hasGaps, unreadable: { next: batch.lastOffset + 1n, why: errorMessage(error) } }
     }
     if (batch.baseOffset > next || hasOffsetGaps(batch)) hasGaps = true
-    if (kept && batch.lastOffset >= from && batch.count > 0) batches.push(batch)
+    if (isKept && batch.lastOffset >= from && batch.count > 0) batches.push(batch)
     if (batch.lastOffset >= next) next = batch.lastOffset + 1n
   }
   return { batches, next, hasGaps, unreadable: null }

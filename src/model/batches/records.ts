@@ -24,8 +24,8 @@ type Long = number | bigint
 /** The lowest 64 bits, with overflow as in Java. */
 const toLong = (value: bigint): Long => {
   const wrapped = BigInt.asIntN(64, value)
-  const short = Number(wrapped)
-  return Number.isSafeInteger(short) ? short : wrapped
+  const asNumber = Number(wrapped)
+  return Number.isSafeInteger(asNumber) ? asNumber : wrapped
 }
 
 /** Reads the fields of records from a buffer. Throws RangeError after the end of the data. */
@@ -46,12 +46,12 @@ class RecordReader {
     this.at += count
   }
 
-  /** A varint. */
+  /** Reads a varint. */
   number(): number {
     return Number(this.long())
   }
 
-  /** A varint or a varlong. */
+  /** Reads a varint or a varlong. Both are in zigzag form, in which the lowest bit is the sign. */
   long(): Long {
     const bytes = this.#bytes
     const from = this.at
@@ -110,6 +110,7 @@ export const sizeOfVarint = (value: Long): number => {
 const sizeOfVarBytes = (bytes: Buffer | null): number =>
   bytes === null ? 1 : sizeOfVarint(bytes.length) + bytes.length
 
+/** Writes the fields of records into a buffer that grows as needed. `number` writes a zigzag varint. */
 export class RecordWriter {
   #bytes: Buffer
   length = 0
@@ -281,14 +282,15 @@ interface BatchHeader {
   readonly maxTimestamp: Long
 }
 
+/** Builds a whole batch from its encoded records (`payload`), which it compresses. */
 export const buildRecordBatch = ({ payload, ...header }: BatchHeader & { readonly payload: Buffer }): Buffer => {
-  const packed = compressRecords(header.codec, payload)
+  const compressed = compressRecords(header.codec, payload)
   // Data that compression would enlarge is stored uncompressed.
-  const plain = packed.length >= payload.length
-  const body = plain ? payload : packed
+  const isUncompressed = compressed.length >= payload.length
+  const body = isUncompressed ? payload : compressed
   const batch = Buffer.allocUnsafe(BATCH_FIELD_OFFSET.records + body.length)
   body.copy(batch, BATCH_FIELD_OFFSET.records)
-  return writeBatchHeader(batch, plain ? { ...header, codec: 0 } : header)
+  return writeBatchHeader(batch, isUncompressed ? { ...header, codec: 0 } : header)
 }
 
 /** Completes a batch that has its records: without a producer id, with consecutive offsets and a correct checksum. */
@@ -321,8 +323,8 @@ interface EncodedBatch {
 }
 
 const subtractLongs = (a: Long, b: Long): Long => {
-  const near = typeof a === 'number' && typeof b === 'number' ? a - b : Number.NaN
-  return Number.isSafeInteger(near) ? near : toLong(BigInt(a) - BigInt(b))
+  const difference = typeof a === 'number' && typeof b === 'number' ? a - b : Number.NaN
+  return Number.isSafeInteger(difference) ? difference : toLong(BigInt(a) - BigInt(b))
 }
 
 /** Encodes as many records from index `from` on as fit into one batch, but at least one. */

@@ -113,8 +113,10 @@ export class BatchMerger {
     if (records === null || this.#writeAt + records.length + count * MAX_RECORD_GROWTH_BYTES > this.#memory.length)
       return false
     if (this.#count === 0) this.#firstTimestamp = batch.firstTimestamp
+    // The timestamp deltas of these records must become relative to the first timestamp of the merged batch.
     const shift = batch.firstTimestamp - this.#firstTimestamp
     const before = { at: this.#writeAt, count: this.#count }
+
     // Copy all records into the memory at once, and leave room before them for their growth. Moving each record within
     // the same memory is then much faster than copying each one from another buffer.
     const staged = this.#writeAt + count * MAX_RECORD_GROWTH_BYTES
@@ -149,7 +151,8 @@ export class BatchMerger {
 
   /**
    * Copies the record at `from`: length, attributes, timestamp delta, offset delta, then the unchanged rest. Returns
-   * the position of the next record. The memory has a copy of `bytes` at `staged`.
+   * the position of the next record. `index` is the offset delta that the record must have, and `shift` is added to its
+   * timestamp delta. The memory has a copy of `bytes` at `staged`.
    */
   #copyRecord(
     { baseOffset }: BatchView,
@@ -163,14 +166,17 @@ export class BatchMerger {
     if (Number.isNaN(length)) throw recordLengthError(baseOffset)
     const body = this.#readAt
     const end = body + length
+    // The first byte of the body has the attributes. The negated conditions below are also true for NaN, which stands
+    // for an invalid varint.
     const timestampDelta = this.#readVarint(bytes, body + 1) + shift
     if (!(timestampDelta >= -INT32_LIMIT && timestampDelta < INT32_LIMIT)) return DELTA_OVERFLOW
     if (this.#readVarint(bytes, this.#readAt) !== index) throw recordOrderError(baseOffset)
     const rest = this.#readAt
     if (!(length >= 0 && end <= bytes.length && this.#findRecordEnd(bytes, rest) === end))
       throw recordLengthError(baseOffset)
-    const deltas = sizeOfVarint32(timestampDelta) + sizeOfVarint32(this.#count)
-    this.#writeVarint(1 + deltas + end - rest)
+
+    const deltaBytes = sizeOfVarint32(timestampDelta) + sizeOfVarint32(this.#count)
+    this.#writeVarint(1 + deltaBytes + end - rest)
     this.#memory[this.#writeAt] = bytes[body] as number
     this.#writeAt += 1
     this.#writeVarint(timestampDelta)
@@ -183,10 +189,11 @@ export class BatchMerger {
 
   /** The end of the record whose key begins at `from`, from the lengths in it; NaN if one of them is invalid. */
   #findRecordEnd(bytes: Buffer, from: number): number {
-    const headers = this.#readVarint(bytes, this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, from, -1), -1))
-    if (!(headers >= 0)) return Number.NaN
+    // The number of headers follows the key and the value. These two and a header's value may be null, but not its key.
+    const headerCount = this.#readVarint(bytes, this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, from, -1), -1))
+    if (!(headerCount >= 0)) return Number.NaN
     let at = this.#readAt
-    for (let left = headers; left > 0 && at <= bytes.length; left -= 1)
+    for (let left = headerCount; left > 0 && at <= bytes.length; left -= 1)
       at = this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, at, 0), -1)
     return at
   }

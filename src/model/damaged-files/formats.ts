@@ -107,8 +107,8 @@ export const isValidSnapshot = (content: Buffer): boolean => {
   if (content.length < BATCH_FIELD_OFFSET.records) return false
   try {
     const batches = [...walkBatches(content)]
-    const last = batches.at(-1)
-    return last?.control === true && batches.length > 1 && batches.every(({ bytes }) => hasValidBatchCrc(bytes))
+    const lastBatch = batches.at(-1)
+    return lastBatch?.control === true && batches.length > 1 && batches.every(({ bytes }) => hasValidBatchCrc(bytes))
   } catch {
     return false
   }
@@ -156,6 +156,7 @@ type FileList = Pick<DataSubfolder, 'files'>
 export const findFile = ({ files }: FileList, name: string): DataFile | undefined =>
   files.find((file) => file.name === name)
 
+/** Whether a file fails its check. A file that is missing, or whose content was not read, does not fail. */
 export const isInvalid = (file: DataFile | undefined, isValid: FileCheck): boolean =>
   file?.content != null && !isValid(file.content)
 
@@ -166,17 +167,17 @@ export const listSegments = ({ files }: FileList) => files.filter(({ name }) => 
  * everything that they had. `lacksSnapshot` is true if the log begins after the last usable snapshot.
  */
 export const inspectSnapshots = (folder: DataSubfolder) => {
-  const all = folder.files.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name))
-  const newestFirst = all.sort((a, b) => (a.name < b.name ? 1 : -1))
+  const snapshots = folder.files.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name))
+  const newestFirst = snapshots.sort((a, b) => (a.name < b.name ? 1 : -1))
   const usable = newestFirst.find((file) => !isInvalid(file, isValidSnapshot))
   const damaged = usable === undefined ? newestFirst : newestFirst.slice(0, newestFirst.indexOf(usable))
   const segments = listSegments(folder)
-  const start = Math.min(...segments.map(parseFileOffset))
+  const logStart = Math.min(...segments.map(parseFileOffset))
   // The snapshot at offset 0 has the first voters, and no log has them before the first election.
   const isRedundant =
     segments.some(({ bytes }) => bytes > 0) &&
-    start <= (usable === undefined ? 0 : parseFileOffset(usable)) &&
+    logStart <= (usable === undefined ? 0 : parseFileOffset(usable)) &&
     damaged.every((file) => parseFileOffset(file) > 0)
-  const lacksSnapshot = segments.length > 0 && start > (usable === undefined ? 0 : parseFileOffset(usable))
+  const lacksSnapshot = segments.length > 0 && logStart > (usable === undefined ? 0 : parseFileOffset(usable))
   return { damaged: damaged.map(({ name }) => `${folder.name}/${name}`), isRedundant, lacksSnapshot }
 }

@@ -93,11 +93,13 @@ const listPartitionFolders = (dir: LogDirFiles) => listFolders(dir, 'active', 'i
 const listMetadataFolders = ({ folders }: LogDirFiles) => folders.filter(({ name }) => name === METADATA_LOG_DIR)
 const listAllLogFolders = (dir: LogDirFiles) => [...listPartitionFolders(dir), ...listMetadataFolders(dir)]
 
+/** Returns a `find` function that checks one file at the top of the log directory. */
 const inLogDir =
   (name: string, isValid: FileCheck) =>
   ({ dir }: DamageSearch): readonly DamageSite[] =>
     isInvalid(findFile(dir, name), isValid) ? [toSite(name)] : []
 
+/** Returns a `find` function that checks the file of this name in each folder that `select` lists. */
 const inFolders =
   (select: (dir: LogDirFiles) => readonly DataSubfolder[], name: string, isValid: FileCheck) =>
   ({ dir }: DamageSearch): readonly DamageSite[] =>
@@ -128,6 +130,10 @@ const buildCheckpointRow = (file: string, cure: string): FileDamage => ({
 
 const FOREIGN_FOLDER_SIGNATURE = /Found directory .{1,1000} is not in the form of topic-partition/
 
+/**
+ * Lists the folders that are no partitions, if a broker loads this directory. Its checkpoint of recovery points shows
+ * that, and so does a complaint in the log about one of the folders.
+ */
 const listForeignFolders = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] => {
   const foreign = listFolders(dir, 'foreign')
   const isLogged = ({ name }: DataSubfolder) => lines.some((line) => line.includes(`${dir.path}/${name}, `))
@@ -167,6 +173,7 @@ const hasServedRecords = (folder: DataSubfolder): boolean =>
   classifyFolderName(folder.name) === 'active' &&
   listSegments(folder).some((segment) => segment.bytes > 0 || parseFileOffset(segment) > 0)
 
+/** Builds the site of a damaged file for which the whole folder of its partition has to be moved. */
 const toFolderSite = (partition: string, file: string): DamageSite => ({
   damaged: `${partition}/${file}`,
   names: [partition],
@@ -183,6 +190,7 @@ const parseLoggedFile = (line: string) => {
   return { folder, file }
 }
 
+/** Lists the files that the log lines name, as far as they belong to partitions which this directory serves. */
 const listLoggedFiles = ({ dir, lines }: DamageSearch) =>
   lines
     .map(parseLoggedFile)
@@ -201,6 +209,7 @@ const toIndexSite = (partition: string, file: string): DamageSite => ({
   partition,
 })
 
+/** Finds the invalid transaction indexes, and the files that the log names but whose content kdr has not read. */
 const findDamagedIndexes = (search: DamageSearch): readonly DamageSite[] => {
   const folders = listPartitionFolders(search.dir)
   const wasRead = (name: string, file: string) =>
@@ -224,13 +233,17 @@ const COPY_FOLDER_FIRST = 'Kafka cuts a log off at a damaged batch, so copy the 
 const SNAPSHOT_SIGNATURE =
   /fault in MetadataLoader#handleLoadSnapshot|(?:starting SharedServer|raft IO thread).{0,200}CorruptRecordException|CorruptRecordException.{0,1000}\d{10}\.checkpoint/
 
+/**
+ * Finds a metadata log that has to be moved as a whole: the log cannot replace a damaged snapshot, a snapshot is
+ * missing, or the node has died with a line that has this row's signature.
+ */
 const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly DamageSite[] =>
   listMetadataFolders(dir).flatMap((folder): readonly DamageSite[] => {
     const { damaged, isRedundant, lacksSnapshot } = inspectSnapshots(folder)
-    const whole = toSite(folder.name)
-    if (damaged[0] !== undefined) return isRedundant ? [] : [{ ...whole, damaged: damaged[0] }]
-    if (lacksSnapshot) return [whole]
-    return died && lines.length > 0 ? [{ ...whole, unconfirmed: true }] : []
+    const wholeFolder = toSite(folder.name)
+    if (damaged[0] !== undefined) return isRedundant ? [] : [{ ...wholeFolder, damaged: damaged[0] }]
+    if (lacksSnapshot) return [wholeFolder]
+    return died && lines.length > 0 ? [{ ...wholeFolder, unconfirmed: true }] : []
   })
 
 const adviseQuorumFirst = (): Message =>

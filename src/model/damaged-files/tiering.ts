@@ -44,13 +44,16 @@ export const listTieredFoldersWithoutEpochs = (
   return dir.folders.filter((folder) => {
     if (classifyFolderName(folder.name) !== 'active' || NEVER_TIERED_PATTERN.test(folder.name)) return false
     const { content = Buffer.alloc(0) } = findFile(folder, EPOCH_CHECKPOINT) ?? {}
+    // A missing file counts as an empty one. One whose content was not read proves nothing.
     if (content === null) return false
-    const [first] = listSegments(folder)
-    const beginsRemotely = first !== undefined && (logStarts.get(folder.name) ?? Infinity) < parseFileOffset(first)
-    const declared = isTiered(parsePartition(folder.name).topic)
-    if (!isValidEpochCheckpoint(content)) return declared ?? (hasTiering || beginsRemotely)
+    const [firstSegment] = listSegments(folder)
+    // If the log starts before its first local segment, the earlier records are in the remote store.
+    const beginsRemotely =
+      firstSegment !== undefined && (logStarts.get(folder.name) ?? Infinity) < parseFileOffset(firstSegment)
+    const isTopicTiered = isTiered(parsePartition(folder.name).topic)
+    if (!isValidEpochCheckpoint(content)) return isTopicTiered ?? (hasTiering || beginsRemotely)
     // The log start offset in the checkpoint may be older than the real one, which retention moves. So only a file
     // without any epoch is certain to be too short.
-    return (declared ?? hasTiering) && beginsRemotely && listCheckpointEntries(content).length === 0
+    return (isTopicTiered ?? hasTiering) && beginsRemotely && listCheckpointEntries(content).length === 0
   })
 }

@@ -45,15 +45,15 @@ const isContinued = (line: string): boolean => (/\\*$/.exec(line)?.[0].length ??
 
 const joinContinuedLines = (text: string): readonly string[] => {
   const lines: string[] = []
-  let open = ''
-  for (const natural of text.split(/\r\n?|\n/)) {
-    const line = natural.replace(LEADING_BLANKS_PATTERN, '')
-    if (open === '' && (line === '' || COMMENT_PATTERN.test(line))) continue
-    const whole = open + line
-    open = isContinued(line) ? whole.slice(0, -1) : ''
-    if (!isContinued(line)) lines.push(whole)
+  let unfinished = ''
+  for (const physicalLine of text.split(/\r\n?|\n/)) {
+    const line = physicalLine.replace(LEADING_BLANKS_PATTERN, '')
+    if (unfinished === '' && (line === '' || COMMENT_PATTERN.test(line))) continue
+    const joined = unfinished + line
+    unfinished = isContinued(line) ? joined.slice(0, -1) : ''
+    if (!isContinued(line)) lines.push(joined)
   }
-  return open === '' ? lines : [...lines, open]
+  return unfinished === '' ? lines : [...lines, unfinished]
 }
 
 /** Parses a properties file. The last value of a key counts. Throws RangeError for a malformed `\u` escape. */

@@ -82,6 +82,7 @@ export const EMPTY_METADATA_LOG: MetadataLogCopy = {
   content: null,
 }
 
+/** A leader and an ISR that kdr writes into the restored log, in place of those that the copy has recorded. */
 export interface IsrCorrection {
   readonly topicId: string
   readonly partition: number
@@ -105,6 +106,7 @@ export interface MetadataLogSeal {
   readonly uncleanOff: readonly string[]
 }
 
+/** Everything that kdr writes to the disk of one controller. */
 export interface MetadataLogInstall {
   readonly files: readonly NodeFile[]
   readonly seal: MetadataLogSeal

@@ -151,6 +151,7 @@ const skipFileHeader = (content: Buffer, kind: keyof typeof FILE_MAGIC): JuteFil
   if (content.subarray(0, 4).toString('latin1') !== FILE_MAGIC[kind])
     throw new RangeError(`the file does not begin like a ${kind}`)
   const cursor = new JuteFileReader(content)
+  // The header has the magic, a version of 4 bytes, and a database id of 8.
   cursor.skip(16)
   return cursor
 }
@@ -174,6 +175,7 @@ interface ReplayedZnodes extends ReplayPosition {
 const badSnapshotError = (what: string, cause?: unknown): KdrError =>
   new KdrError(what, { code: 'bad-snapshot', exit: 'usage', cause })
 
+/** Skips the ACL lists of a snapshot. Each has an id, and entries with permissions, a scheme and a principal. */
 const skipAcls = (cursor: JuteFileReader): void => {
   for (let lists = cursor.int32(); lists > 0; lists -= 1) {
     cursor.int64()
@@ -205,6 +207,7 @@ const checkSeal = (content: Buffer, cursor: JuteFileReader): void => {
  */
 const readSnapshot = (content: Buffer): Map<string, Buffer> => {
   const cursor = skipFileHeader(content, 'snapshot')
+  // Each session has an id of 8 bytes and a timeout of 4.
   cursor.skip(cursor.int32() * 12)
   skipAcls(cursor)
   const data = new Map<string, Buffer>()
@@ -252,6 +255,7 @@ const MAX_ENTRY_BYTES = 64 * MIB
  * refuse (FileTxnLog.FileTxnIterator).
  */
 const readLogEntry = (log: JuteFileReader): JuteFileReader | null => {
+  // An entry begins with a checksum of 8 bytes and a length of 4.
   if (log.left < 12) return null
   const checksum = log.int64()
   const length = log.int32()
@@ -269,7 +273,7 @@ const replayLog = (content: Buffer, data: Map<string, Buffer>, from: ReplayPosit
   const log = skipFileHeader(content, 'log')
   let last = from
   for (let entry = readLogEntry(log); entry !== null; entry = readLogEntry(log)) {
-    // Client, cxid, zxid, time, type.
+    // A transaction begins with the session id and the cxid, which are skipped. Its zxid, time and type follow.
     entry.skip(12)
     const zxid = entry.int64()
     const at = Number(entry.int64())

@@ -58,47 +58,59 @@ export const buildIdPlaceholder = (context: string, id: number): SchemaVersion =
 const isSameText = (a: SchemaVersion, b: SchemaVersion) => a.schema === b.schema || digestSchema(a) === digestSchema(b)
 const isSame = (a: SchemaVersion, b?: SchemaVersion) => a.id === b?.id && isSameText(a, b)
 const indexByVersion = (all: readonly SchemaVersion[]) => new Map(all.map((each) => [toVersionKey(each), each]))
+/** Returns the key of the version to which a reference of `parent` points. */
 const toReferredKey = (parent: SchemaVersion, { subject, version }: SchemaReference): string =>
   toVersionKey({ subject: qualifyReference(subject, parent.subject), version })
 
-/** Returns `some`, together with every version that refers to one of them, directly or indirectly. */
-const addReferrers = (some: readonly SchemaVersion[], all: readonly SchemaVersion[]): readonly SchemaVersion[] => {
-  const keys = indexByVersion(some)
-  const more = all.filter(
-    (each) => !keys.has(toVersionKey(each)) && each.references.some((to) => keys.has(toReferredKey(each, to))),
+/** Returns `referred`, together with every version that refers to one of them, directly or indirectly. */
+const addReferrers = (referred: readonly SchemaVersion[], all: readonly SchemaVersion[]): readonly SchemaVersion[] => {
+  const keys = indexByVersion(referred)
+  const referrers = all.filter(
+    (each) =>
+      !keys.has(toVersionKey(each)) && each.references.some((reference) => keys.has(toReferredKey(each, reference))),
   )
-  return more.length === 0 ? some : addReferrers([...some, ...more], all)
+  return referrers.length === 0 ? referred : addReferrers([...referred, ...referrers], all)
 }
 
-/** The saved records of the `wanted` versions, and the last one of every setting or unknown key that `live` lacks. */
+/**
+ * Selects the saved records to append: those of the `wanted` versions, and the last one of every setting or unknown key
+ * that `live` lacks. The mode IMPORT is left out, because a registry in that mode refuses ordinary registrations.
+ */
 const selectRecords = (
   saved: readonly SchemaRecord[],
   live: readonly SchemaRecord[],
   wanted: readonly SchemaVersion[],
   liveSubjects: ReadonlySet<string>,
 ): readonly SchemaRecord[] => {
-  const toName = ({ key }: SchemaRecord) => canonicalizeJson(key?.toString('latin1') ?? '')
-  const [liveKeys, last] = [new Set(live.map(toName)), new Map(saved.map((record) => [toName(record), record]))]
-  const [versions, subjects] = [indexByVersion(wanted), new Set(wanted.map(({ subject }) => subject))]
+  const toKeyText = ({ key }: SchemaRecord) => canonicalizeJson(key?.toString('latin1') ?? '')
+  const [liveKeys, lastByKey] = [
+    new Set(live.map(toKeyText)),
+    new Map(saved.map((record) => [toKeyText(record), record])),
+  ]
+  const [wantedVersions, wantedSubjects] = [indexByVersion(wanted), new Set(wanted.map(({ subject }) => subject))]
   return saved.flatMap((record) => {
     const { type, subject, version, value } = parseSchemaRecord(record)
     if (record.key === null || record.value === null || type === 'CLEAR_SUBJECT' || isOwnSubject({ subject })) return []
     // Replay the deletion of a subject only if the subject has no live versions, because it would delete those too.
-    if (type === 'DELETE_SUBJECT') return subjects.has(subject) && !liveSubjects.has(subject) ? [record] : []
+    if (type === 'DELETE_SUBJECT') return wantedSubjects.has(subject) && !liveSubjects.has(subject) ? [record] : []
     if (type !== 'SCHEMA') {
-      const name = toName(record)
-      return last.get(name) === record && !liveKeys.has(name) && value?.['mode'] !== 'IMPORT' ? [record] : []
+      const keyText = toKeyText(record)
+      return lastByKey.get(keyText) === record && !liveKeys.has(keyText) && value?.['mode'] !== 'IMPORT' ? [record] : []
     }
-    const final = versions.get(toVersionKey({ subject, version }))
-    if (final === undefined || value?.['id'] !== final.id || value['schema'] !== final.schema) return []
-    if (!final.deleted || !liveSubjects.has(subject)) return [record]
+
+    const wantedVersion = wantedVersions.get(toVersionKey({ subject, version }))
+    if (wantedVersion === undefined || value?.['id'] !== wantedVersion.id || value['schema'] !== wantedVersion.schema)
+      return []
+    // The deletion of a subject with live versions is not replayed, so a deleted version must say so in its own record.
+    if (!wantedVersion.deleted || !liveSubjects.has(subject)) return [record]
     return [{ key: record.key, value: Buffer.from(JSON.stringify({ ...value, deleted: true })) }]
   })
 }
 
 /**
- * Gives displaced versions the next free numbers of their subjects, and those in `newIds` another id. A version that
- * only repeats a `restored` one (its twin) is removed, or soft-deleted while records may need its id.
+ * Gives displaced versions the next free numbers of their subjects, and those in `newIds` another id. Each result has
+ * the live version (`from`) and its replacement (`to`). A version that only repeats a `restored` one (its twin) is
+ * removed, or soft-deleted while records may need its id.
  */
 const relocateVersions = (
   displaced: readonly SchemaVersion[],
@@ -107,29 +119,40 @@ const relocateVersions = (
   newIds: ReadonlyMap<string, number>,
 ) =>
   [...groupBy(displaced, ({ subject }) => subject)].flatMap(([subject, versions]) => {
-    const last = all.reduce((most, each) => (each.subject === subject ? Math.max(most, each.version) : most), 0)
-    return versions.map((from, at) => {
+    const highestVersion = all.reduce(
+      (most, each) => (each.subject === subject ? Math.max(most, each.version) : most),
+      0,
+    )
+    return versions.map((from, index) => {
       const twin = restored.find((each) => each.subject === subject && !each.deleted && isSameText(each, from))
       const id = newIds.get(toIdKey(from)) ?? from.id
       if (twin !== undefined && (id !== from.id || id === twin.id)) return { from, to: twin, twin }
-      return { from, to: { ...from, id, version: last + at + 1, deleted: from.deleted || twin !== undefined }, twin }
+      return {
+        from,
+        to: { ...from, id, version: highestVersion + index + 1, deleted: from.deleted || twin !== undefined },
+        twin,
+      }
     })
   })
 
 /** Encodes moved versions, and updates references to them. Copies precede tombstones, so a crash loses nothing. */
 const encodeMoves = (moves: ReturnType<typeof relocateVersions>, staying: readonly SchemaVersion[]) => {
-  const numbers = new Map(moves.map(({ from, to, twin = to }) => [toVersionKey(from), twin.version]))
-  const referrers = staying.filter((each) => each.references.some((to) => numbers.has(toReferredKey(each, to))))
+  const newNumbers = new Map(moves.map(({ from, to, twin = to }) => [toVersionKey(from), twin.version]))
+  const referrers = staying.filter((each) => each.references.some((to) => newNumbers.has(toReferredKey(each, to))))
   const copies = [...moves.flatMap(({ to, twin }) => (to === twin ? [] : [to])), ...referrers].map((each) => ({
     ...each,
-    references: each.references.map((to) => ({ ...to, version: numbers.get(toReferredKey(each, to)) ?? to.version })),
+    references: each.references.map((to) => ({
+      ...to,
+      version: newNumbers.get(toReferredKey(each, to)) ?? to.version,
+    })),
   }))
   return [...copies.map(encodeSchemaRecord), ...moves.map(({ from }) => encodeSchemaTombstone(from))]
 }
 
 /**
  * Compares the live and the saved versions. `newcomers` are the live versions that were not saved, and `lacking` are
- * the saved versions and soft deletions that the live registry lacks.
+ * the saved versions and soft deletions that the live registry lacks. `obsolete` are kdr's own live versions, such as
+ * earlier placeholders, whose ids a saved version needs.
  */
 const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaVersion[]) => {
   const [liveByVersion, savedByVersion] = [indexByVersion(live), indexByVersion(saved)]
@@ -141,8 +164,8 @@ const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaV
       .map((old) => ({ saved: old, live: each })),
   )
   const lacking = saved.filter((each) => {
-    const found = liveByVersion.get(toVersionKey(each))
-    return !isSame(each, found) || (each.deleted && found?.deleted === false)
+    const liveVersion = liveByVersion.get(toVersionKey(each))
+    return !isSame(each, liveVersion) || (each.deleted && liveVersion?.deleted === false)
   })
   const obsolete = live.filter((each) => isOwnSubject(each) && savedById.has(toIdKey(each)))
   return { newcomers, clashes, lacking, obsolete }
@@ -167,44 +190,48 @@ export const planSchemaMerge = (
   const withheld = new Set(addReferrers(contested, lacking))
   const restored = lacking.filter((each) => !withheld.has(each))
 
-  const free = Math.max(highestLost, liveState.findHighestId(), savedState.findHighestId()) + RESERVED_IDS
-  const losers = savedWins ? unique(clashes.map((clash) => toIdKey(clash.live))) : []
-  const [newIds, top] = [new Map(losers.map((id, at) => [id, free + at])), free + losers.length]
-  const needed = indexByVersion(restored)
-  const inTheWay = newcomers.filter((each) => needed.has(toVersionKey(each)) || newIds.has(toIdKey(each)))
+  const firstFreeId = Math.max(highestLost, liveState.findHighestId(), savedState.findHighestId()) + RESERVED_IDS
+  const losingIds = savedWins ? unique(clashes.map((clash) => toIdKey(clash.live))) : []
+  const [newIds, placeholderId] = [
+    new Map(losingIds.map((id, index) => [id, firstFreeId + index])),
+    firstFreeId + losingIds.length,
+  ]
+  const restoredByVersion = indexByVersion(restored)
+  const inTheWay = newcomers.filter((each) => restoredByVersion.has(toVersionKey(each)) || newIds.has(toIdKey(each)))
   // All new versions of such a subject move, so that they keep their order.
-  const crowded = new Set(inTheWay.map(({ subject }) => subject))
-  const byFate = groupBy(newcomers, ({ subject }) => (crowded.has(subject) ? 'moves' : 'stays'))
-  const [present, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
-  const moves = relocateVersions(byFate.get('moves') ?? [], present, all, newIds)
+  const crowdedSubjects = new Set(inTheWay.map(({ subject }) => subject))
+  const byFate = groupBy(newcomers, ({ subject }) => (crowdedSubjects.has(subject) ? 'moves' : 'stays'))
+  const [keptSaved, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
+  const moves = relocateVersions(byFate.get('moves') ?? [], keptSaved, all, newIds)
 
   const contexts = unique(['', ...all.map(({ subject }) => getSubjectContext(subject))])
   // The placeholder is normally deleted again, and compaction then forgets it. It must stay if an id that was in use is
   // higher than that of every remaining schema, or the registry would later reuse that id.
-  const mustLast = contexts.some(
+  const mustKeepPlaceholder = contexts.some(
     (context) =>
       Math.max(highestLost, findHighestId(savedState.toSchemaSet().versions, context)) >
       findHighestId([...live, ...restored], context),
   )
-  const reserves = mustLast || restored.length > 0
-  const placeholders = reserves ? contexts.map((context) => buildIdPlaceholder(context, top)) : []
+  const reservesIds = mustKeepPlaceholder || restored.length > 0
+  const placeholders = reservesIds ? contexts.map((context) => buildIdPlaceholder(context, placeholderId)) : []
 
   // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.
   const rewritten = [...restored, ...moves.flatMap(({ twin }) => twin ?? [])]
   const records = [
     ...placeholders.map(encodeSchemaRecord),
-    ...[...obsolete, ...(mustLast ? [] : placeholders)].map(encodeSchemaTombstone),
+    ...[...obsolete, ...(mustKeepPlaceholder ? [] : placeholders)].map(encodeSchemaTombstone),
     ...encodeMoves(moves, byFate.get('stays') ?? []),
     ...selectRecords(savedRecords, liveRecords, rewritten, new Set(live.map(({ subject }) => subject))),
   ]
-  return { records, restored, moves, clashes, withheld: [...withheld], nextId: reserves ? top + 1 : null }
+  return { records, restored, moves, clashes, withheld: [...withheld], nextId: reservesIds ? placeholderId + 1 : null }
 }
 
 /** Joins two copies of one topic from different times into one list of records, which ends with the newer copy. */
 export const joinSchemaRecords = (a: readonly SchemaRecord[], b: readonly SchemaRecord[]): readonly SchemaRecord[] => {
   const toText = ({ key, value }: SchemaRecord) => `${key} ${value}`
-  const last = b.findLast((record) => record.value !== null && !isOwnSubject(parseSchemaRecord(record)))
-  const [older, newer] = last === undefined || a.map(toText).includes(toText(last)) ? [b, a] : [a, b]
-  const repeated = new Set(newer.map(toText))
-  return [...older.filter((record) => !repeated.has(toText(record))), ...newer]
+  const lastOfB = b.findLast((record) => record.value !== null && !isOwnSubject(parseSchemaRecord(record)))
+  // If `a` contains the last real record of `b`, then `a` is the later copy.
+  const [older, newer] = lastOfB === undefined || a.map(toText).includes(toText(lastOfB)) ? [b, a] : [a, b]
+  const inNewer = new Set(newer.map(toText))
+  return [...older.filter((record) => !inNewer.has(toText(record))), ...newer]
 }

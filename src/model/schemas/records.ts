@@ -95,8 +95,8 @@ export const encodeSubjectRecord = (keytype: string, subject: string | null, val
   encodeRecord({ keytype, subject: subject || null, magic: 0 }, value)
 
 /**
- * Encodes a set of schemas as the records that a registry would have written. They are ordered by id, so referenced
- * schemas come first.
+ * Encodes a set of schemas as the records that a registry would have written. `fields` has the whole configurations,
+ * which replace the mere compatibility levels in `configs`. They are ordered by id, so referenced schemas come first.
  */
 export const encodeSchemaSet = (
   { versions, configs, modes }: SchemaSet,
@@ -119,6 +119,7 @@ export const encodeSchemaSet = (
 
 const fromBase64 = (text: string | null) => (text === null ? null : Buffer.from(text, 'base64'))
 
+/** Returns the records of an export of schemas (a manifest). If it has no raw records, they are generated. */
 export const listManifestRecords = (manifest: SchemaManifest): readonly SchemaRecord[] =>
   manifest.raw?.records.map(({ key, value }) => ({ key: fromBase64(key), value: fromBase64(value) })) ??
   encodeSchemaSet(manifest)
@@ -184,6 +185,7 @@ export class SchemasTopicState {
     else this.#versions.set(subject, versions)
   }
 
+  /** Applies a DELETE_SUBJECT record, which soft-deletes the subject's versions up to `last`. */
   #deleteUpTo(subject: string, last: number): void {
     const versions = this.#versions.get(subject)
     for (const [version, registered] of versions ?? [])
@@ -202,7 +204,7 @@ export class SchemasTopicState {
     }
   }
 
-  /** Sorted by subject and version. */
+  /** Returns the current state, with the versions sorted by subject and version. */
   toSchemaSet(): SchemaSet {
     const versions = [...this.#versions.values()].flatMap((each) => [...each.values()])
     versions.sort(compareSchemaVersions)

@@ -105,8 +105,8 @@ export const readTypedCommand = (
  */
 export const parseForcedGuards = ({ options: { force = [] } }: SessionInvocation): readonly string[] =>
   force.map((name) => {
-    const known = findGuardId(name) ?? REMOVED_GUARDS.find((former) => former === name)
-    if (known !== undefined) return known
+    const guardId = findGuardId(name) ?? REMOVED_GUARDS.find((former) => former === name)
+    if (guardId !== undefined) return guardId
     const names = Object.values(GUARDS).flatMap((guard) => (guard.force === null ? [] : [guard.name]))
     throw usageError(
       `there is no guard ${name}${formatDidYouMean(name, names)}`,
@@ -123,8 +123,9 @@ const YES_NO_EFFECTS: readonly Effect[] = ['restart', 'change']
 /** Returns a note if flags grant effects that the operator must still approve by typing at this terminal. */
 export const describeIgnoredGrants = (invocation: ApprovalInvocation): readonly string[] => {
   const { allow, confirm, acceptLoss } = parseGrants(invocation)
-  const typed = confirm !== null || acceptLoss.length > 0 || allow.some((effect) => !YES_NO_EFFECTS.includes(effect))
-  return canAskOperator(invocation) && typed
+  const needsTyping =
+    confirm !== null || acceptLoss.length > 0 || allow.some((effect) => !YES_NO_EFFECTS.includes(effect))
+  return canAskOperator(invocation) && needsTyping
     ? [
         'at a terminal, --allow answers only the questions for restart and change; you answer all others yourself. ' +
           'With --non-interactive, the flags decide',
@@ -147,6 +148,7 @@ const decline = (answer: string): GateAnswer => ({ approved: false, by: 'operato
  */
 const isYesNo = ({ ask }: Gate): boolean => ask === 'yes'
 
+/** Lists the later changes of the plan that ask y/N. The first change is the one that is being asked about. */
 const listLaterYesNo = (plan: ChangePlan | undefined): readonly PlannedChange[] =>
   plan?.changes.slice(1).filter(({ gate }) => isYesNo(gate)) ?? []
 
@@ -174,7 +176,10 @@ interface GateDialog {
   readonly signal: AbortSignal
 }
 
-/** Prints the whole text of a gate if its question leaves out a part. */
+/**
+ * Prints the whole text of a gate if its question leaves out a part: the lines that do not fit the screen, or those of
+ * a `routine` gate, which describe only the usual outcome.
+ */
 const printChangeIfShortened = ({ prompt, layout, gate, plan }: GateDialog): void => {
   // Lay out the fullest possible screen, with the plan and a hint, to see whether the text could be shortened.
   const { isFolded } = formatGateScreen(layout, { gate, plan, showsPlan: true, hint: [''] })
@@ -207,13 +212,14 @@ const openGateQuestion = (dialog: GateDialog, message: string) => {
   return async (hint: string | null): Promise<string | null> => {
     for (;;) {
       const screen = { gate, plan, showsPlan }
-      const above = () => {
+      const formatLinesAbove = () => {
         const { lines, listed } = formatGateScreen(layout, { ...screen, hint: hint === null ? [] : prompt.wrap(hint) })
         dialog.listed.add(listed)
         return lines
       }
       showsPlan = false
-      const typed = (await prompt.ask<string>({ type: 'input', message }, signal, above))?.trim() ?? null
+      const typed = (await prompt.ask<string>({ type: 'input', message }, signal, formatLinesAbove))?.trim() ?? null
+      // `?` asks for details, unless it happens to be the text to type.
       if (typed !== '?' || typed === gate.challenge) return typed
       explainGate(dialog)
     }
@@ -231,7 +237,7 @@ const describeAnswerForAll = (dialog: GateDialog): string | null => {
 }
 
 const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {
-  const later = listLaterYesNo(dialog.plan).length
+  const laterCount = listLaterYesNo(dialog.plan).length
   const ask = openGateQuestion(dialog, formatYesNoQuestion(describeAnswerForAll(dialog)))
   for (let attempt = 1; attempt <= MAX_ANSWER_ATTEMPTS; attempt += 1) {
     const typed = await ask(attempt > 1 ? 'y: yes, Enter: no, ?: details' : null)
@@ -239,7 +245,7 @@ const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {
     const answer = typed.toLowerCase()
     if (answer === '' || answer === 'n' || answer === 'no') return decline(answer || 'n')
     if (answer === 'y' || answer === 'yes') return { approved: true, by: 'operator', answer: 'y' }
-    if (later > 0 && (answer === 'a' || answer === 'all')) return { approved: true, by: 'operator', answer: 'a' }
+    if (laterCount > 0 && (answer === 'a' || answer === 'all')) return { approved: true, by: 'operator', answer: 'a' }
   }
   return decline('mistyped')
 }
@@ -335,15 +341,15 @@ const formatAllowedChange = (
 /** Returns the approver that asks at the terminal, unless `--allow` or an earlier `a` has answered a y/N question. */
 const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): Approver => {
   /** The texts of the gates that `a` has answered. Each counts once, and a changed text needs a new answer. */
-  const allowed = new Set<string>()
+  const approvedByAll = new Set<string>()
   const listed = new ListedChanges()
-  const toFacts = ({ text }: Gate): string => text.join('\n')
+  const toGateText = ({ text }: Gate): string => text.join('\n')
 
   const findEarlierAnswer = (gate: Gate): GateAnswer | null => {
     if (!isYesNo(gate)) return null
     if (deps.allow?.includes(gate.effect) === true)
       return { approved: true, by: 'grant', answer: `--allow ${gate.effect}` }
-    return allowed.delete(toFacts(gate)) ? { approved: true, by: 'operator', answer: 'a' } : null
+    return approvedByAll.delete(toGateText(gate)) ? { approved: true, by: 'operator', answer: 'a' } : null
   }
 
   /** The revision of the plan that kdr has shown last, and the revision that it has last shown above a question. */
@@ -352,21 +358,24 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
     needsPlan: true,
     ask: async (gate, signal, plan) => {
       const revision = plan?.revision ?? 0
-      const earlier = findEarlierAnswer(gate)
-      const later = listLaterYesNo(plan)
-      const isNextUnlisted = isYesNo(gate) && later[0] !== undefined && !listed.has(later[0])
-      const showsPlan = earlier === null ? revision > shown.atQuestion || isNextUnlisted : revision > shown.anywhere
+      const earlierAnswer = findEarlierAnswer(gate)
+      const laterChanges = listLaterYesNo(plan)
+      // The plan is shown when it has changed. It is also shown if the next y/N change has not been on the screen,
+      // because `a` could not cover that change otherwise.
+      const isNextUnlisted = isYesNo(gate) && laterChanges[0] !== undefined && !listed.has(laterChanges[0])
+      const showsPlan =
+        earlierAnswer === null ? revision > shown.atQuestion || isNextUnlisted : revision > shown.anywhere
       shown.anywhere = revision
-      if (earlier !== null) {
-        prompt.print(formatAllowedChange(deps, { gate, plan, showsPlan }, earlier))
-        return earlier
+      if (earlierAnswer !== null) {
+        prompt.print(formatAllowedChange(deps, { gate, plan, showsPlan }, earlierAnswer))
+        return earlierAnswer
       }
 
       shown.atQuestion = revision
       const dialog = { prompt, layout: deps, gate, plan, showsPlan, listed, signal }
       const answer = await (isYesNo(gate) ? askYesNo(dialog) : askChallenge(dialog))
       if (isYesNo(gate) && answer.answer === 'a')
-        for (const change of later) if (listed.has(change)) allowed.add(toFacts(change.gate))
+        for (const change of laterChanges) if (listed.has(change)) approvedByAll.add(toGateText(change.gate))
       return answer
     },
   }

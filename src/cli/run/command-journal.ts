@@ -53,8 +53,9 @@ export const openCommandJournal = (
   events: EventSink,
   start: CommandRunStart,
 ): CommandJournal => {
-  const { run, scenario, title, cluster, planDigest = '', ...how } = start
+  const { run, scenario, title, cluster, planDigest = '', ...otherFields } = start
   const journal = new Journal(store.create(run), { clock, redact, selection, events, check: () => {} })
+  // The event requires these fields of a recovery. `fence` is the fencing token of a cluster's lock.
   const noTargets = { rtoTargetSeconds: 0, rpoTargetRecords: 0, pastRunsSeconds: [], fence: 0 }
   journal.record({
     type: 'run.started',
@@ -65,14 +66,18 @@ export const openCommandJournal = (
     cluster,
     platform: 'store',
     identity: cluster,
-    ...how,
+    ...otherFields,
     ...noTargets,
     planDigest,
   })
 
   return {
     beginDeletion: (key, what, objects) => {
-      const [ref, where, since] = [{ step: 'delete-backup', key: `delete-backup/${key}` }, cluster, clock.monotonic()]
+      const [ref, where, startedAt] = [
+        { step: 'delete-backup', key: `delete-backup/${key}` },
+        cluster,
+        clock.monotonic(),
+      ]
       const preview = {
         sentence: `Delete ${what} from ${where}`,
         changes: [`deletes ${plural(objects.length, 'object')}`],
@@ -82,7 +87,7 @@ export const openCommandJournal = (
 
       return {
         settle: (detail, result) => {
-          const [target, seconds] = [{ where, ...result }, (clock.monotonic() - since) / 1000]
+          const [target, seconds] = [{ where, ...result }, (clock.monotonic() - startedAt) / 1000]
           journal.record({ type: 'step.settled', ...ref, effect: 'delete', target, detail, seconds, proves: null })
         },
         fail: (why, kind) => journal.record({ type: 'step.failed', ...ref, why, hint: null, kind }),

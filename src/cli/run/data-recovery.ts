@@ -91,8 +91,8 @@ export const buildDataOptions = (
 }
 
 /**
- * Returns a store that is opened at its first use. `where` is its folder or bucket URL. `waits` says whether to wait
- * for a bucket that stops answering.
+ * Returns a store that is opened at its first use, and again after a failure. `getOwner` names the run that owns its
+ * read lease. `where` is its folder or bucket URL. `waits` says whether to wait for a bucket that stops answering.
  */
 export const createLazyRecoveryStore = (
   invocation: Invocation,
@@ -166,20 +166,21 @@ const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
 
 /** Returns a collector that builds the report from the recovery's events, and formats it as text or JSON. */
 export const createDataRecoveryReporter = (layout: AdviceLayout) => {
-  let own: TopicReport | OffsetsReport | null = null
-  let restore: Spelt<RestoreReport> | null = null
+  let recoveryReport: TopicReport | OffsetsReport | null = null
+  let restoreReport: Spelt<RestoreReport> | null = null
   const sink: EventSink = (event) => {
     if (event.type !== 'step.settled' || event.target === null) return
-    if (event.step === DATA_REPORT_STEP_ID) own = decodeJournalValue(event.target) as TopicReport | OffsetsReport
-    if (event.step === RESTORE_REPORT_STEP_ID) restore = decodeJournalValue(event.target) as Spelt<RestoreReport>
+    if (event.step === DATA_REPORT_STEP_ID)
+      recoveryReport = decodeJournalValue(event.target) as TopicReport | OffsetsReport
+    if (event.step === RESTORE_REPORT_STEP_ID) restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport>
   }
 
   const getReport = () => {
-    if (own === null || restore === null) return own
+    if (recoveryReport === null || restoreReport === null) return recoveryReport
     return {
-      ...own,
-      status: restore.status === 'incomplete' ? restore.status : own.status,
-      notRestored: restore.notRestored,
+      ...recoveryReport,
+      status: restoreReport.status === 'incomplete' ? restoreReport.status : recoveryReport.status,
+      notRestored: restoreReport.notRestored,
     }
   }
 
@@ -190,7 +191,10 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
       'topic' in report
         ? [`Topic ${report.topic}`, listTopicRows(report, layout.selection)]
         : [`Offsets of group ${report.group}`, listOffsetRows(report)]
-    const remarks = [...report.warnings, ...(restore?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`)]
+    const remarks = [
+      ...report.warnings,
+      ...(restoreReport?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`),
+    ]
     return [
       '',
       `${title}${report.status === 'incomplete' ? ', INCOMPLETE' : ''}`,
@@ -208,15 +212,16 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
 
 /** Collects the report of a rebuilt cluster, which names what was not restored. */
 export const createRebuildReporter = (columns: number) => {
-  let restore: Spelt<RestoreReport> | null = null
-  let isLacking = false
+  let restoreReport: Spelt<RestoreReport> | null = null
+  let hasUnacceptedShortfall = false
   const sink: EventSink = (event) => {
-    if (event.type === 'run.finished') isLacking = event.verdict?.shortfalls.some(({ accepted }) => !accepted) === true
+    if (event.type === 'run.finished')
+      hasUnacceptedShortfall = event.verdict?.shortfalls.some(({ accepted }) => !accepted) === true
     if (event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID)
-      restore = decodeJournalValue(event.target) as Spelt<RestoreReport> | null
+      restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport> | null
   }
 
-  const getReport = () => (isLacking ? restore : null)
+  const getReport = () => (hasUnacceptedShortfall ? restoreReport : null)
   return {
     sink,
     lines: (): readonly string[] => {

@@ -34,9 +34,10 @@ export const endIncident = async (
   { target, takenAt }: Survey,
   diagnosis: Diagnosis,
 ): Promise<Loss | null> => {
+  // `false` says that no recovery has just verified the cluster, so the diagnosis itself must find it healthy.
   if (!isIncidentOver(diagnosis, false)) return null
-  const open = findIncidentRuns(await readIncidentSources(env, runs, target), target, takenAt)
-  const last = open.at(-1)
+  const incidentRuns = findIncidentRuns(await readIncidentSources(env, runs, target), target, takenAt)
+  const last = incidentRuns.at(-1)
   if (last === undefined) return null
 
   try {
@@ -46,7 +47,7 @@ export const endIncident = async (
     printWrapped(terminal, `note: kdr could not record the end of the incident: ${errorMessage(error)}`)
   }
 
-  const loss = readLossSoFar(open)
+  const loss = readLossSoFar(incidentRuns)
   if (!isLossFound(loss)) return null
   const amount = formatLostRecords(loss) ?? 'not known'
   printWrapped(terminal, `note: the cluster is healthy again after run ${last.run}. Its loss: ${amount}`)

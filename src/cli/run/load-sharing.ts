@@ -40,7 +40,7 @@ export const openLoadSharing = async (
   const lock = new CoordinatorLock(world.lock)
   const note = (text: string): void =>
     session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
-  const coordinator = pods && {
+  const podSettings = pods && {
     chosen,
     backup: name,
     pods,
@@ -51,8 +51,8 @@ export const openLoadSharing = async (
   }
 
   const jobs =
-    coordinator &&
-    (await (await import('../commands/backup/restore/in-cluster.ts')).openRestoreJobs(invocation, world, coordinator))
+    podSettings &&
+    (await (await import('../commands/backup/restore/in-cluster.ts')).openRestoreJobs(invocation, world, podSettings))
   const sharing: ShardedLoadSetup = {
     markers: { store, processes: await loadLocalProcesses() },
     takeoverTimeout: invocation.options.shardTimeout ?? SHARD_STALL_TIMEOUT_MS,

@@ -85,6 +85,10 @@ export const listPlaces = (parts: readonly RunbookPart[]): readonly RunbookPart[
 const hasAnchor = ({ parts }: RunbookOutline, anchor: string): boolean =>
   anchor === RUN_ANCHOR || listPlaces(parts).some(({ id }) => id === anchor)
 
+/**
+ * Whether a step applies to a runbook. A step in the section (`owner`) of a pair applies only to failovers and
+ * failbacks, and one in that of a cluster only to the other runbooks. Its `scenarios` narrow that further.
+ */
 const isMeantFor = ({ owner, scenarios }: ConfiguredStep, { names, isForPair = false }: RunbookOutline): boolean =>
   (owner === null || isForPair === (owner === 'pairs')) && (scenarios?.some((name) => names.includes(name)) ?? true)
 
@@ -93,9 +97,9 @@ const isMeantFor = ({ owner, scenarios }: ConfiguredStep, { names, isForPair = f
  * for all runbooks, and the list is empty if at least one of them has the anchor.
  */
 const listLackingRunbooks = (step: ConfiguredStep, all: readonly RunbookOutline[]): readonly RunbookOutline[] => {
-  const meant = all.filter((runbook) => isMeantFor(step, runbook))
-  const lacking = meant.filter((runbook) => !hasAnchor(runbook, step.anchor))
-  return step.scenarios === null && lacking.length < meant.length ? [] : lacking
+  const intended = all.filter((runbook) => isMeantFor(step, runbook))
+  const withoutAnchor = intended.filter((runbook) => !hasAnchor(runbook, step.anchor))
+  return step.scenarios === null && withoutAnchor.length < intended.length ? [] : withoutAnchor
 }
 
 /** Returns why the step would not run where it is meant to, or null if it would. */
@@ -104,9 +108,11 @@ export const findPlacementProblem = (step: ConfiguredStep, all: readonly Runbook
   const names = all.flatMap((runbook) => runbook.names)
   const stray = scenarios?.find((name) => !names.includes(name))
   if (stray !== undefined) return `${path}.scenarios: there is no scenario ${stray}${formatDidYouMean(stray, names)}`
+
   const foreign = scenarios?.find((name) => !all.some((each) => each.names.includes(name) && isMeantFor(step, each)))
   if (foreign !== undefined)
     return `${path}.scenarios: ${foreign} takes its steps from ${step.owner === 'pairs' ? 'the cluster' : 'the pair'}`
+
   const lacking = listLackingRunbooks(step, all)
   if (lacking.length === 0) return null
   const anchors = lacking.flatMap(({ parts }) => listPlaces(parts).map(({ id }) => id))
@@ -142,7 +148,8 @@ const selectOwnSteps = (steps: readonly ConfiguredStep[], id: string, all: reado
  * warning, because a mistake in it must not prevent a recovery.
  *
  * Own steps act on real systems. So on a lab (a practice cluster) they are marked `withheld` and do not run, unless
- * they have `labs: true`. The `kind` is `page` if the steps are only printed, as by `kdr show`.
+ * they have `labs: true`. A `found` cluster is not in the configuration, and has no section of its own. The `kind` is
+ * `page` if the steps are only printed, as by `kdr show`.
  */
 export const openOwnSteps = async (
   invocation: Invocation,
@@ -177,6 +184,10 @@ export const openOwnStepsOffline = async (invocation: Invocation) => {
   const config = loadCommandConfig(invocation)
   const name = findConfiguredClusterName(invocation, config) ?? ''
   const pairs = Object.entries(config.settings.pairs ?? {})
-  const named = pairs.find(([pair, { clusters }]) => pair === name || Object.values(clusters).includes(name))
-  return openOwnSteps(invocation, { name, kind: 'page' }, (named ?? (pairs.length === 1 ? pairs[0] : undefined))?.[0])
+  const namedPair = pairs.find(([pair, { clusters }]) => pair === name || Object.values(clusters).includes(name))
+  return openOwnSteps(
+    invocation,
+    { name, kind: 'page' },
+    (namedPair ?? (pairs.length === 1 ? pairs[0] : undefined))?.[0],
+  )
 }

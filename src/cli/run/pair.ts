@@ -48,30 +48,31 @@ const SOURCE_LOCK_TIMEOUT_MS = seconds(5)
 const lockBoth = (target: World, source: World, isPlanned: boolean, note: (text: string) => void): RunLock => ({
   ...target.lock,
   acquire: async (identity, run, takeOver) => {
-    const own = await target.lock.acquire(identity, run, takeOver)
+    const targetLock = await target.lock.acquire(identity, run, takeOver)
     const lockSource = async () => {
       const signal = source.ports.clock.deadline(SOURCE_LOCK_TIMEOUT_MS + (isPlanned ? source.surveyTimeout : 0))
       const other = await raceAbort(source.ports.platform.identity(signal), signal)
+      // If both clusters have the same identity on their platform, the target's lock already covers the source.
       if (other.identity === identity.identity) return null
       return { other, lock: await raceAbort(source.lock.acquire(other, run, takeOver), signal) }
     }
 
     const sourceLock = await lockSource().catch(async (error: unknown) => {
-      if (isPlanned || hasCode(error, 'locked')) throw await own.release().then(() => error)
+      if (isPlanned || hasCode(error, 'locked')) throw await targetLock.release().then(() => error)
       note(`kdr cannot lock ${source.name}: ${errorMessage(error)}`)
       return null
     })
 
     const both: AcquiredLock = {
-      holder: own.holder,
+      holder: targetLock.holder,
       targets: compact([identity, sourceLock?.other]),
       check: () => {
-        own.check()
+        targetLock.check()
         if (isPlanned) sourceLock?.lock.check()
       },
       release: async () => {
         await sourceLock?.lock.release().catch(() => {})
-        await own.release()
+        await targetLock.release()
       },
     }
     return both
@@ -99,13 +100,16 @@ export const composePairRun = (
   const move: PairMove = {
     kind,
     settings,
+    // The incoming mirror copies from the source to the target, and the outgoing one in the opposite direction.
     incoming: getMirrorDirection(pair.ports, from.alias),
     outgoing: getMirrorDirection(pair.ports, to.alias),
     source: toInput(source),
     target: toInput(target),
     passwordOf: (user) => {
-      const own = target.settings.scramPassword?.(user)
-      return own?.known ? own : (source.settings.scramPassword ?? NO_SCENARIO_SOURCES.passwordOf)(user)
+      const targetPassword = target.settings.scramPassword?.(user)
+      return targetPassword?.known
+        ? targetPassword
+        : (source.settings.scramPassword ?? NO_SCENARIO_SOURCES.passwordOf)(user)
     },
     ...stores,
   }
@@ -162,20 +166,27 @@ interface PairRun {
 export const withPairRun = async <T>(
   invocation: Invocation,
   pair: PairWorld,
-  { kind, replay = true, store: given }: PairRunRequest,
+  { kind, replay = true, store: givenStore }: PairRunRequest,
   use: (run: PairRun) => Promise<T>,
 ): Promise<T> => {
   const { name, primary, standby } = pair.ports.settings
-  const ofPrimary = withClusterName(invocation, primary.cluster)
-  const isChosenNow = given === undefined || invocation.options.store !== undefined
-  const store = isChosenNow ? (findBackupStore(ofPrimary)?.where ?? null) : given
-  const backups = store === null ? null : createLazyRecoveryStore(ofPrimary, store, { waits: false })
-  const where = `${(store ?? resolveStateDir(invocation.env)).replace(/\/+$/, '')}/stranded-${name}`
-  const inFolder = { ...ofPrimary, options: { ...ofPrimary.options, store: where } }
-  const [existing, created] = [false, true].map((create) => createLazyRecoveryStore(inFolder, where, { create }))
+  const primaryInvocation = withClusterName(invocation, primary.cluster)
+  const isChosenNow = givenStore === undefined || invocation.options.store !== undefined
+  const store = isChosenNow ? (findBackupStore(primaryInvocation)?.where ?? null) : givenStore
+  const backups = store === null ? null : createLazyRecoveryStore(primaryInvocation, store, { waits: false })
+
+  const strandedLocation = `${(store ?? resolveStateDir(invocation.env)).replace(/\/+$/, '')}/stranded-${name}`
+  const strandedInvocation = {
+    ...primaryInvocation,
+    options: { ...primaryInvocation.options, store: strandedLocation },
+  }
+  const [strandedToRead, strandedToCreate] = [false, true].map((create) =>
+    createLazyRecoveryStore(strandedInvocation, strandedLocation, { create }),
+  )
   const stores: PairStores = {
     openBackups: backups?.openStore ?? null,
-    openStranded: (create) => ((create ? created : existing) as NonNullable<typeof created>).openStore(),
+    openStranded: (create) =>
+      ((create ? strandedToCreate : strandedToRead) as NonNullable<typeof strandedToCreate>).openStore(),
   }
   const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
   const target = kind === 'failback' ? primary : standby
@@ -188,7 +199,7 @@ export const withPairRun = async <T>(
   try {
     return await use({ ...run, options: { replay, store, thresholds } })
   } finally {
-    for (const each of [backups, existing, created]) await each?.close()
+    for (const each of [backups, strandedToRead, strandedToCreate]) await each?.close()
   }
 }
 
@@ -201,10 +212,10 @@ interface PairWrites {
 }
 
 /** Finds out from a survey which of the two clusters applications can write to. */
-export const judgePairWrites = (now: Survey): PairWrites => {
-  const { from, to, record } = getPair(now)
-  const [source, target] = [judgeWriteAccess(now, 'source'), judgeWriteAccess(now, 'target')]
-  const active = getPairRecord(now).active === to.alias ? to : from
+export const judgePairWrites = (survey: Survey): PairWrites => {
+  const { from, to, record } = getPair(survey)
+  const [source, target] = [judgeWriteAccess(survey, 'source'), judgeWriteAccess(survey, 'target')]
+  const active = getPairRecord(survey).active === to.alias ? to : from
   return {
     active: record.known ? active.cluster : null,
     clusters: { [from.cluster]: source, [to.cluster]: target },
@@ -242,7 +253,10 @@ const listReportRows = ({ groups, stranded, open }: Spelt<PairReport>): readonly
     ...open.map((line) => ['open', line] as const),
   ])
 
-/** Collects the report of a move. It says where applications can write, even if the run has failed. */
+/**
+ * Collects the report of a move. It says where applications can write, even if the run has failed. An "open" item is
+ * something that the operator still has to do or to know.
+ */
 export const createPairReporter = (columns = 120) => {
   let report: Spelt<PairReport> | null = null
   let writes: PairWrites | null = null
@@ -254,8 +268,8 @@ export const createPairReporter = (columns = 120) => {
   return {
     sink,
     report: () => report,
-    setSurvey: (now: Survey | null): void => {
-      writes = now?.pair === undefined ? null : judgePairWrites(now)
+    setSurvey: (survey: Survey | null): void => {
+      writes = survey?.pair === undefined ? null : judgePairWrites(survey)
     },
     addOpenItem: (text: string): void => {
       report &&= { ...report, open: [text, ...report.open] }
@@ -278,10 +292,11 @@ export const runPairMove = async (
   invocation: ApprovalInvocation,
   settings: PairSettings,
   request: PairRunRequest,
-  how: { readonly dryRun?: boolean | undefined; readonly resumed?: ResumedRun },
+  runMode: { readonly dryRun?: boolean | undefined; readonly resumed?: ResumedRun },
 ): Promise<ExitName> => {
-  const { dryRun = false, resumed } = how
+  const { dryRun = false, resumed } = runMode
   const past = resumed?.past
+  // Parse these flags only for their errors, so that a typo is reported before the clusters are opened.
   parseForcedGuards(invocation)
   parseGrants(invocation)
 
@@ -306,14 +321,16 @@ export const runPairMove = async (
     const deps = { ...built, notifier: await openRunNotifier(invocation, pair.worlds[settings.primary.alias] ?? world) }
     const { executeRun } = await import('../../engine/runner.ts')
     const result = await executeRun(deps, past?.run)
+
+    // kdr cannot redirect the clients itself. That takes a step of the team, and one that is `withheld` has not run.
     if (!session.ownSteps(scenario.id).some(({ anchor, withheld }) => anchor === 'redirect' && !withheld))
       reporter.addOpenItem(`no step of yours redirects the clients: point them to ${reporter.report()?.to}`)
 
     // After a failure, read the clusters again for the report: the run's last survey may be older than its last change.
     const signal = world.ports.clock.deadline(FINAL_SURVEY_TIMEOUT_MS)
-    const look = () => world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey)
+    const surveyAgain = () => world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey)
     const hasChanged = result.outcome !== 'refused' && result.outcome !== 'declined'
-    if (hasChanged) reporter.setSurvey(result.exit === 'ok' ? result.survey : await look())
+    if (hasChanged) reporter.setSurvey(result.exit === 'ok' ? result.survey : await surveyAgain())
     return result
   }
 

@@ -99,12 +99,12 @@ export const listAccessWarnings = async (
   signal: AbortSignal,
 ): Promise<readonly Message[]> => {
   const checks = need === 'restore' ? await ports.platform.checkAccess?.(signal).catch(() => []) : []
-  const ofHosts = (checks ?? []).flatMap(({ need: what, subject, problem }) =>
+  const hostWarnings = (checks ?? []).flatMap(({ need: what, subject, problem }) =>
     problem !== null && (what === 'control' || what === 'write-data')
       ? [advise`${subject}: ${problem.text}; ${kdr('doctor')} says what to do`]
       : [],
   )
-  return [...ofHosts, ...(await listOperatorWarnings(ports, signal))]
+  return [...hostWarnings, ...(await listOperatorWarnings(ports, signal))]
 }
 
 /**

@@ -82,6 +82,7 @@ const openFrameStream = ({ terminal, style }: PromptDeps, above: QuestionContext
 
   const write = (chunk: Buffer, _: string, done: () => void): void => {
     const text = stripVTControlCharacters(String(chunk))
+    // inquirer places the cursor with the escape sequence `ESC [ n G`, which counts columns from 1.
     const column = [...String(chunk).matchAll(/\[(\d+)G/g)].at(-1)?.[1]
     if (text.trim() !== '') frame = text.trimEnd().split('\n')
     if (column !== undefined) cursor = Number(column) - 1
@@ -119,9 +120,9 @@ export class TerminalPrompt {
     signal.throwIfAborted()
 
     const stop = new AbortController()
-    let ended = false
+    let hasInputEnded = false
     const stopListening = listenForEndOfInput(host, () => {
-      ended = true
+      hasInputEnded = true
       stop.abort()
     })
     const onSignal = () => stop.abort()
@@ -135,7 +136,8 @@ export class TerminalPrompt {
       return ((await asking.finally(close)) as { answer: T }).answer
     } catch (error) {
       signal.throwIfAborted()
-      if (ended) return null
+      if (hasInputEnded) return null
+      // inquirer reads Ctrl-C as a key and reports it with this error, so kdr raises the interrupt itself.
       if (!(error instanceof Error) || error.name !== 'ExitPromptError') throw error
       interruption.raise('SIGINT')
       throw interruption.signal.reason

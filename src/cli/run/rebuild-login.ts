@@ -55,18 +55,20 @@ export const checkRebuildLogin = async (
   survey: Survey,
 ): Promise<RebuildLoginVerdict | null> => {
   const { signal } = invocation.interruption
-  const hasOwnLogin = world.settings.withRebuildLogin !== undefined
+  const hasRebuildLogin = world.settings.withRebuildLogin !== undefined
   if (!survey.clusterId.known || isManagedService(survey)) return null
-  if (findOperator(survey) !== null && !hasOwnLogin) return null
+  if (findOperator(survey) !== null && !hasRebuildLogin) return null
 
   try {
-    const facts = hasOwnLogin
-      ? await withWorld({ ...invocation, usesRebuildLogin: true }, 'read', (own) => readLoginFacts(own, signal))
+    const facts = hasRebuildLogin
+      ? await withWorld({ ...invocation, usesRebuildLogin: true }, 'read', (rebuildWorld) =>
+          readLoginFacts(rebuildWorld, signal),
+        )
       : await readLoginFacts(world, signal)
-    return isOpenCluster(facts) && !hasOwnLogin ? null : judgeRebuildLogin(facts, survey)
+    return isOpenCluster(facts) && !hasRebuildLogin ? null : judgeRebuildLogin(facts, survey)
   } catch (error) {
     signal.throwIfAborted()
-    const login = hasOwnLogin ? 'rebuildLogin' : 'its login'
+    const login = hasRebuildLogin ? 'rebuildLogin' : 'its login'
     return toUnknownCode(error) === 'login-refused'
       ? { state: 'lost', because: `the brokers refuse ${login} even now: ${errorMessage(error)}` }
       : { state: 'unknown', because: `kdr could not try ${login} on this machine: ${errorMessage(error)}` }

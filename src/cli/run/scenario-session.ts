@@ -94,8 +94,8 @@ const openRebuildSharing = async ({ invocation, world, session }: ScenarioRun, o
   const chosen = chooseStoreByLocation(invocation, options.store)
   const store = await openBackupStore(chosen, { create: false })
   try {
-    const shared = await openLoadSharing(invocation, world, { session, chosen, store, options, isRebuild: true })
-    return { ...shared, close: () => shared.close().finally(() => store.close()) }
+    const loadSharing = await openLoadSharing(invocation, world, { session, chosen, store, options, isRebuild: true })
+    return { ...loadSharing, close: () => loadSharing.close().finally(() => store.close()) }
   } catch (error) {
     await store.close()
     throw error
@@ -111,21 +111,21 @@ const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: Runbook
   const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store, {
     getOwner,
   })
-  const shared = await openRebuildSharing(run, backup)
+  const loadSharing = await openRebuildSharing(run, backup)
 
   try {
     const sources = {
       openStore,
       archives: withNextBestBackupHint(archives, invocation, world, backup),
       passwordOf: world.settings.scramPassword ?? NO_SCENARIO_SOURCES.passwordOf,
-      ...(shared && { sharing: shared.sharing }),
+      ...(loadSharing && { sharing: loadSharing.sharing }),
     }
-    const result = await use(await loadRunbook(entry, sources), { ...world, lock: shared?.lock ?? world.lock })
+    const result = await use(await loadRunbook(entry, sources), { ...world, lock: loadSharing?.lock ?? world.lock })
     await shareRestoreRecord(invocation, backup.store, result.run)
     await releaseLeasesOfEndedRun(invocation, backup.store, result.run)
     return result
   } finally {
-    await Promise.all([shared?.close(), archives.close(), close()])
+    await Promise.all([loadSharing?.close(), archives.close(), close()])
   }
 }
 
@@ -133,6 +133,7 @@ const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: Runbook
 const runScenario = async (run: ScenarioRun, { data, rebuild }: RecoveryOptions, use: RunbookRunner) => {
   const { invocation, world, entry } = run
   if (rebuild?.backup) return runRebuild(run, rebuild.backup, use)
+  // `data` has the options for recovering one topic or group. Without it, the scenario repairs nodes.
   if (data === undefined)
     return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(run)), world)
 
@@ -161,8 +162,10 @@ export const openScenarioSession = async (
     ...session,
     /** Calls `use` with the scenario's runbook, closes what its steps have used, and prints the result. */
     run: async (options: RecoveryOptions, use: RunbookRunner): Promise<ExitName> => {
-      const watched: RunbookRunner = entry.rebuilds ? (runbook, own) => use(forecast.watch(runbook), own) : use
-      return session.finish(await runScenario({ ...given, invocation, world, entry, session }, options, watched))
+      const useAndWatch: RunbookRunner = entry.rebuilds
+        ? (runbook, runWorld) => use(forecast.watch(runbook), runWorld)
+        : use
+      return session.finish(await runScenario({ ...given, invocation, world, entry, session }, options, useAndWatch))
     },
   }
 }

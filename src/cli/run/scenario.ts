@@ -20,8 +20,9 @@ import { adviseOnNamespace, toFlagName } from '../flags.ts'
 import type { World } from '../wiring/world-type.ts'
 
 /**
- * Finds a scenario by its id or alias. Throws `scenario-not-found` with a suggestion if there is none. If the operator
- * has typed `id`, pass the command line as `argv` for a better hint.
+ * Finds a scenario by its id or alias. Throws `scenario-not-found` with a suggestion if there is none. A failover or
+ * failback is a command of its own, so the hint for the id `failover-planned` is `kdr failover --planned`. If the
+ * operator has typed `id`, pass the command line as `argv` for a better hint.
  */
 export const resolveScenario = (id: string | undefined, argv?: readonly string[]): Scenario => {
   const ids = ALL_SCENARIOS.map((scenario) => scenario.id)
@@ -108,10 +109,10 @@ export const buildResumedOptions = async (
     rebuilds === true ? { rebuild: { backup: null, deployment, applications, event, goneNodes: [] } } : {}
   // Default to `ifNeeded`, so that a healthy broker is not restarted. Journals of 0.4.0 and earlier do not record
   // whether the operator had asked for that broker by name.
-  const today = buildScenarioOptions(settings, { ifNeeded: true }, configured)
+  const currentOptions = buildScenarioOptions(settings, { ifNeeded: true }, configured)
   const options = restoreRedactedOptions(
-    fillMissingOptions(decodeJournalValue(journalled), today),
-    today,
+    fillMissingOptions(decodeJournalValue(journalled), currentOptions),
+    currentOptions,
   ) as RecoveryOptions
   const missingUrl = findRedactedText([options.rebuild?.applications, options.rebuild?.event])
   if (missingUrl === null) return options

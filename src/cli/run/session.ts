@@ -155,6 +155,7 @@ export const openRunSession = async (
   if (!dryRun) await preloadAllModules()
   const localState = await openLocalState(invocation.env)
   const style = await loadTextStyle(terminal)
+  // A dry run opens the notifier only to show whom a real run would call. `buildRunDeps` opens that of a real run.
   const notifier = dryRun ? await openRunNotifier(invocation, world) : null
   const ownSteps = await openOwnSteps(invocation, world)
   let clusterId: string | null = null
@@ -163,27 +164,34 @@ export const openRunSession = async (
   const renderer = selectRenderer(invocation, style, world.ports, dryRun)
   const promptRenderer = dryRun ? SILENT_RENDERER : selectPromptRenderer(invocation, style)
   const jsonRenderer = terminal.format === 'ndjson' ? createNdjsonRenderer(terminal) : SILENT_RENDERER
-  const file = invocation.options.junit
+  const junitFile = invocation.options.junit
   // Write the JUnit file now, so that a wrong path is reported before the recovery begins.
-  if (file !== undefined) writeUnfinishedJunit(file)
+  if (junitFile !== undefined) writeUnfinishedJunit(junitFile)
 
-  const junit = file === undefined ? null : createJunitReport()
-  const remember: EventSink = (event) => {
+  const junit = junitFile === undefined ? null : createJunitReport()
+  const rememberStartAndEnd: EventSink = (event) => {
     if (event.type === 'run.started') started = event
     if (event.type === 'run.finished') finished = event
   }
 
   const finish = (result: RunResult): ExitName => {
     renderer.close()
-    const end = finished ?? { type: 'run.finished' as const, at: '', run: result.run, ...toRunOutcome(result) }
-    if (junit !== null && file !== undefined) writeJunit(file, terminal.redact(junit.text()))
-    const assumed = 'assumeFailure' in invocation.options && { assumedFailure: true }
-    if (terminal.format === 'json') terminal.json(report.json({ ...toRunResultJson(result, started), ...assumed }))
+    // If the engine has sent no final event, one is built from the result.
+    const finishedEvent = finished ?? {
+      type: 'run.finished' as const,
+      at: '',
+      run: result.run,
+      ...toRunOutcome(result),
+    }
+    if (junit !== null && junitFile !== undefined) writeJunit(junitFile, terminal.redact(junit.text()))
+    const assumedFailure = 'assumeFailure' in invocation.options && { assumedFailure: true }
+    if (terminal.format === 'json')
+      terminal.json(report.json({ ...toRunResultJson(result, started), ...assumedFailure }))
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
-      printLines(terminal, ['', ...formatRunEnding(end, started, terminal)])
+      printLines(terminal, ['', ...formatRunEnding(finishedEvent, started, terminal)])
     }
     return result.exit
   }
@@ -195,8 +203,8 @@ export const openRunSession = async (
     terminal.err(...wrapText(stopping, terminal.columns))
   })
 
-  const observe: World['observe'] = async (...asked) => {
-    const survey = await world.observe(...asked)
+  const observe: World['observe'] = async (...surveyArgs) => {
+    const survey = await world.observe(...surveyArgs)
     if (survey.clusterId.known && survey.clusterId.value !== clusterId) {
       clusterId = survey.clusterId.value
       for (const each of [renderer, promptRenderer]) each.note(`Cluster id ${clusterId}`)
@@ -205,7 +213,7 @@ export const openRunSession = async (
   }
 
   const sinks = [
-    remember,
+    rememberStartAndEnd,
     report.sink,
     interruption.watch,
     invocation.onRunEvent ?? SILENT_RENDERER.sink,
@@ -277,9 +285,9 @@ export const buildRunDeps = async <Options>(
   const { localState, style } = session
   if (world.write === null) throw new Error('a run needs a world with a write half')
 
-  const asks = canAskOperator(invocation)
+  const asksOperator = canAskOperator(invocation)
   const grants = parseGrants(invocation)
-  const { readRuns, ...team } = await buildTeamDeps(
+  const { readRuns, ...teamDeps } = await buildTeamDeps(
     invocation,
     { ...world, name: storeOf, observe: session.observe },
     resumed,
@@ -306,6 +314,7 @@ export const buildRunDeps = async <Options>(
   for (const warning of await listAccessWarnings(world, need, signal))
     printWrapped(terminal, advise`warning: ${warning}`)
 
+  // The loss of a recovery includes that of earlier runs for the same failure, which colleagues may have made.
   const runs = scenario.joinsIncident && readRuns ? await readRuns(localState.store) : localState.store
   return {
     ...buildRehearsalDeps(invocation, world, session, scenario, options),
@@ -317,16 +326,16 @@ export const buildRunDeps = async <Options>(
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world),
     ownStepExecutor: await loadOwnStepExecutor(invocation),
-    approver: asks ? prompter.approver : createGrantApprover(grants, world.name),
-    failureHandler: asks ? prompter.desk : STOP_ON_FAILURE,
-    mode: asks ? 'interactive' : 'scripted',
+    approver: asksOperator ? prompter.approver : createGrantApprover(grants, world.name),
+    failureHandler: asksOperator ? prompter.desk : STOP_ON_FAILURE,
+    mode: asksOperator ? 'interactive' : 'scripted',
     takeOver: invocation.options.takeOver ?? null,
-    config: world.kind === 'lab' && team.sharing === undefined ? null : loadCommandConfig(invocation).path,
+    config: world.kind === 'lab' && teamDeps.sharing === undefined ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
     reason: invocation.options.reason ?? null,
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, target.identity),
     pace: RUN_PACE,
     timeout: world.timeout,
-    ...team,
+    ...teamDeps,
   }
 }

@@ -17,20 +17,20 @@ const findStoreInOptions = (options: unknown): string | undefined => {
 
 /**
  * Returns the store of a run. Returns undefined if the flags or the configuration already select it, or if the run had
- * none.
+ * none. `sharedIn` is the store to which the run has copied its journal for colleagues.
  */
 export const findStoreOfRun = (
   invocation: Invocation,
   { options, sharedIn }: Pick<Extract<RunEvent, { type: 'run.started' }>, 'options' | 'sharedIn'>,
 ): string | undefined => {
   if (invocation.options.store !== undefined) return undefined
-  const own = findStoreInOptions(options)
+  const storeInOptions = findStoreInOptions(options)
   try {
     const configured = findBackupStore(invocation)
-    if (configured === null) return own ?? sharedIn
-    return own === configured.where ? undefined : own
+    if (configured === null) return storeInOptions ?? sharedIn
+    return storeInOptions === configured.where ? undefined : storeInOptions
   } catch (error) {
-    if (error instanceof KdrError) return own
+    if (error instanceof KdrError) return storeInOptions
     throw error
   }
 }

@@ -1,6 +1,6 @@
 // Builds what a run (a recovery or restore) needs to be shared with colleagues. A worker process uploads the run's
 // journal to the backup store, so that a colleague can watch or resume the run on another machine. A `Team` is one such
-// store.
+// store, and a "view" is the runs and locks that kdr has last read from it.
 
 import { createRunSharing, observeAndLock } from '../../backup/runs/sharing.ts'
 import type { RunDeps } from '../../engine/interaction.ts'
@@ -34,9 +34,9 @@ export const findTeamOfRun = (
   onError: (error: KdrError) => void,
 ): Team | null => {
   if (past?.started?.mode === 'drill') return null
-  const earlier = past?.lines.flatMap((line) => ('sharedIn' in line ? (line.sharedIn ?? []) : [])).at(-1)
+  const lastSharedIn = past?.lines.flatMap((line) => ('sharedIn' in line ? (line.sharedIn ?? []) : [])).at(-1)
   try {
-    return openTeamOfCluster(invocation, cluster, earlier)
+    return openTeamOfCluster(invocation, cluster, lastSharedIn)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     onError(error)
@@ -81,6 +81,7 @@ export const buildTeamDeps = async (
     views.find((view) => view.team.where === resumed?.past.shared?.store)?.team ??
     findTeamOfRun(invocation, world, resumed?.past, ({ message }) => warn(`this run is local: ${message}`))
   if (team === null) {
+    // Look for the store that a real cluster (the kind `found`) would use, only to tell the operator that it is unused.
     const unused =
       world.kind === 'lab' && !resumed && findTeamOfRun(invocation, { ...world, kind: 'found' }, undefined, () => {})
     if (unused) warn(`a run on a lab is not shared in ${unused.where}; --store shares it`)
@@ -105,6 +106,7 @@ export const buildTeamDeps = async (
     lock: takeOverStaleLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
     sharing,
     observe: observeAndLock(world.observe, sharing),
+    // The run also stops when it has lost its lock in the store.
     interrupt: { signal: createSharedSignal(interruption.signal, sharing.lost), cause: () => interruption.cause() },
   }
 }

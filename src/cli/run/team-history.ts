@@ -27,8 +27,8 @@ import { hasClusterFlags, withClusterOfRun } from '../wiring/cluster-names.ts'
 import { openTeams, type Team } from '../wiring/team.ts'
 import { openLocalState } from '../wiring/world.ts'
 
-/** How long kdr waits for the first answer of a store, and then for its journals. */
-const PATIENCE_MS = {
+/** How long kdr waits for the first answer of a store, which lists the locks, and then for its journals. */
+const STORE_TIMEOUTS_MS = {
   usual: { locks: seconds(5), journals: seconds(60) },
   quick: { locks: seconds(1), journals: seconds(3) },
 } as const
@@ -68,32 +68,37 @@ export const readTeamView = async (
   { ready, calls }: TeamWorker,
   { clock, signal, quick }: { readonly clock: Clock; readonly signal: AbortSignal; readonly quick: boolean },
 ): Promise<TeamView> => {
-  const patience = PATIENCE_MS[quick ? 'quick' : 'usual']
-  const silence = (what: string) => new KdrError(`${team.where} ${what}`, { code: 'store-unreachable' })
-  let view: TeamView = { team, locks: [], problem: silence('does not answer'), sent: silence('does not answer') }
+  const timeouts = STORE_TIMEOUTS_MS[quick ? 'quick' : 'usual']
+  const unreachableError = (what: string) => new KdrError(`${team.where} ${what}`, { code: 'store-unreachable' })
+  let view: TeamView = {
+    team,
+    locks: [],
+    problem: unreachableError('does not answer'),
+    sent: unreachableError('does not answer'),
+  }
 
   const update = (fields: Partial<TeamView>): void => {
     view = { ...view, ...fields }
   }
 
   await endsWithin(clock, ready, WORKER_START_MS, signal)
-  const sending = calls
+  const uploading = calls
     .catchUp()
     .catch(toKdrError)
     .then((sent) => update({ sent }))
 
   // Read the locks before the journals, so that no journal is older than its lock.
-  const locks = calls
+  const readingLocks = calls
     .listLocks()
-    .then((found) => update({ locks: found, problem: silence('has not sent all runs yet') }))
-  const journals = locks
+    .then((listedLocks) => update({ locks: listedLocks, problem: unreachableError('has not sent all runs yet') }))
+  const fetchingJournals = readingLocks
     .then(calls.fetchJournals)
     .then(() => null, toKdrError)
     .then((problem) => update({ problem }))
-  if (await endsWithin(clock, locks, patience.locks, signal)) {
+  if (await endsWithin(clock, readingLocks, timeouts.locks, signal)) {
     // With `quick`, wait longer for the journals only if there is a lock, which means that a run is unfinished.
-    const limit = quick && view.locks.length === 0 ? patience.locks : patience.journals
-    await endsWithin(clock, Promise.all([journals, quick ? null : sending]), limit, signal)
+    const limit = quick && view.locks.length === 0 ? timeouts.locks : timeouts.journals
+    await endsWithin(clock, Promise.all([fetchingJournals, quick ? null : uploading]), limit, signal)
   }
   signal.throwIfAborted()
   return view
@@ -101,24 +106,24 @@ export const readTeamView = async (
 
 /** Presents the cached journal of a shared run as a run folder. The first write copies it to this machine. */
 const openCopyFolder = (id: string, { team }: TeamView, cached: CachedJournal, shared: SharedRunInfo): RunFolder => {
-  let local: RunFolder | null = null
+  let installed: RunFolder | null = null
   const readLines = (): readonly string[] => {
     if (cached.lines !== null) return cached.lines
     throw new Error(cached.error?.message ?? `kdr has not fetched it from ${team.where} yet`)
   }
 
   const install = (): RunFolder => {
-    local ??= team.installJournal(id, readLines())
-    return local
+    installed ??= team.installJournal(id, readLines())
+    return installed
   }
 
   return {
     id,
     shared,
     get path() {
-      return local?.path ?? `${team.where}/runs/journals/${id}`
+      return installed?.path ?? `${team.where}/runs/journals/${id}`
     },
-    read: () => local?.read() ?? { lines: readLines(), torn: false },
+    read: () => installed?.read() ?? { lines: readLines(), torn: false },
     open: () => install().open(),
     evidence: (name, content) => install().evidence(name, content),
     keep: (name, source) => install().keep(name, source),
@@ -133,13 +138,13 @@ const findSharedFolder = (local: RunStore, view: TeamView, id: string): RunFolde
   const cached = view.team.cache.read(id)
   if (cached === null) return undefined
   const { header, lines, error } = cached
-  const own = readLocalLines(local, id)
+  const localLines = readLocalLines(local, id)
   const lock = view.locks.find(({ holder }) => holder.run === id) ?? null
   const shared = { store: view.team.where, lock, copy: null }
-  if (own.length > 0 && (header === null || compareWithCopy(own, header) !== 'behind'))
+  if (localLines.length > 0 && (header === null || compareWithCopy(localLines, header) !== 'behind'))
     return { ...local.find(id), shared }
   if (error?.isEncrypted === true) return null
-  const diverged = own.some((line, at) => line !== lines?.[at])
+  const diverged = localLines.some((line, index) => line !== lines?.[index])
   const complete = header?.complete === true && view.problem === null && !diverged
   return openCopyFolder(id, view, cached, { ...shared, copy: { by: header?.by ?? 'unknown', complete, diverged } })
 }
@@ -170,8 +175,8 @@ export const mergeRunHistory = (
     .reverse()
 
   const find = (id: string): RunFolder => {
-    const hidden = id === '' ? undefined : encrypted.find((run) => run.startsWith(id) || run.endsWith(id))
-    if (hidden !== undefined) throw encryptedRunError(hidden)
+    const encryptedMatch = id === '' ? undefined : encrypted.find((run) => run.startsWith(id) || run.endsWith(id))
+    if (encryptedMatch !== undefined) throw encryptedRunError(encryptedMatch)
     return folders.get(id) ?? local.find(id)
   }
 
@@ -182,10 +187,12 @@ export const mergeRunHistory = (
       .reverse()
 
   const inspectLock: RunHistory['inspectLock'] = async (lock, target) => {
-    const own = await lock.inspect(target)
-    const shared = views.flatMap(({ locks }) => locks).find(({ name }) => name === toTeamLockName(target)) ?? null
-    if (own === null || (own.alive === false && isContinuedElsewhere(history, own.holder.run))) return shared
-    return own.alive !== true && shared?.alive === true ? shared : own
+    const clusterLock = await lock.inspect(target)
+    const storeLock = views.flatMap(({ locks }) => locks).find(({ name }) => name === toTeamLockName(target)) ?? null
+    // The cluster's lock counts, unless it is missing or stale, or only the lock in the store has a live holder.
+    if (clusterLock === null || (clusterLock.alive === false && isContinuedElsewhere(history, clusterLock.holder.run)))
+      return storeLock
+    return clusterLock.alive !== true && storeLock?.alive === true ? storeLock : clusterLock
   }
 
   const notes = compact([
@@ -240,18 +247,21 @@ export const watchRunHistory = async (
   }
 
   const workers = teams.map((team) => ({ team, worker: team.startWorker() }))
-  let said: readonly string[] | null = null
+  let printedNotes: readonly string[] | null = null
   const read = async (): Promise<RunHistory> => {
     const busy =
-      quick || said !== null || teams.length === 0 ? null : openBusyLine(terminal, await loadTextStyle(terminal))
+      quick || printedNotes !== null || teams.length === 0
+        ? null
+        : openBusyLine(terminal, await loadTextStyle(terminal))
     busy?.update(`reading the runs in ${teams.map(({ where }) => where).join(', ')}`)
-    const how = { clock, signal: interruption.signal, quick }
-    const views = await Promise.all(workers.map(({ team, worker }) => readTeamView(team, worker, how))).finally(() =>
-      busy?.close(),
+    const readOptions = { clock, signal: interruption.signal, quick }
+    const views = await Promise.all(workers.map(({ team, worker }) => readTeamView(team, worker, readOptions))).finally(
+      () => busy?.close(),
     )
     const history = mergeRunHistory(store, views, problems)
-    for (const note of quick ? [] : history.notes) if (!said?.includes(note)) printWrapped(terminal, `note: ${note}`)
-    said = history.notes
+    for (const note of quick ? [] : history.notes)
+      if (!printedNotes?.includes(note)) printWrapped(terminal, `note: ${note}`)
+    printedNotes = history.notes
     return history
   }
 

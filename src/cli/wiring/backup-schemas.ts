@@ -23,11 +23,11 @@ const withKeys = async <T>(chosen: ChosenStore, use: (opened: OpenedStore) => Pr
 
 /**
  * Finds the backup to compare the registry with, and lists the schemas that the registry has lost since that backup.
- * `now` is the current state of the cluster.
+ * `survey` is the current state of the cluster.
  */
-export const compareWithBackups = (chosen: ChosenStore, now: Survey, signal: AbortSignal) =>
+export const compareWithBackups = (chosen: ChosenStore, survey: Survey, signal: AbortSignal) =>
   withKeys(chosen, (opened) =>
-    findSchemaBackup(opened, now, (saved, isNewest) => listLostSince(now, saved, isNewest), signal),
+    findSchemaBackup(opened, survey, (saved, isNewest) => listLostSince(survey, saved, isNewest), signal),
   )
 
 /**

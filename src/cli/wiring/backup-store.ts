@@ -70,12 +70,18 @@ const findStoreCluster = (invocation: Invocation, config: LoadedConfig): string 
   return name !== null && config.settings.clusters?.[name] !== undefined ? name : null
 }
 
-/** Returns the settings under `restore`. Each comes from the cluster's section, or else from the top level. */
+/**
+ * Returns the settings under `restore`. Each comes from the cluster's section, or else from the top level. `first`
+ * names the topics to restore first, and `fence` says whether DENY ACLs keep clients out meanwhile.
+ */
 export const readRestoreSettings = (invocation: Invocation) => {
   const config = loadConfig(buildConfigRequest(invocation))
   const { clusters, restore } = config.settings
-  const own = clusters?.[findStoreCluster(invocation, config) ?? '']?.restore
-  return { first: own?.first ?? restore?.first ?? [], fence: own?.fence ?? restore?.fence ?? true }
+  const clusterRestore = clusters?.[findStoreCluster(invocation, config) ?? '']?.restore
+  return {
+    first: clusterRestore?.first ?? restore?.first ?? [],
+    fence: clusterRestore?.fence ?? restore?.fence ?? true,
+  }
 }
 
 /** Whether `name` is the path of a backup's file: it contains a slash, or it is such a file in the current folder. */
@@ -122,14 +128,15 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
   const cluster = findStoreCluster(invocation, config)
   const settings = resolveBackupSettings(config, cluster)
   const flag = invocation.options.store
-  const named = flag === undefined ? null : resolveStoreLocation(flag, request.cwd)
+  const byFlag = flag === undefined ? null : resolveStoreLocation(flag, request.cwd)
   const byPath =
-    named === null && backup !== undefined && isBackupPath(backup, request.cwd)
+    byFlag === null && backup !== undefined && isBackupPath(backup, request.cwd)
       ? getStoreFolder(backup, request.cwd)
       : null
-  const where = named ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
+  const where = byFlag ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
   if (where === null) throw noStoreError(config.path)
 
+  // Suggested commands contain these names, so they must never be hidden as a part of a secret.
   registerPublicNames([where, cluster])
   preloadAdapter(where)
   return {
@@ -157,6 +164,7 @@ export const findBackupStore = (invocation: Invocation): ChosenStore | null => {
 export const chooseStoreByLocation = (invocation: Invocation, where: string): ChosenStore => {
   if (invocation.options.store !== undefined && !existsSync(where)) {
     const moved = chooseBackupStore(invocation)
+    // If the run read the bucket as it was at an earlier time, read the moved bucket as of that time too.
     const asOf = parseBucketLocation(moved.where) === null ? undefined : parseBucketLocation(where)?.asOf
     return { ...moved, where: addTimeToLocation(moved.where, asOf) }
   }
@@ -229,16 +237,16 @@ export const openBackupStore = async (
   const options = { ...address, outage: outage ?? { timeout: 0 }, ...(forRuns && { attempts: 2 }) }
   switch (address.scheme) {
     case 's3': {
-      const own = toS3Options(forRuns ? { ...s3, storageClass: null, objectLock: null } : s3)
-      return (await BUCKET_ADAPTERS.s3()).openS3Store({ ...options, ...own })
+      const cloudOptions = toS3Options(forRuns ? { ...s3, storageClass: null, objectLock: null } : s3)
+      return (await BUCKET_ADAPTERS.s3()).openS3Store({ ...options, ...cloudOptions })
     }
     case 'gs': {
-      const own = omitUndefined({ ...gcs, storageClass: forRuns ? 'STANDARD' : gcs.storageClass })
-      return (await BUCKET_ADAPTERS.gs()).openGcsStore({ ...options, ...own })
+      const cloudOptions = omitUndefined({ ...gcs, storageClass: forRuns ? 'STANDARD' : gcs.storageClass })
+      return (await BUCKET_ADAPTERS.gs()).openGcsStore({ ...options, ...cloudOptions })
     }
     case 'az': {
-      const own = omitUndefined({ ...azure, accessTier: forRuns ? undefined : azure.accessTier })
-      return (await BUCKET_ADAPTERS.az()).openAzureStore({ ...options, ...own })
+      const cloudOptions = omitUndefined({ ...azure, accessTier: forRuns ? undefined : azure.accessTier })
+      return (await BUCKET_ADAPTERS.az()).openAzureStore({ ...options, ...cloudOptions })
     }
   }
 }

@@ -52,11 +52,12 @@ export const createBootstrapRoute = (
   }
 
   const choose = async (): Promise<void> => {
-    const [failed, { endpoints, nodes = [] }] = [current, await lookUp()]
-    if (failed.length === 0 && endpoints.length > 0) current = endpoints
+    const [addressesBefore, { endpoints, nodes = [] }] = [current, await lookUp()]
+    if (addressesBefore.length === 0 && endpoints.length > 0) current = endpoints
     if (!mayAnyBrokerServe(nodes)) return
+    // Try the brokers' other listeners first, and then the addresses that the platform names now.
     await listeners.probe((addresses) => switchIfServed(addresses, nodes))
-    if (current === failed) await switchIfServed(endpoints, nodes)
+    if (current === addressesBefore) await switchIfServed(endpoints, nodes)
   }
 
   const finish = (): void => {

@@ -15,6 +15,9 @@ import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 import type { SavedNodeReader } from './saved-nodes.ts'
 
+/**
+ * Where nodes can be learnt from when no pod is left: the paths of the manifests, and the roles in the backup store.
+ */
 export interface NodeSources {
   readonly deployment: readonly string[]
   readonly readSavedWorkloads: SavedNodeReader
@@ -37,14 +40,18 @@ const listPlannedNodes = async (
         readSavedWorkloads,
       )
 
-/** Returns the configured addresses of brokers and ZooKeeper, or else those that the platform's nodes advertise. */
+/**
+ * Returns the configured addresses of brokers and ZooKeeper, or else those that the platform's nodes advertise. The
+ * result has the `nodes` if they were listed, or the `planned` ones if the addresses come from the manifests. Throws
+ * `no-bootstrap` if no broker address is known.
+ */
 export const resolveClusterAddresses = async (
   { name, kind, settings, ...sources }: ChosenCluster & NodeSources,
   platform: PlatformReader,
   timeout: Millis,
-  abort: AbortSignal,
+  interrupt: AbortSignal,
 ) => {
-  const signal = systemClock.deadline(timeout, abort)
+  const signal = systemClock.deadline(timeout, interrupt)
   const { bootstrap, zookeeper } = settings
   // A lab (a practice cluster) records all its servers. If it lists no ZooKeeper server, it has none.
   const isComplete = zookeeper.length > 0 && settings.kafkaUser === undefined
@@ -53,20 +60,24 @@ export const resolveClusterAddresses = async (
   // If the platform cannot list its nodes, go on without them. The diagnosis later reports them as unknown, and says
   // why.
   const nodes = await platform.members(signal).catch((error: unknown) => {
-    if (abort.aborted) throw abort.reason
+    if (interrupt.aborted) throw interrupt.reason
     return error instanceof KdrError && error.exit === 'usage' ? Promise.reject(error) : null
   })
   if (nodes === null) return { endpoints: bootstrap, zookeeper }
 
   const planned = await listPlannedNodes(settings, nodes, sources)
-  const of = (role: NodeRole) =>
+  const listAddressesOf = (role: NodeRole) =>
     (planned ?? nodes).flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
-  if (planned !== null && of('broker').length > 0)
-    return { endpoints: of('broker'), zookeeper: zookeeper.length > 0 ? zookeeper : of('zookeeper'), planned }
+  if (planned !== null && listAddressesOf('broker').length > 0)
+    return {
+      endpoints: listAddressesOf('broker'),
+      zookeeper: zookeeper.length > 0 ? zookeeper : listAddressesOf('zookeeper'),
+      planned,
+    }
 
   // A Kubernetes operator such as Strimzi declares the listener's addresses even before it has created the brokers.
   const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
-  const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? of('broker'))
+  const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? listAddressesOf('broker'))
   if (endpoints.length > 0 || declared !== null)
     return {
       endpoints,
@@ -99,32 +110,32 @@ export const shareNodeLists = (
   reader: PlatformReader,
   maxAge: Millis,
 ): Readonly<Record<'first' | 'platform' | 'recent', PlatformReader>> => {
-  let listed: readonly ClusterNode[] | null = null
-  let last: { readonly at: Millis; readonly nodes: Promise<readonly ClusterNode[]> } | null = null
+  let keptList: readonly ClusterNode[] | null = null
+  let latest: { readonly at: Millis; readonly nodes: Promise<readonly ClusterNode[]> } | null = null
   const list: PlatformReader['members'] = (signal) => {
-    last = { at: systemClock.monotonic(), nodes: reader.members(signal) }
-    return last.nodes
+    latest = { at: systemClock.monotonic(), nodes: reader.members(signal) }
+    return latest.nodes
   }
 
   const first: PlatformReader['members'] = async (signal) => {
-    listed = await list(signal)
-    return listed
+    keptList = await list(signal)
+    return keptList
   }
 
-  const nodes: PlatformReader['members'] = async (signal) => {
-    const kept = listed
-    listed = null
+  const reuseOnce: PlatformReader['members'] = async (signal) => {
+    const kept = keptList
+    keptList = null
     return kept ?? list(signal)
   }
 
   const recent: PlatformReader['members'] = (signal) => {
-    if (last === null || systemClock.monotonic() - last.at > maxAge) return list(signal)
-    return Number.isFinite(maxAge) ? last.nodes.catch(() => list(signal)) : last.nodes
+    if (latest === null || systemClock.monotonic() - latest.at > maxAge) return list(signal)
+    return Number.isFinite(maxAge) ? latest.nodes.catch(() => list(signal)) : latest.nodes
   }
 
   return {
     first: { ...reader, members: first },
-    platform: { ...reader, members: nodes },
+    platform: { ...reader, members: reuseOnce },
     recent: { ...reader, members: recent },
   }
 }
@@ -183,8 +194,11 @@ const findOtherDiskId = (nodes: readonly ClusterNode[], id: string): string | un
  * id, so an address that answers with another id leads to another cluster. Rebuilding a lost cluster changes its id, so
  * the check reads the disks again before it throws `other-cluster`.
  */
-export const createClusterIdCheck = (platform: Pick<PlatformReader, 'members'>, first: readonly ClusterNode[]) => {
-  let nodes = first
+export const createClusterIdCheck = (
+  platform: Pick<PlatformReader, 'members'>,
+  initialNodes: readonly ClusterNode[],
+) => {
+  let nodes = initialNodes
   return async (id: string, address: string, signal: AbortSignal): Promise<void> => {
     if (findOtherDiskId(nodes, id) === undefined) return
     nodes = await platform.members(signal)

@@ -95,6 +95,7 @@ const searchKubernetes = async (
   return { found, problem: only === null ? null : `kdr may list the pods of namespace ${only} only` }
 }
 
+/** Prepares the search of Kubernetes. If no search is possible, it returns the failed result instead. */
 const openKubernetesSearcher = async (
   choice: KubeconfigChoice,
   signal: AbortSignal,
@@ -129,6 +130,7 @@ const openKubernetesSearcher = async (
   }
 }
 
+/** Prepares the search of Docker. If no search is possible, it returns the failed result instead. */
 const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearcher | ClusterSearchResult> => {
   const place = 'docker'
   const [{ resolveDockerEndpoint }, { openDockerEngine }, { findKafkaProjects }] = await Promise.all([
@@ -160,7 +162,7 @@ const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearch
   }
 }
 
-const isSearcher = (of: ClusterSearcher | ClusterSearchResult): of is ClusterSearcher => 'search' in of
+const isSearcher = (source: ClusterSearcher | ClusterSearchResult): source is ClusterSearcher => 'search' in source
 
 interface ClusterSearchScope {
   readonly env: Invocation['env']
@@ -211,8 +213,8 @@ export const discoverClusters = async (
   if (hasOther || results.some(({ found }) => found.length > 0)) return results
 
   return Promise.all(
-    results.map((result, at) =>
-      isSlowSearcher(sources[at]) && 'late' in result ? search(sources[at], SLOW_LOGIN_TIMEOUT_MS) : result,
+    results.map((result, index) =>
+      isSlowSearcher(sources[index]) && 'late' in result ? search(sources[index], SLOW_LOGIN_TIMEOUT_MS) : result,
     ),
   )
 }
@@ -278,10 +280,12 @@ export const filterUnnamedClusters = (
   labs: LabLookup,
   others: readonly (PlatformLocation | null)[] = [],
 ): readonly DiscoveredCluster[] => {
-  const places = [...labs.list().map((name) => findLabPlatform(labs, name)), ...others]
+  const namedLocations = [...labs.list().map((name) => findLabPlatform(labs, name)), ...others]
   return searches
     .flatMap(({ found }) => found)
-    .filter(({ platform }) => !places.some((place) => place !== null && isSameLocation(place, platform)))
+    .filter(
+      ({ platform }) => !namedLocations.some((location) => location !== null && isSameLocation(location, platform)),
+    )
 }
 
 /** Discovers the clusters that are not labs, for a new configuration. */
@@ -307,7 +311,7 @@ const PLATFORM_LABELS: Readonly<Record<string, string>> = {
 /** Lists the configured clusters, the labs and the discovered clusters, and returns the searches too. */
 export const listAllClusters = async (invocation: Invocation, labs: LabLookup) => {
   const known = readNamedClusters(invocation, labs)
-  const places = listConfiguredLocations(known)
+  const configuredLocations = listConfiguredLocations(known)
   const hasOther = known.configured.length + known.labs.length > 0
   const searches = await discoverClusters(
     { env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther },
@@ -315,7 +319,7 @@ export const listAllClusters = async (invocation: Invocation, labs: LabLookup) =
   )
   const { config } = invocation.globals
 
-  const named = (name: string, source: ListedCluster['source'], kind: string | undefined): ListedCluster => ({
+  const toListedCluster = (name: string, source: ListedCluster['source'], kind: string | undefined): ListedCluster => ({
     name,
     source,
     platform: (kind as ListedCluster['platform'] | undefined) ?? null,
@@ -324,9 +328,9 @@ export const listAllClusters = async (invocation: Invocation, labs: LabLookup) =
   })
 
   const clusters = [
-    ...known.configured.map((name, at) => named(name, 'configuration', places[at]?.kind)),
-    ...known.labs.map((name) => named(name, 'lab', findLabPlatform(labs, name)?.kind)),
-    ...filterUnnamedClusters(searches, labs, places).map(
+    ...known.configured.map((name, index) => toListedCluster(name, 'configuration', configuredLocations[index]?.kind)),
+    ...known.labs.map((name) => toListedCluster(name, 'lab', findLabPlatform(labs, name)?.kind)),
+    ...filterUnnamedClusters(searches, labs, configuredLocations).map(
       ({ name, platform, what, flags }): ListedCluster => ({
         name,
         source: 'found',

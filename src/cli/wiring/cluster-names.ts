@@ -157,7 +157,7 @@ export const readNamedClusters = (invocation: Invocation, labs: LabLookup): Name
   const warn = (text: Message): void => printWrapped(invocation.terminal, advise`warning: ${text}`)
   const request = { ...buildConfigRequest(invocation), warn }
   const config = loadConfig(request)
-  const named = invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || undefined)
+  const explicitName = invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || undefined)
   const configured = Object.keys(config.settings.clusters ?? {})
   const unreadableLabsFolder = findUnreadableLabsFolder(getLabsFolder(invocation.env))
 
@@ -167,8 +167,8 @@ export const readNamedClusters = (invocation: Invocation, labs: LabLookup): Name
     configured,
     labs: labs.list(),
     unreadableLabsFolder,
-    requestedName: named ?? config.settings.default,
-    explicit: named !== undefined,
+    requestedName: explicitName ?? config.settings.default,
+    explicit: explicitName !== undefined,
   }
 }
 
@@ -290,7 +290,7 @@ export const withClusterOfRun = <Options extends CommonOptions>(
       'other-cluster',
     )
 
-  const earlier = omitUndefined({
+  const optionsOfRun = omitUndefined({
     ...Object.fromEntries(CLUSTER_FLAG_NAMES.map((name) => [name, after(`--${name}`)])),
     // A login that is given now replaces the earlier one.
     ...((options.commandConfig ?? options.kafkaUser) === undefined && {
@@ -300,10 +300,10 @@ export const withClusterOfRun = <Options extends CommonOptions>(
   })
 
   const { cluster: _, config = run.config, ...globals } = invocation.globals
-  const named = run.clusterFlags === undefined ? cluster : after('--cluster')
+  const clusterName = run.clusterFlags === undefined ? cluster : after('--cluster')
   return {
     ...invocation,
-    options: { ...earlier, ...options },
-    globals: { ...globals, ...omitUndefined({ config, cluster: named }) },
+    options: { ...optionsOfRun, ...options },
+    globals: { ...globals, ...omitUndefined({ config, cluster: clusterName }) },
   }
 }

@@ -99,13 +99,13 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
   const { tls, sasl, bootstrap, clientInputs, commandConfig: file = DEFAULT_CLIENT_PROPERTIES } = settings
   const commandConfig = clientInputs?.librdkafka === true ? JAVA_CLIENT_PROPERTIES : file
   if (tls === null && sasl === null) return commands
-  const own = new Set(bootstrap.flatMap(findPorts))
+  const bootstrapPorts = new Set(bootstrap.flatMap(findPorts))
   const kafka: PlatformCommands['kafka'] = (tool, args, input) => {
     const option = findLoginOption(tool, args)
-    const plain = commands.kafka(tool, args, input)
-    const elsewhere = own.size > 0 && !findPorts(plain).some((port) => own.has(port))
-    return elsewhere || option === null || commands.hasKafkaLogin?.() === true
-      ? plain
+    const withoutLogin = commands.kafka(tool, args, input)
+    const usesOtherPort = bootstrapPorts.size > 0 && !findPorts(withoutLogin).some((port) => bootstrapPorts.has(port))
+    return usesOtherPort || option === null || commands.hasKafkaLogin?.() === true
+      ? withoutLogin
       : commands.kafka(tool, [option, commandConfig, ...args], input)
   }
   return { ...commands, kafka }
@@ -264,16 +264,22 @@ export const composeWorld = async (
   const { env, interruption, terminal, options } = invocation
   const timeoutFlag = invocation.globals.timeout
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
-  const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
+  const requestTimeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
   const listeners = createListenerChoice(chosen.settings)
-  const sources = { deployment, readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, timeout) }
-  const [opened, lock] = await Promise.all([
-    openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout: timeout }),
+  const sources = { deployment, readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, requestTimeout) }
+  const [platformAdapter, lock] = await Promise.all([
+    openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout }),
     openClusterLock(chosen.settings, env),
   ])
   const { settings } = chosen
-  const reader = pickPlatformReader(opened, chosen.name, terminal.redact)
-  const { first, platform, recent } = shareNodeLists(
+  const reader = pickPlatformReader(platformAdapter, chosen.name, terminal.redact)
+  // These three views of the platform share its list of nodes, which is slow to read. Without `retriesLookup`, that
+  // list never counts as too old.
+  const {
+    first: firstListing,
+    platform,
+    recent: recentListing,
+  } = shareNodeLists(
     {
       ...reader,
       commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
@@ -290,7 +296,7 @@ export const composeWorld = async (
   const isSlowLookup = waitsForPlatform && settings.bootstrap.length === 0
   const lookupTimeout = Math.max(lookupTime, isSlowLookup ? SLOW_LOOKUP_TIMEOUT_MS : 0)
   const lookUpAddresses = () =>
-    resolveClusterAddresses({ ...chosen, ...sources }, first, lookupTimeout, interruption.signal)
+    resolveClusterAddresses({ ...chosen, ...sources }, firstListing, lookupTimeout, interruption.signal)
 
   const noteWait = () => {
     if (isSlowLookup && lookupTimeout > lookupTime && !terminal.quiet)
@@ -301,11 +307,14 @@ export const composeWorld = async (
   }
 
   const noteTimer = setTimeout(noteWait, lookupTime)
-  const guessed = await lookUpAddresses().finally(() => clearTimeout(noteTimer))
-  const began = isSlowLookup ? clock.monotonic() : openedAt
+  const firstGuess = await lookUpAddresses().finally(() => clearTimeout(noteTimer))
+  // The look-up normally counts against the first survey's time. A slow one before a recovery does not.
+  const surveyBeganAt = isSlowLookup ? clock.monotonic() : openedAt
   const { dial, listener } = platform
-  const { dialAdvertised = dial } = opened
-  const checkClusterId = createClusterIdCheck(reader, guessed.nodes ?? [])
+  // `dial` connects through the platform. `dialAdvertised` is for addresses that a server has advertised: it refuses a
+  // port of this machine that may belong to another program.
+  const { dialAdvertised = dial } = platformAdapter
+  const checkClusterId = createClusterIdCheck(reader, firstGuess.nodes ?? [])
   const note = listener?.current()?.note
   if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
 
@@ -316,7 +325,7 @@ export const composeWorld = async (
   let loginFailure: KdrError | null = null
   const sasl = resolveSaslCredentials(settings.sasl, {
     env,
-    endpoints: guessed.endpoints,
+    endpoints: firstGuess.endpoints,
     onSecrets: terminal.registerSecrets,
     onLoginFailure: (failure) => {
       loginFailure = failure
@@ -324,6 +333,7 @@ export const composeWorld = async (
     signal: closed.signal,
   })
 
+  // With a platform, the operator runs these brokers, so they are no managed service.
   const capabilities = { selfRun: settings.platform.kind !== 'none' }
   const getTls = () => mergeTls(settings.tls, listener?.current()?.tls ?? null)
   const getSasl = () => sasl ?? listener?.current()?.sasl ?? null
@@ -347,40 +357,46 @@ export const composeWorld = async (
       ...more,
     })
 
-  const probeDeadline = clock.deadline(Math.max(0, began + lookupTime - clock.monotonic()), interruption.signal)
+  const probeDeadline = clock.deadline(Math.max(0, surveyBeganAt + lookupTime - clock.monotonic()), interruption.signal)
   const hasOtherListener =
     settings.bootstrap.length === 0 &&
-    mayAnyBrokerServe(guessed.nodes) &&
-    (await listeners.probe((addresses) => acceptsLogin(openWithTimeout(addresses, timeout), addresses, probeDeadline)))
-  const { endpoints, zookeeper } = hasOtherListener ? await lookUpAddresses() : guessed
+    mayAnyBrokerServe(firstGuess.nodes) &&
+    (await listeners.probe((addresses) =>
+      acceptsLogin(openWithTimeout(addresses, requestTimeout), addresses, probeDeadline),
+    ))
+  const { endpoints, zookeeper } = hasOtherListener ? await lookUpAddresses() : firstGuess
+  // A route chooses new addresses whenever the current ones stop answering. Configured addresses never change.
   const route =
     settings.bootstrap.length > 0
       ? undefined
       : createBootstrapRoute(endpoints, {
           clock,
           listeners,
-          lookUp: () => resolveClusterAddresses({ ...chosen, ...sources }, recent, lookupTimeout, closed.signal),
+          lookUp: () => resolveClusterAddresses({ ...chosen, ...sources }, recentListing, lookupTimeout, closed.signal),
           serves: (addresses, nodes) =>
             servesMetadata(
-              openWithTimeout(addresses, timeout, { checkClusterId: createClusterIdCheck(recent, nodes) }),
+              openWithTimeout(addresses, requestTimeout, {
+                checkClusterId: createClusterIdCheck(recentListing, nodes),
+              }),
               closed.signal,
             ),
         })
 
-  const kafka = openWithTimeout(endpoints, timeout, { route })
-  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout, { route })
+  const kafka = openWithTimeout(endpoints, requestTimeout, { route })
+  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * requestTimeout, { route })
   const coordination =
     zookeeper.length === 0
       ? null
       : (await import('../../adapters/zookeeper/open-zookeeper.ts')).openZooKeeper({
           servers: zookeeper,
           dial: settings.zookeeper.length > 0 ? dial : dialAdvertised,
-          timeout,
+          timeout: requestTimeout,
           ...settings.zookeeperAccess,
         })
 
+  // `viewLatest` reads the values at each use, so that a renewed certificate or password file takes effect.
   const connectToService = (service: RestServiceSettings | null) =>
-    viewLatest(() => ({ dial, ca: service?.ca ?? null, auth: service?.auth ?? null, timeout }))
+    viewLatest(() => ({ dial, ca: service?.ca ?? null, auth: service?.auth ?? null, timeout: requestTimeout }))
   const connect = openConnect(connectToService(settings.connect))
   const registry = openSchemaRegistry(connectToService(settings.schemaRegistry))
   const ports: ReadPorts = {
@@ -413,7 +429,7 @@ export const composeWorld = async (
   }
 
   // Shorten the first survey by the extra time that finding the addresses took, so that the total wait stays the same.
-  const firstDeadline = surveyTimeout - Math.max(0, clock.monotonic() - began - ADDRESS_LOOKUP_TIME.usual)
+  const firstDeadline = surveyTimeout - Math.max(0, clock.monotonic() - surveyBeganAt - ADDRESS_LOOKUP_TIME.usual)
   const observeWith = (reader: ReadPorts['kafka'], more = {}): SurveyTaker =>
     createSurveyTaker(withoutStoppedMirrors({ ...ports, kafka: reader }, settings), {
       ...surveySettings,
@@ -424,11 +440,12 @@ export const composeWorld = async (
       ...more,
     })
 
+  // The client for backups has longer timeouts, so it also serves to wait for a slow broker.
   const slowReader = pickKafkaReader(backupKafka)
-  const slow = { clock, kafka: slowReader, observe: observeWith(slowReader) }
+  const slowAccess = { clock, kafka: slowReader, observe: observeWith(slowReader) }
   const observe = withWaitForSlowBrokers(
     observeWith(ports.kafka, { firstDeadline }),
-    slow,
+    slowAccess,
     surveyTimeout,
     firstDeadline,
   )
@@ -437,12 +454,12 @@ export const composeWorld = async (
     access === 'read'
       ? null
       : {
-          platform: pickPlatformWriter(opened),
+          platform: pickPlatformWriter(platformAdapter),
           kafka: pickKafkaWriter(kafka),
           probe: pickKafkaProbe(kafka),
           restore: pickRestoreWriter(backupKafka),
           registry: pickRegistryWriter(registry),
-          services: openServiceProbe({ dial, ca: null, auth: null, timeout }),
+          services: openServiceProbe({ dial, ca: null, auth: null, timeout: requestTimeout }),
           ...(coordination && { coordination: { deleteController: coordination.deleteController } }),
         }
 
@@ -451,7 +468,7 @@ export const composeWorld = async (
     ports,
     observe,
     write,
-    plannedNodes: guessed.planned ?? [],
+    plannedNodes: firstGuess.planned ?? [],
     endpoints,
     surveyTimeout,
     ...omitUndefined({ timeout: timeoutFlag }),

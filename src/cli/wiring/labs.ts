@@ -93,8 +93,11 @@ export const findLabTools = async () => {
 /** Why this machine cannot run a lab of processes, or null if it can. */
 export const describeProcessLabBlocker = async (env: Invocation['env']): Promise<string | null> => {
   const { findMaven, requireJava } = await import('../../lab/kafka-runtime.ts')
-  const java = await requireJava().then(() => null, errorMessage)
-  return java ?? (env['KAFKA_HOME'] || findMaven() !== null ? null : 'Maven is not installed and KAFKA_HOME is not set')
+  const javaProblem = await requireJava().then(() => null, errorMessage)
+  return (
+    javaProblem ??
+    (env['KAFKA_HOME'] || findMaven() !== null ? null : 'Maven is not installed and KAFKA_HOME is not set')
+  )
 }
 
 /**

@@ -21,16 +21,17 @@ import type { World } from './world-type.ts'
 export const listPairs = async (invocation: Invocation): Promise<readonly PairSettings[]> => {
   const configured = Object.entries(loadCommandConfig(invocation).settings.pairs ?? {})
   const labs = await openLabLookup(invocation.env)
-  const ofLabs = labs.list().flatMap((name) => {
+  const labPairs = labs.list().flatMap((name) => {
     try {
       const pair = labs.find(name)?.pair
+      // Both labs of a pair name it, so take it only from the primary.
       return pair?.primary.cluster === name ? [pair] : []
     } catch {
       // A damaged lab must not stand in the way of a failover.
       return []
     }
   })
-  return [...configured.map(([name, section]) => resolvePairSettings(name, section)), ...ofLabs]
+  return [...configured.map(([name, section]) => resolvePairSettings(name, section)), ...labPairs]
 }
 
 const hasCluster = ({ primary, standby }: PairSettings, cluster: string): boolean =>
@@ -83,6 +84,7 @@ const openSideWorld = async (
   const chosen = chooseNamedCluster(withClusterName(invocation, cluster), labs ?? (await openLabLookup(invocation.env)))
   const { composeWorld } = await import('./compose-world.ts')
   return composeWorld(chosen, access, invocation).catch((error: Error) => {
+    // Without configured addresses, only the platform could have found the brokers.
     if (invocation.interruption.signal.aborted || chosen.settings.bootstrap.length === 0) throw error
     invocation.terminal.err(`note: kdr reaches only the Kafka of ${cluster}, not its platform: ${error.message}`)
     const settings = { ...chosen.settings, platform: { kind: 'none' } } as const
@@ -125,11 +127,11 @@ export const openPair = async (
     throw results.find((result) => result.status === 'rejected')?.reason
   }
 
-  const [a, b] = [primary.side.alias, standby.side.alias]
+  const [primaryAlias, standbyAlias] = [primary.side.alias, standby.side.alias]
   return {
     ports: { settings, primary: primary.side, standby: standby.side },
-    worlds: { [a]: primary.world, [b]: standby.world },
-    write: primary.write && standby.write && { [a]: primary.write, [b]: standby.write },
+    worlds: { [primaryAlias]: primary.world, [standbyAlias]: standby.world },
+    write: primary.write && standby.write && { [primaryAlias]: primary.write, [standbyAlias]: standby.write },
     close,
   }
 }

@@ -34,7 +34,7 @@ const keepPartTexts = (register: RegisterHooks): void => {
   const urls = readdirSync(folder).flatMap((name) => (name.endsWith('.js') ? [new URL(name, folder)] : []))
   const texts = new Map(urls.map((url) => [url.href, readFileSync(url)]))
 
-  const orKept =
+  const withFallbackToKept =
     (answer: (url: string, source: Buffer) => object): ModuleHook =>
     (name, context, next) => {
       try {
@@ -47,7 +47,7 @@ const keepPartTexts = (register: RegisterHooks): void => {
       }
     }
 
-  register({ resolve: orKept((url) => ({ url })), load: orKept((_, source) => ({ source })) })
+  register({ resolve: withFallbackToKept((url) => ({ url })), load: withFallbackToKept((_, source) => ({ source })) })
 }
 
 /**
@@ -66,6 +66,7 @@ let isPreloaded = false
 
 /** Loads the native libraries and all parts of the bundle. Calling it again does no harm. */
 export const preloadAllModules = async (): Promise<void> => {
+  // These two calls have no other purpose than to load the native libraries.
   crc32c(new Uint8Array())
   NATIVE_CODEC_IDS.map(canCompressWith)
   const parts = (globalThis as BundleGlobals).kdrParts

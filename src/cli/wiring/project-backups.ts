@@ -12,6 +12,7 @@ import { type Millis, minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { type ChosenStore, findBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from './backup-store.ts'
 
+/** Lists the backups of this compose project, which are recognised in the same way as for a rebuild. */
 const listOwnBackups = async (
   store: BackupStoreReader,
   project: string,
@@ -29,7 +30,7 @@ const MAX_AGE_MS = minutes(1)
  * Returns a function that calls `read` at most once a minute, and caches its answer. If the store fails or needs longer
  * than `timeout`, the function returns `fallback`. The read continues then, so a later call may get its answer.
  */
-const shareRead = <T>(
+const cacheRead = <T>(
   invocation: Invocation,
   timeout: Millis,
   fallback: T,
@@ -47,20 +48,20 @@ const shareRead = <T>(
     return withStore(withoutOutageWait(chosen), (store) => read(store, chosen, addresses, signal))
   }
 
-  let last: { readonly until: Millis; readonly answer: Promise<T> } | undefined
+  let cached: { readonly until: Millis; readonly answer: Promise<T> } | undefined
   return (addresses: readonly string[]): Promise<T> => {
-    if (last === undefined || last.until < performance.now())
-      last = { until: performance.now() + MAX_AGE_MS, answer: readStore(addresses) }
-    return raceAbort(last.answer, AbortSignal.timeout(Math.ceil(timeout))).catch(() => fallback)
+    if (cached === undefined || cached.until < performance.now())
+      cached = { until: performance.now() + MAX_AGE_MS, answer: readStore(addresses) }
+    return raceAbort(cached.answer, AbortSignal.timeout(Math.ceil(timeout))).catch(() => fallback)
   }
 }
 
 /** Returns the functions with which the Docker adapter reads these facts for a compose project. */
 export const openProjectBackups = (invocation: Invocation, project: string, timeout: Millis): ProjectBackups => ({
-  listClusterIds: shareRead(invocation, timeout, [], async (store, _, addresses, signal) =>
+  listClusterIds: cacheRead(invocation, timeout, [], async (store, _, addresses, signal) =>
     unique((await listOwnBackups(store, project, addresses, signal)).flatMap(({ clusterId }) => clusterId ?? [])),
   ),
-  readNewest: shareRead(invocation, timeout, null, async (store, chosen, addresses, signal) => {
+  readNewest: cacheRead(invocation, timeout, null, async (store, chosen, addresses, signal) => {
     const newest = (await listOwnBackups(store, project, addresses, signal)).find(({ defect }) => defect === null)
     if (newest === undefined) return null
     const archive = await openArchive(store, newest.name, await loadDecryptionKeys(chosen), signal)

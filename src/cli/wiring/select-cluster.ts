@@ -279,12 +279,13 @@ const findCluster = async (invocation: Invocation, labs: LabLookup, access: Worl
       ? selectDiscoveredCluster(invocation, named, labs, { client, access })
       : buildBootstrapCluster(client)
 
-  const isKnown =
+  const isConfiguredOrLab =
     named.requestedName === undefined || [...named.configured, ...named.labs].includes(named.requestedName)
-  const other = isKnown ? null : await findAdHocCluster(invocation, named.requestedName ?? '', client)
-  if (other !== null) return other
+  const adHoc = isConfiguredOrLab ? null : await findAdHocCluster(invocation, named.requestedName ?? '', client)
+  if (adHoc !== null) return adHoc
 
   const chosen = chooseFromNamedClusters(named, labs)
+  // The cluster is only the default one unless --cluster or KDR_CLUSTER has named it.
   if (!named.explicit) requireMatchingBrokers(chosen, client)
   return applyClientConfig(chosen, client)
 }
@@ -320,6 +321,7 @@ export const selectCluster = async (
   const { kafkaUser, commandConfig } = invocation.options
   if (kafkaUser === undefined) {
     const chosen = await findCluster(invocation, labs, access)
+    // A rebuilt cluster has no stored users yet, so the configuration may have a separate login for a rebuild.
     const usesRebuildLogin = invocation.usesRebuildLogin === true && commandConfig === undefined
     const settings = usesRebuildLogin ? chosen.settings.withRebuildLogin?.() : undefined
     return settings === undefined ? chosen : { ...chosen, settings }

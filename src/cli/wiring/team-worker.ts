@@ -74,31 +74,32 @@ const toError = ({ message, advice, ...options }: NonNullable<WorkerReply['error
 export const startTeamWorker = (settings: TeamWorkerSettings, env: Invocation['env']): TeamWorker => {
   const args = [join(INSTALL_PATHS.root, 'bin', 'kdr.js'), 'runs', 'sync', '--worker']
   const child = startCompanionProgram(process.execPath, args, { ...env, KDR_OUTPUT: 'json' })
-  const waiting = new Map<number, (reply: WorkerReply) => void>()
-  let ended: WorkerReply['error']
+  const pendingCalls = new Map<number, (reply: WorkerReply) => void>()
+  let endError: WorkerReply['error']
 
   const fail = (why: string): void => {
-    ended ??= { message: `the process that copies runs ${why}`, code: 'worker-ended', exit: 'failed' }
-    for (const [id, settle] of waiting) settle({ id, error: ended })
+    endError ??= { message: `the process that copies runs ${why}`, code: 'worker-ended', exit: 'failed' }
+    for (const [id, settle] of pendingCalls) settle({ id, error: endError })
   }
 
   child.on('error', (error) => fail(`did not start: ${errorMessage(error)}`)).on('close', () => fail('has ended'))
   child.stdin.on('error', () => {})
   createInterface(child.stdout).on('line', (line) => {
     const reply = parseMessage(line) as WorkerReply | null
-    if (reply !== null) waiting.get(reply.id)?.(reply)
+    if (reply !== null) pendingCalls.get(reply.id)?.(reply)
   })
 
   let lastId = 0
   const call = (name: string, argument?: unknown): Promise<never> =>
     new Promise((resolve, reject) => {
       const id = ++lastId
-      waiting.set(id, ({ result = null, error }) => {
-        waiting.delete(id)
+      pendingCalls.set(id, ({ result = null, error }) => {
+        pendingCalls.delete(id)
         if (error === undefined) resolve(result as never)
         else reject(toError(error))
       })
-      if (ended === undefined) child.stdin.write(`${JSON.stringify({ id, name, argument })}\n`)
+      if (endError === undefined) child.stdin.write(`${JSON.stringify({ id, name, argument })}\n`)
+      // The worker has already ended. `fail` keeps its first reason, and rejects this call with it.
       else fail('')
     })
 
@@ -126,6 +127,7 @@ export const serveTeamWorker = async (host: NodeJS.Process): Promise<void> => {
   let opening: ReturnType<typeof openCalls> | undefined
   const running = new Set<Promise<unknown>>()
   const answer = async (name: keyof TeamCalls | 'open', argument: never): Promise<unknown> => {
+    // The first call is always `open`, whose argument has the settings.
     opening ??= openCalls(argument)
     const { calls } = await opening
     return name === 'open' ? null : calls[name](argument)

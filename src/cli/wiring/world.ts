@@ -112,6 +112,7 @@ export const resolveChosenCluster = async (
   access: 'read' | 'write' = 'read',
 ): Promise<ChosenCluster> => {
   const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  // Suggested commands contain these names, so they must never be hidden as a part of a secret.
   registerPublicNames([chosen.name, ...(chosen.flags ?? []), ...Object.values(chosen.settings.platform)])
   if (!invocation.isOtherCluster)
     refineSelection(invocation.terminal, { cluster: { ...chosen, config: invocation.globals.config } })

@@ -189,13 +189,18 @@ export const tryClaimShard = (
   markers: LoadMarkerStore,
   id: string,
   shard: number,
-  number,
+  claimNumber: number,
   signal: AbortSignal,
-): Promise<boolean> => writeMarker(markers, `${buildClaimName(id, shard, number)}.json`, signal)
+): Promise<boolean> => writeMarker(markers, `${buildClaimName(id, shard, claimNumber)}.json`, signal)
 
 /** Writes the marker that says that the worker with this claim has stopped writing. */
-export const releaseShardClaim = (markers: LoadMarkerStore, id: string, shard: number, number, signal: AbortSignal) =>
-  writeMarker(markers, `${buildClaimName(id, shard, number)}.left.json`, signal)
+export const releaseShardClaim = (
+  markers: LoadMarkerStore,
+  id: string,
+  shard: number,
+  claimNumber: number,
+  signal: AbortSignal,
+) => writeMarker(markers, `${buildClaimName(id, shard, claimNumber)}.left.json`, signal)
 
 const claimSchema = v.object({ by: v.custom<ProcessIdentity>((by) => v.is(v.looseObject({ pid: v.number() }), by)) })
 
@@ -204,10 +209,10 @@ export const readClaimOwner = (
   { store }: LoadMarkerStore,
   id: string,
   shard: number,
-  number,
+  claimNumber: number,
   signal: AbortSignal,
 ): Promise<ProcessIdentity | null> => {
-  const name = `${buildClaimName(id, shard, number)}.json`
+  const name = `${buildClaimName(id, shard, claimNumber)}.json`
   return readSmallObject(store, name, signal)
     .then(
       (text) =>

@@ -79,8 +79,7 @@ const toFoundApplications = ({ applications }: PairMove['source']): Pick<Decisio
 const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard<unknown>[]): readonly Step[] => {
   if (move.source.applications.length === 0) return []
 
-  // The callback tells a rebuild that its records are restored, so that nothing needs to stop. A move has no such case.
-  const step = stopApplications(toFoundApplications(move.source), () => false)
+  const step = stopApplications(toFoundApplications(move.source), null)
   const title = `Stop the applications of ${move.incoming.source.cluster}`
   const resolve: Step['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
@@ -88,15 +87,7 @@ const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard
     return move.kind === 'failover' && 'unknown' in resolution ? { nothing: resolution.unknown } : resolution
   }
 
-  // Drop the preview's details: they are written for a rebuild, and promise that the applications will start again.
-  const preview: Step['preview'] = (target, commands) => ({ ...step.preview(target, commands), changes: [] })
-  const stop = onSource(move, {
-    ...step,
-    title,
-    why: 'They would go on using the side that is left.',
-    resolve,
-    preview,
-  })
+  const stop = onSource(move, { ...step, title, why: 'They would go on using the side that is left.', resolve })
   // Also give this step the safety checks of the write block, which comes next. If one of those refused only after the
   // applications had stopped, the refusal would leave an outage behind.
   return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, ...writeBlockGuards] } : stop]

@@ -122,6 +122,19 @@ it('leaves the applications running while a group has not read the replayed reco
   expect(pair.b.applications).toMatchObject([{ name: 'shop', replicas: 1 }])
 })
 
+it('names every application that a failover stops, and does not promise to start them again', async () => {
+  const applications = Array.from({ length: 12 }, (_, at) => `app-${at}-of-many`)
+  const pair = await openPair({ applications })
+  const shown: string[] = []
+  const onEvent = (event: RunEvent) => {
+    if (event.type === 'step.intent' && event.step === 'hold-applications')
+      shown.push(event.preview.sentence, ...event.preview.changes)
+  }
+  await move(pair, 'failover-planned', { onEvent })
+  expect(applications.filter((name) => !shown.join().includes(name))).toEqual([])
+  expect(shown.join()).not.toContain('start again')
+})
+
 const scaleUpAt = (pair: SimPair, step: string) => (event: RunEvent) => {
   if (event.type === 'step.started' && event.step === step)
     Object.assign(pair.a.applications.find(({ name }) => name === 'shop') ?? {}, { replicas: 1 })

@@ -266,7 +266,7 @@ const wireRestore = (
     }),
 
     findApplications: applications.step,
-    stopApplications: stopApplications(applications, () => coverage.value().whole, checkStillLost),
+    stopApplications: stopApplications(applications, { isRestored: () => coverage.value().whole, checkStillLost }),
     setOldDisksAside: oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lossCheck.value().how === 'old')],
     deploy: applyDeployment(rebuild?.deployment ?? [], declaredLosses),
     waitForQuorum: waitForNewQuorum(),

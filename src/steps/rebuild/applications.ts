@@ -234,11 +234,17 @@ export type StillLostCheck = (
 
 const STOP_APPLICATIONS_ID = 'hold-applications'
 
-/** Builds the step that stops the applications. It does nothing if `isRestored` says that every record is back. */
+/** What the step that stops the applications needs to know if it is part of a rebuild. */
+interface RebuildState {
+  /** Whether every record is back, so that no application needs to stop. */
+  readonly isRestored: () => boolean
+  readonly checkStillLost: StillLostCheck
+}
+
+/** Builds the step that stops the applications. `rebuild` is null in a failover, which does not start them again. */
 export const stopApplications = (
   found: Pick<Decision<FoundApplications>, 'value'>,
-  isRestored: () => boolean,
-  checkStillLost?: StillLostCheck,
+  rebuild: RebuildState | null,
 ): Step =>
   act<StopApplicationsTarget>({
     id: STOP_APPLICATIONS_ID,
@@ -253,17 +259,17 @@ export const stopApplications = (
     guards: [applicationUnmanagedGuard, applicationClaimsGuard],
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => {
-      if (isRestored()) return { nothing: 'every record is already restored' }
+      if (rebuild?.isRestored()) return { nothing: 'every record is already restored' }
       const now = await world.survey()
       const { applications } = now
       if (!applications.known) return { unknown: `the applications could not be read: ${applications.why}` }
 
       const names = new Set(expandPatterns(found.value(), now).map(({ name }) => name))
-      // Producers stop first, and the applications that others need stop last.
+      // The applications stop in the reverse of the order in which the platform lists them.
       const running = applications.value.filter(({ name, replicas }) => names.has(name) && replicas > 0).reverse()
       if (running.length === 0) return { nothing: 'no application runs' }
 
-      const refusal = await checkStillLost?.(world, STOP_APPLICATIONS_ID)
+      const refusal = await rebuild?.checkStillLost(world, STOP_APPLICATIONS_ID)
       if (refusal) return refusal
       return {
         target: {
@@ -278,7 +284,7 @@ export const stopApplications = (
       changes: [
         ...describeRemaining(applications),
         ...leftOut,
-        'they start again once the records are back, with as many instances as now',
+        ...(rebuild === null ? [] : ['they start again once the records are back, with as many instances as now']),
         ...unscalable.map((name) => `${name} keeps running: kdr cannot scale it`),
       ],
     }),

@@ -187,7 +187,7 @@ export const diffTopicConfigs = (
 })
 
 const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): boolean =>
-  (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').split(',').includes('delete')
+  (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes('delete')
 
 /**
  * Returns the size limit of a partition in bytes, or null without a limit. If the brokers' defaults are unknown,

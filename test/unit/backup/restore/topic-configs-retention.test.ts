@@ -11,6 +11,7 @@ it("derives a topic's retention time from its own configs or the broker defaults
   expect(getRetentionMs({}, BROKERS)).toBe(168 * 3_600_000)
   expect(getRetentionMs({ 'retention.ms': '-1' }, BROKERS)).toBeNull()
   expect(getRetentionMs({ 'cleanup.policy': 'compact', 'retention.ms': '5' }, BROKERS)).toBeNull()
+  expect(getRetentionMs({ 'cleanup.policy': 'compact, delete', 'retention.ms': '5' }, BROKERS)).toBe(5)
   expect(getRetentionMs({ 'retention.ms': '5' }, null)).toBe(5)
 })
 

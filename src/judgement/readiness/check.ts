@@ -184,10 +184,11 @@ export const unknownReadiness = (
 
 /** Formats an age so that people can compare it with a schedule, for example `3 d 4 h` or `2 h 5 min`. */
 export const formatAge = (age: Millis): string => {
+  const rounded = minutes(Math.round(age / minutes(1)))
   const [d, h, min] = [
-    Math.floor(age / days(1)),
-    Math.floor((age % days(1)) / hours(1)),
-    Math.round((age % hours(1)) / minutes(1)),
+    Math.floor(rounded / days(1)),
+    Math.floor((rounded % days(1)) / hours(1)),
+    (rounded % hours(1)) / minutes(1),
   ]
   if (d > 0) return h === 0 || d > 9 ? `${d} d` : `${d} d ${h} h`
   return compact([h > 0 && `${h} h`, (h === 0 || min > 0) && `${min} min`]).join(' ')

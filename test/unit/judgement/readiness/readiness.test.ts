@@ -1,6 +1,6 @@
 // Each weakness is found by name, with its severity and something to copy; what cannot be seen is never taken for good.
 import { describe, expect, it } from 'vitest'
-import type { ReadinessFacts } from '../../../../src/judgement/readiness/check.ts'
+import { formatAge, type ReadinessFacts } from '../../../../src/judgement/readiness/check.ts'
 import { checkReadiness, summarizeReadiness } from '../../../../src/judgement/readiness/readiness.ts'
 import { unknown, valueOr } from '../../../../src/model/known.ts'
 import type { NodePrecautions } from '../../../../src/model/node.ts'
@@ -385,4 +385,8 @@ describe('a readiness check with too little evidence', () => {
   ] as const)('does not pass the check %s, given %s', (id, _, facts, result) =>
     expect(resultOf(facts, id)).toBe(result),
   )
+})
+
+it('carries rounded minutes into the hours and days of an age', () => {
+  expect([7_180_000, 86_390_000, 7_500_000].map(formatAge)).toEqual(['2 h', '1 d', '2 h 5 min'])
 })

@@ -147,8 +147,9 @@ export const judgeSpaceToStart = (
   const grown = listGrownClaims(measured.value(), claims)
   const { freeSpace, because } = getDiskSpaceStatus(now, broker)
   // A file system that grows only when its pod starts still looks full.
-  if (freeSpace === 'none' && claims.some(({ pending }) => pending))
-    return `the file system of ${joinTruncated(grown)} grows when ${member} starts`
+  const growing = claims.filter(({ pending }) => pending).map(({ claim }) => claim)
+  if (freeSpace === 'none' && growing.length > 0)
+    return `the file system of ${joinTruncated(growing)} grows when ${member} starts`
   if (freeSpace === 'none') return { full: because }
   if (freeSpace === 'enough') return `${member} has room to start`
   // kdr cannot measure the disk now, so it goes by what the earlier steps have done.

@@ -192,8 +192,11 @@ export const restartDeadCleaners = (): Step =>
     preview: ({ brokers, because }, commands) => ({
       sentence: `start the log cleaner of ${nameBrokers(brokers)} again`,
       changes: [because, `kdr changes ${CLEANER_BACKOFF.key} by 1 ms, and back; the broker keeps serving`],
-      commands: ['15001', null].map((value) =>
-        formatAlterConfigCommand(commands, { type: 'broker', name: `${brokers[0]}` }, { [CLEANER_BACKOFF.key]: value }),
+      // The commands are for a broker with the default value. kdr itself puts a broker's own value back.
+      commands: brokers.flatMap((id) =>
+        ['15001', null].map((value) =>
+          formatAlterConfigCommand(commands, { type: 'broker', name: `${id}` }, { [CLEANER_BACKOFF.key]: value }),
+        ),
       ),
     }),
     act: async (world, { brokers }, signal) => {

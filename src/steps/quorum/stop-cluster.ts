@@ -170,7 +170,7 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
       const now = await world.survey()
       const { brokers, members } = now
       if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
-      if (!members.known) return { unknown: `the brokers could not be read: ${members.why}` }
+      if (!members.known) return { unknown: `the platform could not be read: ${members.why}` }
 
       const unstoppable = findUnstoppableNode(members.value)
       if (unstoppable !== null)

@@ -357,7 +357,8 @@ export const listUnrestoredShareGroups = (now: Survey, plan: GroupRestorePlan): 
     const unsetOffsets = offsets.filter((row) => (existing?.get(group)?.offsets.get(row)?.offset ?? -1n) < row.offset)
     if (unsetOffsets.length === 0) return []
     const starts = joinTruncatedBy(unsetOffsets, (row) => `${formatPartition(row)} at ${row.offset}`, 3)
-    const why = `this cluster did not take its offsets (${starts}): it needs Kafka 4.1 or later, with share groups on`
+    const needs = 'it needs Kafka 4.1 or later, with share groups on, and kdr needs READ on the group'
+    const why = `this cluster did not take its offsets (${starts}): ${needs}`
     return [{ what: `share group ${group}`, why }]
   })
 }

@@ -247,7 +247,8 @@ const selectDiscoveredCluster = async (
   )
   const found = filterUnnamedClusters(searches, labs)
   const [only, ...others] = found
-  if (found.length + (labs.listMain?.() ?? named.labs).length > 1)
+  const mainLabs = labs.listMain?.() ?? named.labs
+  if (found.length + mainLabs.length > 1)
     throw ambiguousClusterError([...named.labs.map(describeLabChoice), ...found], searches)
   if (only !== undefined && others.length === 0) {
     if (access === 'write') throw unnamedClusterError(only)
@@ -257,7 +258,7 @@ const selectDiscoveredCluster = async (
   if (named.labs.length === 0) throw noKafkaFoundError(named, searches)
 
   const missed = formatFailedSearches(searches)
-  if (missed !== '') printNote(invocation, `kdr looks at the lab ${named.labs[0]}${missed}`)
+  if (missed !== '') printNote(invocation, `kdr looks at the lab ${mainLabs[0] ?? named.labs[0]}${missed}`)
   return applyClientConfig(chooseFromNamedClusters(named, labs), client)
 }
 

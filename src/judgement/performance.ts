@@ -78,13 +78,13 @@ const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): Gr
   const history = samples.flatMap(({ at, groups }) => {
     const progress = groups.find((each) => each.group === group)
     const behind = progress === undefined ? null : countLag(progress)
-    return progress === undefined || behind === null ? [] : [{ at, then: progress, behind }]
+    return progress === undefined || behind === null ? [] : [{ at, progress, behind }]
   })
   const [oldest, newest] = [history[0], history.at(-1)]
   const behind = countLag(last)
   if (oldest === undefined || newest === undefined || behind === null)
     return { group, state, behind, trend: 'still', caughtUpIn: null }
-  if (hasReadFirstSample(oldest.then, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
+  if (hasReadFirstSample(oldest.progress, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
 
   const lagReduction = oldest.behind - newest.behind
   const grows =

@@ -1,8 +1,6 @@
 // The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary, which is a round trip of
 // test records. Each check is a pure function of a survey, one reading of the cluster's state. A check passes only if
 // it has really examined something. If kdr could not read what a check needs, the result is UNKNOWN and never PASS.
-//
-//
 import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'

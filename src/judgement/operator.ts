@@ -1,7 +1,5 @@
 // Judges the Kubernetes operator that runs a cluster, such as Strimzi: whether it is paused, whether its reconciliation
 // is stuck, and which pods it fails to create. In this file, "operator" never means the person.
-//
-//
 
 import { compact } from '../collections.ts'
 import type { Guard, GuardRefusal } from '../engine/step.ts'

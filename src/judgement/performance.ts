@@ -1,8 +1,6 @@
 // The performance checks of `kdr verify`. They judge the lag of consumer groups from several samples of their offsets,
 // compare a load test with one that was saved earlier (its "baseline"), and compare the metrics in Prometheus with
 // those of last week.
-//
-//
 import { groupBy, sumBy, unique } from '../collections.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import type { GroupProgress } from '../model/contents.ts'

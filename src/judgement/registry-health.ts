@@ -1,7 +1,5 @@
 // Checks whether the schema registry is healthy, in addition to the checks of every cluster. UNKNOWN never becomes
 // PASS.
-//
-//
 
 import { compact } from '../collections.ts'
 import { toEvidence } from '../model/evidence.ts'

@@ -1,7 +1,5 @@
 // Judges the schema ids in the records of topics: which schema a consumer gets for an id, and which ids have two
 // meanings. That happens when a registry loses schemas and gives their ids to new ones.
-//
-//
 import { groupBy, unique } from '../collections.ts'
 import {
   getSubjectContext,

@@ -168,7 +168,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a recovery from the existing dis
     expect(exit).toBe('breached')
   })
 
-  it('detects old disks of brokers whose quorum has kept running', async () => {
+  it('detects that brokers came back on disks from a snapshot while their quorum kept running', async () => {
     const setup = rollBack(await stop(await openBackedUp({ mode }), ['kafka1', 'kafka2', 'kafka3']))
     expect((await recoverFromDisks(setup, multiBrokerScenario)).why).toContain('lack 60 records of orders')
   })

@@ -279,7 +279,7 @@ const stopAll = async (simulation: Simulation, store: MemoryStore): Promise<void
   )
 }
 
-it('stops the kdr process that coordinates a parallel restore before another restore writes', async () => {
+it('lets a new restore stop the coordinator of an earlier parallel restore, which then writes nothing more', async () => {
   const all = await prepared()
   const { store, second } = all
   const leads = begun(store)

@@ -164,7 +164,10 @@ export class ScriptWalker {
   readonly conditional = new Set<StartCommand>()
   /** The other programs that the command runs, without the scripts that kdr has read. */
   readonly programs: string[] = []
-  /** Every `key=value` that the scripts assign, print or pass on. Some values are secrets. */
+  /**
+   * Every `key=value` that the scripts assign, print or pass on. A script may write these into the node's properties
+   * file. Some values are secrets.
+   */
   readonly spelled: ShellVariables = new Map()
   readonly #read: ScriptReader
   readonly #locate: ScriptLocator
@@ -183,12 +186,14 @@ export class ScriptWalker {
     if (SKIPPED_SCRIPT_PATTERN.test(path)) return
     this.#scripts += 1
     const file = posix.resolve(this.#folder, path)
+    // A text that is neither a string nor null stands for a script that kdr could not read, which may set any variable.
     const text = file.includes(UNKNOWN_TEXT) || this.#scripts > MAX_SCRIPTS ? {} : await this.#read(file)
     if (typeof text !== 'string') this.programs.push(posix.basename(file))
     if (typeof text === 'string') await this.walk(replaceSubstitutions(text, file), variables)
     else if (text !== null) for (const name of [ANY_VARIABLE, ...variables.keys()]) variables.set(name, UNKNOWN_TEXT)
   }
 
+  /** Follows the commands of a script in order, and applies their assignments to `variables`. */
   async walk(text: string, variables: ShellVariables): Promise<void> {
     for (const { words, condition } of splitCommands(text)) {
       const rest = [...words]
@@ -205,12 +210,15 @@ export class ScriptWalker {
       }
       const before = this.found.length
       await this.run(expanded, variables)
-      // After `&&`, a server starts unless something has failed.
+      // A start after any other condition than `&&` is conditional. One after `&&` happens unless something has failed.
       if (condition?.endsWith('&&') === false) for (const each of this.found.slice(before)) this.conditional.add(each)
     }
   }
 
-  /** Follows one command, given as its words. */
+  /**
+   * Follows one command, given as its words. It enters a sourced file, the text of `sh -c`, or another script. If the
+   * command starts a server, it goes into `found`; any other program goes into `programs`.
+   */
   async run(quoted: readonly string[], variables: ShellVariables): Promise<void> {
     const [name = '', argument = ''] = quoted
     if (name === '.' || name === 'source') return this.source(argument, variables)

@@ -75,9 +75,9 @@ const countExpiredBefore = (stored: StoredOffsetRange, offset: bigint): bigint =
 
 /**
  * Returns the offset that the first of `records` records must get so that the records keep their old offsets, or null
- * if that is impossible. Records in the middle of a partition may have expired before a backup read them. The source
- * then no longer had the records before them either. kdr gives those higher offsets, to close the hole, so that all
- * records which the source still had keep theirs.
+ * if that is impossible. Records in the middle of a partition may have expired before a backup read them. kdr closes
+ * such a hole by moving the older records up, because the source had deleted those too. For example, if a backup has
+ * the offsets 0 to 9 and 15 to 19, the first ten records get the offsets 5 to 14, and the last five keep theirs.
  */
 export const computePreservedBaseOffset = (
   stored: StoredOffsetRange & Pick<StoredPartition, 'dense' | 'records'>,
@@ -85,8 +85,8 @@ export const computePreservedBaseOffset = (
 ): bigint | null => {
   if (!stored.dense) return null
   let endOffset = stored.first + BigInt(records)
-  // Expired offsets right after the last restored record count only if kdr restores all records of the chain, and not
-  // with --to-time.
+  // A hole right after the last restored record is closed only if kdr restores all records of the chain, which it may
+  // not do with --to-time.
   for (const { from, to } of listExpiredRanges(stored))
     if (from < endOffset || (from === endOffset && records === stored.records)) endOffset += to - from
   return endOffset - BigInt(records)

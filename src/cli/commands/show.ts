@@ -56,7 +56,8 @@ export const spec = defineCommand({
 type ShowInvocation = Invocation<CommonOptions & ScenarioFlagValues>
 type OwnStepLookup = (runbook: string) => readonly OwnStep[]
 
-const listParts = <O>({ terminal }: Invocation, runbook: Runbook<O>, options: O, ownSteps: OwnStepLookup) => ({
+/** Returns what every page needs: the runbook, its tasks with the user's own steps, and how to print them. */
+const describeRunbook = <O>({ terminal }: Invocation, runbook: Runbook<O>, options: O, ownSteps: OwnStepLookup) => ({
   runbook,
   parts: withOwnSteps(runbook.steps(options), { steps: ownSteps(runbook.id), answers: new Map() }),
   showsTasks: terminal.verbose,
@@ -66,6 +67,7 @@ const listParts = <O>({ terminal }: Invocation, runbook: Runbook<O>, options: O,
 const describePlatform = ({ settings, ports }: World): string =>
   settings.platform.kind === 'none' ? 'only Kafka can be reached' : ports.platform.kind
 
+/** Returns the texts and commands for the page of a failover or a failback, which both move the clients. */
 const describeMove = (kind: PairRunKind, primary: PageSide, standby: PageSide) => ({
   texts: kind === 'failback' ? writePairPage(kind, standby, primary) : writePairPage(kind, primary, standby),
   run: MOVE_COMMANDS[kind],
@@ -76,7 +78,7 @@ const renderOfflinePairPage = async (invocation: Invocation, kind: PairRunKind):
   const { runbook, options } = outlinePairRunbook(kind)
   const toSide = (cluster: string): PageSide => ({ cluster, kafka: buildPlainKafkaCommand(`${cluster}_BOOTSTRAP`) })
   return renderRunbookPage({
-    ...listParts(invocation, runbook, options, await openOwnStepsOffline(invocation)),
+    ...describeRunbook(invocation, runbook, options, await openOwnStepsOffline(invocation)),
     ...describeMove(kind, toSide('PRIMARY'), toSide('STANDBY')),
     cluster: null,
     notes: null,
@@ -98,7 +100,7 @@ const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairR
     const [primary, standby] = await Promise.all([toSide(pair.ports.primary), toSide(pair.ports.standby)])
 
     return renderRunbookPage({
-      ...listParts(invocation, scenario, options, await openOwnSteps(invocation, world)),
+      ...describeRunbook(invocation, scenario, options, await openOwnSteps(invocation, world)),
       ...describeMove(kind, primary, standby),
       cluster: {
         name: world.name,
@@ -152,7 +154,7 @@ const renderClusterPage = async (invocation: ShowInvocation, world: World, entry
     ...(broker === null ? {} : { broker }),
   })
   return renderRunbookPage({
-    ...listParts(invocation, runbook, options, await openOwnSteps(invocation, world)),
+    ...describeRunbook(invocation, runbook, options, await openOwnSteps(invocation, world)),
     ...(await describeRecovery(entry, site, nameNextCommand(['recover', entry.id], survey))),
     cluster: {
       name: world.name,
@@ -179,7 +181,7 @@ const renderOfflinePage = async (invocation: ShowInvocation, entry: Scenario, is
   const site: PageSite =
     broker === undefined ? ANY_SITE : { ...ANY_SITE, failedBrokers: [{ ...anyBroker, id: `${broker}` }] }
   return renderRunbookPage({
-    ...listParts(invocation, await loadRunbook(entry), buildScenarioOptions(null, {}), ownSteps),
+    ...describeRunbook(invocation, await loadRunbook(entry), buildScenarioOptions(null, {}), ownSteps),
     ...(await describeRecovery(entry, site)),
     cluster: null,
     isKafkaOnly,

@@ -1,7 +1,5 @@
 // Explains Kubernetes pods that exit at every start: their fatal log line, and whether a rollout or a rollback of their
 // StatefulSet is the cause.
-//
-//
 import { compact } from '../../collections.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { valueOr } from '../../model/known.ts'

@@ -1,8 +1,6 @@
 // Decides whether one broker is up, and which of its log directories have failed. A broker that kdr cannot reach is not
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Without one, its status is unknown.
-//
-//
 import { isFullVolume } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'

@@ -2,8 +2,6 @@
 // problems that it looks for, in order: tiered logs without leader epochs, an advertised address that does not answer,
 // a failed log directory, partitions that refuse writes or lag, hanging transactions, and a Kubernetes operator that
 // does not run or that kdr has left paused.
-//
-//
 
 import { compact, unique } from '../../collections.ts'
 import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'

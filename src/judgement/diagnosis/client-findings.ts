@@ -4,8 +4,6 @@
 // `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. They change the
 // verdict in only one case: a consumer group has members, but its committed offset stays outside the log, which means
 // before the log start offset or after the log end offset.
-//
-//
 import { compact, groupBy, unique } from '../../collections.ts'
 import { joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'

@@ -6,8 +6,6 @@
 // 3. The verdict is `healthy` only if every rule is known to be false.
 //
 // The diagnosis then gets further details: full disks, repairs by hand, failing starts and the Kubernetes operator.
-//
-//
 
 import { compact } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'

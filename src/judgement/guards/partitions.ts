@@ -3,8 +3,6 @@
 // - G1: a stop must leave every partition with at least min.insync.replicas.
 // - UNCLEAN: a start must not allow an unclean election.
 // - G2: a broker with a stale or empty disk must not become leader.
-//
-//
 
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'

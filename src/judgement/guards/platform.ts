@@ -7,8 +7,6 @@
 //
 // The operator can overrule most of these refusals by giving the id to `--force`, because no records are at risk. That
 // is never possible for CLAIMS.
-//
-//
 
 import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'

@@ -5,8 +5,6 @@
 //
 // Users know some guards by an id: G2 is the guard against stale and empty disks, and G5 protects the quorum's
 // majority. The engine runs all guards once more on a fresh reading of the cluster right before it acts.
-//
-//
 
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'

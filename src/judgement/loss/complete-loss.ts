@@ -1,8 +1,6 @@
 // Decides whether a cluster is really lost, or was already rebuilt by an earlier run of kdr, by checking every node and
 // volume. kdr rebuilds a cluster only after this check. An unmounted path, a released volume or a stopped container is
 // no proof of loss: the data is still there, and a rebuilt cluster would not have it.
-//
-//
 
 import type { StepResolution } from '../../engine/step.ts'
 import { advise, adviseDoctor, asNext, formatGoneCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'

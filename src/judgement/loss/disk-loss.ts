@@ -3,8 +3,6 @@
 //
 // The proof of such a loss is a high watermark checkpoint beyond the end of every log, and a broker overwrites its
 // checkpoint when it starts. So a loss in an old baseline still counts, unless a later one shows the records again.
-//
-//
 import { compact, joinTruncated, pushToGroup } from '../../collections.ts'
 import { buildLossFinding, type LossFinding } from '../../model/loss.ts'
 import type { PartitionBaseline, RecordLossBaseline } from './baseline.ts'

@@ -1,8 +1,6 @@
 // Finds acknowledged records that are on no disk: a high watermark checkpoint is beyond the end of every log. Starting
 // a broker makes that loss permanent, because a leader gives the offsets to new records, and any broker overwrites its
 // checkpoint. So kdr asks the operator to accept the loss before the start.
-//
-//
 import { sumBy } from '../../collections.ts'
 import type { PossibleLosses } from '../../engine/step.ts'
 import type { Survey } from '../../model/survey.ts'

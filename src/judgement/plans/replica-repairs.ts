@@ -10,8 +10,6 @@
 //    carry records.
 // 3. It deletes one copy first, and no other until that one receives records, which proves that its link works. Each
 //    further link is tried with one copy too.
-//
-//
 import { compact, groupBy, unique } from '../../collections.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -1,8 +1,6 @@
 // Decides when and in which order dead brokers start, so that no election loses records. The order follows the last
 // known ISRs, because the controller may elect only their live replicas (PartitionStateMachine), and what kdr has read
 // on the disks. `planStartOrder` describes the algorithm.
-//
-//
 import { compact } from '../../collections.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'

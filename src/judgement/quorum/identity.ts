@@ -2,8 +2,6 @@
 // metadata and its cluster id. A quorum that came back on empty disks elects a leader and looks healthy, but brokers
 // that join it lose their topics. The last part of this file finds leftovers of a scale-down that only look like quorum
 // nodes.
-//
-//
 
 import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'

@@ -1,7 +1,5 @@
 // Judges the metadata quorum (ZooKeeper or KRaft). `getQuorumStatus` says which nodes run, serve, and still have the
 // cluster's metadata on their disks. `classifyQuorumFailure` chooses the recovery that follows from that.
-//
-//
 import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { adviseDoctor, adviseOnUnknown } from '../../model/advice.ts'

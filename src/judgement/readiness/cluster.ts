@@ -1,7 +1,5 @@
 // The checks of `kdr readiness` for Kafka itself: health, free disk space, the settings of existing and new topics,
 // certificates and versions.
-//
-//
 import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'

@@ -67,7 +67,7 @@ export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
   waitFor<null>({
     id: 'wait-for-mirror',
     title: 'Wait until the mirror has caught up',
-    why: 'Producers have to wait from the fence on, for as long as the mirror needs for the rest.',
+    why: 'Once writes are blocked, producers have to wait until the mirror has copied the remaining records.',
     aspects: ['lag'],
     budget: { expected: seconds(5), deadline: minutes(12) },
     resolve: NO_TARGET,

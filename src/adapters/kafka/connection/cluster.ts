@@ -1,6 +1,10 @@
 // The client for one cluster: it owns the connections (links) to the brokers, finds brokers and leaders, and routes
 // every request. One broker's Metadata may be stale, so kdr asks several endpoints at once and takes the freshest
 // response. A hung broker causes only a short wait.
+//
+// The addresses to begin with are fixed, or come from one of two settings. `listener` supplies those that an operator
+// such as Strimzi declares, with their credentials. `route` searches for bootstrap addresses that answer. It has
+// nothing to do with a `BrokerRoute`, which is the broker that gets one request.
 import { inChunks, sumBy } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { ClusterCapabilities } from '../../../model/capabilities.ts'

@@ -235,7 +235,7 @@ describe('rebuilding a cluster of local processes', () => {
 })
 
 describe('the deployment definition of a cluster of local processes', () => {
-  it("accepts only the state file or its folder, and fails if a node's properties file is missing", async () => {
+  it("accepts only the cluster's state file or its folder as --deployment, and fails if a node's properties file is missing", async () => {
     one = createClusterFixture('kraft')
     const { rebuild } = open()
     const plan = await rebuild.plan([], NO_ABORT)

@@ -118,7 +118,7 @@ describe('the saved cluster state that kdr assess compares with if --against is 
     expect(because).toContain('no data about 1 restored topic, such as never seen')
   })
 
-  it('is older than both the start of the recovery and the loss of the restored topics', async () => {
+  it('was saved before the recovery began, and before the topics that it restored were lost', async () => {
     expect(await chosen({ recovery: { ...recovery, began: at(20) } })).toBe(19)
     expect(await chosen({ recovery, restored })).toBe(-1)
   })

@@ -15,6 +15,8 @@ const NETWORK_REPAIR_PATTERN = /network|firewall/i
 const HEALED_AFTER_MS = seconds(3)
 /** A leader removes a silent follower from the ISR after at most 1.5 times replica.lag.time.max.ms. */
 const ISR_SHRINK_MS = seconds(47)
+/** A controller gives up a connection attempt after at most 30 s plus a fifth, and only then makes the next one. */
+const CONTROLLER_RECONNECT_MS = seconds(40)
 
 export type ChaosFaults = Awaited<ReturnType<typeof prepareFaults>>
 
@@ -155,6 +157,7 @@ export const prepareFaults = async (
       if (!isPartitioned || !NETWORK_REPAIR_PATTERN.test(advice)) return null
       await cluster.reconnect()
       isPartitioned = false
+      if (advice.includes('no controller has reached it')) await clock.sleep(CONTROLLER_RECONNECT_MS)
       return 'repaired the network'
     },
     release: () => Promise.all([onEach(makeWritable)([...readOnly]), cluster.reconnect()]),

@@ -3,13 +3,16 @@ import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { known } from '../../src/model/known.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { diskFullScenario } from '../../src/scenarios/disk-full/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { withVolumesChanged } from '../../src/steps/nodes.ts'
+import { projectNode } from '../../src/survey/projection.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { getDisasters } from './disasters.ts'
-import { composeRun, listViolations, openSimulation } from './harness.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 import { describeKills } from './kill-and-resume.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
@@ -71,6 +74,30 @@ describe('the recovery from a full disk', () => {
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation)[0]).toBe('wipe leftovers on kafka-1')
     expect(nothingIn(events, 'grow-volume')).toMatch(/has room|does not allow volume expansion/)
+  })
+
+  it('deletes leftover files although the crashing pod is running when an unattended run checks its plan', async () => {
+    const simulation = openSimulation({ set: true })
+    getDisasters(simulation).fill('kafka-1', { fixed: 'StorageClass standard does not allow volume expansion' })
+    await simulation.clock.sleep(30_000)
+    const approver = makeGrantApprover(simulation.identity.cluster, 'restart', 'change', 'stop', 'delete')
+    const { deps } = composeRun(simulation, { scenario, mode: 'scripted', approver })
+    const exitsAt = simulation.clock.now() + 1000
+    const observe: typeof deps.observe = async (...args) => {
+      const now = await deps.observe(...args)
+      if (now.takenAt >= exitsAt) return now
+      // kdr can measure the disk from inside a container that runs.
+      const measured = withVolumesChanged(now, 'kafka-1', (volume) => ({
+        ...volume,
+        usableBytes: known(4096, 'test'),
+        totalBytes: known(2 ** 30, 'test'),
+      }))
+      return projectNode(measured, 'kafka-1', { state: known('running', 'test') })
+    }
+
+    const result = await executeRun({ ...deps, observe })
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(done(simulation)[0]).toBe('wipe leftovers on kafka-1')
   })
 
   it('says what to do about a pod whose volume cannot grow and has no files to delete', async () => {

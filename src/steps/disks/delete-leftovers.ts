@@ -202,16 +202,21 @@ const withLeftoversDeleted = (now: Survey, { member, leftovers }: DeleteLeftover
       : volume
   })
 
-/** Waits up to a minute for the next exit of a broker that its platform keeps restarting. */
-const waitForCrashExit = (world: ReadWorld, { broker, member }: DiskOwner): Promise<Survey> => {
-  const isCrashing = (now: Survey): boolean => {
-    const node = findNodeByName(now, member)
-    return (
-      node?.restartPolicy === 'always' && node.state.known && node.state.value !== 'stopped' && !isBrokerUp(now, broker)
-    )
-  }
-  return surveyUntil(world, (now) => !isCrashing(now), { every: seconds(2), timeout: minutes(1) })
+/** Whether the broker's process runs without serving, on a platform that restarts it after each crash. */
+const isAboutToCrash = (now: Survey, { broker, member }: DiskOwner): boolean => {
+  const node = findNodeByName(now, member)
+  return (
+    node?.restartPolicy === 'always' && node.state.known && node.state.value !== 'stopped' && !isBrokerUp(now, broker)
+  )
 }
+
+/** Waits up to a minute for the next exit of a broker that its platform keeps restarting. */
+const waitForCrashExit = (world: ReadWorld, owner: DiskOwner): Promise<Survey> =>
+  surveyUntil(world, (now) => !isAboutToCrash(now, owner), { every: seconds(2), timeout: minutes(1) })
+
+/** Whether kdr can grow one of the node's volume claims. `fixed` is null for such a claim. */
+const canGrowVolume = async (world: ReadWorld, now: Survey, node: string): Promise<boolean> =>
+  (await readBoundClaims(world, now, node)).some(({ fixed }) => fixed === null)
 
 /** Builds the step that deletes the leftovers. The result's `freedEnough` tells later steps whether that made room. */
 export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): LeftoverDeletion => {
@@ -235,11 +240,17 @@ export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): Leftove
     resolve: async (world) => {
       const { broker, member: name } = owner.value()
       const now = await waitForCrashExit(world, owner.value())
-      if (getDiskSpaceStatus(now, broker).freeSpace === 'enough') return { nothing: 'no disk was seen to be full' }
+      const { freeSpace } = getDiskSpaceStatus(now, broker)
+      if (freeSpace === 'enough') return { nothing: 'no disk was seen to be full' }
 
       const state = getNodeState(findNodeByName(now, name))
       if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: kdr('doctor') }
-      if (state !== 'stopped') return { nothing: `${name} is ${state}: only Kafka itself deletes files there` }
+      // A dry run does not wait for the next crash. If only this step can make room, it stays in the plan, and its
+      // guard refuses until the process has exited.
+      const isOnlyWay =
+        freeSpace === 'none' && isAboutToCrash(now, owner.value()) && !(await canGrowVolume(world, now, name))
+      if (state !== 'stopped' && !isOnlyWay)
+        return { nothing: `${name} is ${state}: only Kafka itself deletes files there` }
 
       const usage = await readNodeDiskUsage(world, name)
       if (usage.known) {
@@ -252,10 +263,8 @@ export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): Leftove
       // kdr cannot list the leftovers from here. Some platforms can still delete them, through a pod of kdr's own.
       if (world.platform.disks?.canClearUninspected !== true)
         return { nothing: `what could be deleted was not seen: ${usage.why}` }
-      // Growing the volumes is simpler than starting a pod that mounts them, and gives more space. `fixed` is
-      // null for a claim that can grow.
-      if ((await readBoundClaims(world, now, name)).some(({ fixed }) => fixed === null))
-        return { nothing: 'the volume can grow instead' }
+      // Growing the volumes is simpler than starting a pod that mounts them, and gives more space.
+      if (await canGrowVolume(world, now, name)) return { nothing: 'the volume can grow instead' }
       return { target: { broker, member: name, leftovers: null } }
     },
     preview: (target) => ({

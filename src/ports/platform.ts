@@ -48,6 +48,23 @@ interface PlatformEvent {
   readonly what: string
 }
 
+/** Says which lines of a node's log to read. */
+export interface NodeLogRange {
+  /** The number of lines, from the end. */
+  readonly tail: number
+  /** Whether to read the start before the latest one. */
+  readonly previous: boolean
+  /** Whether the caller saw the node stopped, and wants the log of the start that had ended then. */
+  readonly wasStopped?: boolean
+}
+
+/**
+ * Whether `range` means the start before the latest one. A platform that restarts nodes by itself may have done so since
+ * the caller saw the node stopped. The log of the new start does not say why the node had stopped.
+ */
+export const meansPreviousStart = ({ previous, wasStopped }: NodeLogRange, isRunning: boolean): boolean =>
+  previous || (wasStopped === true && isRunning)
+
 /** Builds the commands that an operator would type on this platform. These functions run nothing. */
 export interface PlatformCommands {
   list(): string
@@ -179,15 +196,8 @@ export interface PlatformReader {
   identity(signal: AbortSignal): Promise<TargetIdentity>
   /** Every node, running or not. `signals` is unknown here; the survey reads the logs for it. */
   members(signal: AbortSignal): Promise<readonly ClusterNode[]>
-  /**
-   * At most `tail` lines, oldest first. `previous` reads the incarnation before the current one (empty if there is
-   * none).
-   */
-  logs(
-    node: string,
-    options: { readonly tail: number; readonly previous: boolean },
-    signal: AbortSignal,
-  ): Promise<readonly string[]>
+  /** Returns the last lines that one start of the node has logged, oldest first, or none if there was no such start. */
+  logs(node: string, range: NodeLogRange, signal: AbortSignal): Promise<readonly string[]>
   /**
    * The last lines of `log-cleaner.log` of a broker that runs, also those of earlier starts; empty if it has no such
    * file. Omitted if no broker has one.

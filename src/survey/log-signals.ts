@@ -321,11 +321,15 @@ const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
   ])
 }
 
-/** Reads the last lines of the node's latest process, or of the one before it if there are none yet. */
+/**
+ * Reads the last lines of the process that the survey saw, or of the one before it if there are none yet. Seconds may
+ * have passed since the survey read the node's state, and a node in a crash loop may run again by now.
+ */
 const readNodeLog = (context: SurveyContext, node: ClusterNode, tail: number): Promise<Known<readonly string[]>> => {
   const { platform } = context.ports
   return readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
-    const current = await platform.logs(node.name, { tail, previous: false }, signal)
+    const wasStopped = isKnownAs(node.state, 'stopped')
+    const current = await platform.logs(node.name, { tail, previous: false, wasStopped }, signal)
     // A pod in a crash loop may have just restarted and not logged its error yet. Then read its previous log.
     const mayNotHaveFailedYet = node.rollout !== undefined && !isNodeDown(node) && parseLogSignals(current).length === 0
     return current.length > 0 && !mayNotHaveFailedYet

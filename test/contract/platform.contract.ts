@@ -3,6 +3,7 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import type { ClusterNode } from '../../src/model/node.ts'
 import { formatPartition } from '../../src/model/partitions.ts'
+import type { NodeLogRange } from '../../src/ports/platform.ts'
 import { minutes } from '../../src/units.ts'
 import {
   BROKER_IDS,
@@ -194,6 +195,13 @@ const testAutoRestartLifeCycle = (get: () => ClusterSubject): void => {
     const after = await waitForRestart(before)
     expect([requireKnown(after.id), after.volumes[0] && requireKnown(after.volumes[0].state)]).toEqual([2, 'intact'])
     await waitForHealthy(get())
+
+    // A caller that saw the node stopped does not get the log of the new start.
+    const readLog = (range: Omit<NodeLogRange, 'tail'>) =>
+      get().ports.platform.logs(before.name, { tail: 50, ...range }, newDeadline(get()))
+    const ended = await readLog({ previous: false, wasStopped: true })
+    expect(ended).toEqual(await readLog({ previous: true }))
+    expect(ended).not.toEqual(await readLog({ previous: false }))
   })
 }
 
@@ -254,6 +262,13 @@ const testLifeCycle = (get: () => ClusterSubject, restartPolicy: 'never' | 'cras
     await waitForHealthy(get())
     const previous = await platform.logs(before.name, { tail: 2000, previous: true }, newDeadline(get()))
     expect(previous.at(-1)).toBe(log.at(-1))
+    // A caller that saw the node stopped gets the log of the run that had ended, although the node runs again.
+    const ended = await platform.logs(
+      before.name,
+      { tail: 2000, previous: false, wasStopped: true },
+      newDeadline(get()),
+    )
+    expect(ended.at(-1)).toBe(log.at(-1))
   })
 
   const restartAtOnce = async (): Promise<ClusterNode> => {

@@ -1,15 +1,19 @@
 // A full disk on one broker: each way to make room, what refuses, and kdr killed around every effect.
 import { describe, expect, it } from 'vitest'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
+import { startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { known } from '../../src/model/known.ts'
-import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { findBrokerNode, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { diskFullScenario } from '../../src/scenarios/disk-full/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { withVolumesChanged } from '../../src/steps/nodes.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { projectNode } from '../../src/survey/projection.ts'
+import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
@@ -41,6 +45,24 @@ describe('the recovery from a full disk', () => {
       verdict: 'single-broker',
       next: ['recover', 'disk-full', '--broker', '2', '--if-needed', '--cluster', 'simulated'],
     })
+  })
+
+  it('is advised although the platform restarts the broker before kdr has read its log', async () => {
+    const simulation = await full()
+    const { endpoints, zookeeperServers: zookeeper, state, ports } = simulation
+    const logs: typeof ports.platform.logs = (name, ...rest) => {
+      const node = getSimNode(state, name)
+      if (node.state === 'stopped') startSimNode(state, node)
+      return ports.platform.logs(name, ...rest)
+    }
+    const restarting = { ...ports, platform: { ...ports.platform, logs } }
+    const observe = createSurveyTaker(restarting, { endpoints, zookeeper, deadline: seconds(6) })
+
+    const now = await observe(STANDARD_ASPECTS, null, NO_ABORT)
+    expect(findBrokerNode(now, 2)?.signals).toMatchObject({
+      value: expect.arrayContaining([expect.objectContaining({ kind: 'disk-full' })]),
+    })
+    expect(diagnoseCluster(now).next).toContain('disk-full')
   })
 
   it('deletes the files that Kafka has marked for deletion, and then starts the broker', async () => {

@@ -1,9 +1,9 @@
 // The history of a container: its exit status, the engine's past events, and its log, split by start.
 import type { Readable } from 'node:stream'
 import type { NodeExitStatus } from '../../model/node.ts'
-import type { PlatformReader } from '../../ports/platform.ts'
+import { meansPreviousStart, type NodeLogRange, type PlatformReader } from '../../ports/platform.ts'
 import { type Instant, MIB } from '../../units.ts'
-import { type NodeLogRange, toNodeExitStatus } from '../system/platforms.ts'
+import { toNodeExitStatus } from '../system/platforms.ts'
 import { splitOutputLines } from '../system/programs.ts'
 import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './containers.ts'
 import { type DockerEngine, demuxFrames, readStreamUpTo } from './engine.ts'
@@ -257,12 +257,13 @@ const listExitTimes = async (
 export const readContainerLog = async (
   engine: DockerEngine,
   container: DockerContainer,
-  { tail, previous }: NodeLogRange,
+  range: NodeLogRange,
   signal: AbortSignal,
 ) => {
+  const { tail } = range
   if (tail <= 0 || container.startedAt === null) return []
   const start = computeLogBoundary(container.startedAt, await listExitTimes(engine, container, signal))
-  if (!previous)
+  if (!meansPreviousStart(range, hasProcess(container)))
     return (await readLogLines(engine, container, tail, signal)).flatMap(({ at, text }) => (at < start ? [] : [text]))
   const lines = await readLinesBefore(engine, container, start, tail, signal)
   if (lines.length === 0) return []

@@ -3,11 +3,11 @@
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import type { NodeRef } from '../../ports/platform.ts'
+import { meansPreviousStart, type NodeLogRange, type NodeRef } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { findKafkaLogsDir } from '../log-dir/cleaner-log.ts'
 import { hasKafkaRole } from '../nodes/environment.ts'
-import { type NodeLogRange, refusedChangeError, toGraceSeconds } from '../system/platforms.ts'
+import { refusedChangeError, toGraceSeconds } from '../system/platforms.ts'
 import { getInvocationId, type HostNode } from './nodes.ts'
 import type { SshClient } from './ssh.ts'
 import { getProperty, isInactive } from './units.ts'
@@ -261,10 +261,12 @@ export const getLogFile = ({ unit }: HostNode): string =>
 export const readUnitLog = async (
   ssh: SshClient,
   node: HostNode,
-  { tail, previous }: NodeLogRange,
+  range: NodeLogRange,
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
+  const { tail } = range
   if (tail <= 0 || node.unit === null) return []
+  const previous = meansPreviousStart(range, node.unit.process !== null)
   const args = [node.unit.name, String(tail), previous ? 'previous' : '', getLogFile(node)]
   const { stdout } = await ssh.run(node.host, ['sh', '-c', READ_LOG_SCRIPT, 'kdr', ...args], signal)
   const lines = stdout.toString('utf8').split(/\r?\n/)

@@ -5,7 +5,7 @@ import { KdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import type { NodeOperator } from '../../model/node.ts'
 import { type ClusterNode, extendOrdinalRange, type PodSelectors } from '../../model/node.ts'
-import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { meansPreviousStart, type NodeRef, type PlatformReader, type PlatformWriter } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
@@ -175,10 +175,12 @@ const createKubeReader = (
       return { platform: 'kubernetes', cluster: settings.cluster, identity: `${context}|${server}|${id}` }
     },
     members: listNodes,
-    logs: async (node, { tail, previous }, signal) => {
+    logs: async (node, range, signal) => {
       const pod = await readPod(client, node, signal)
-      if (pod !== null && getRolesOfPod(pod, selectors).length > 0)
-        return readPodLog(client, pod, { previous, part: { tail } }, signal)
+      if (pod !== null && getRolesOfPod(pod, selectors).length > 0) {
+        const previous = meansPreviousStart(range, getPodIncarnation(pod) !== null)
+        return readPodLog(client, pod, { previous, part: { tail: range.tail } }, signal)
+      }
       const members = await names(signal)
       throw members.includes(node) ? logGoneError(node) : noSuchNodeError(settings.cluster, node, members)
     },

@@ -5,7 +5,12 @@ import { connect, Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
-import type { PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
+import {
+  meansPreviousStart,
+  type PlatformReader,
+  type PlatformWriter,
+  type ReceiveBuffer,
+} from '../../ports/platform.ts'
 import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
@@ -19,7 +24,7 @@ import { startProgram } from '../system/programs.ts'
 import { buildOnReadOptions } from '../system/streams.ts'
 import { holdProcessApplication, listProcessApplications, releaseProcessApplication } from './applications.ts'
 import { buildProcessCommands } from './commands.ts'
-import { recheckNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
+import { readNodeProcess, recheckNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
 import { planStartFormat } from './formatting.ts'
 import { listProcessNodes } from './nodes.ts'
 import { deployProcessCluster, planProcessDeployment } from './rebuild.ts'
@@ -93,8 +98,14 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       identity: `${realpathSync(stateFile)}#${state.id}`,
     }),
     members: (signal) => unlessCancelled(signal, () => listProcessNodes(state)),
-    logs: (nodeName, { tail, previous }, signal) =>
-      unlessCancelled(signal, () => readFileTail(getNodeLogPath(getNode(nodeName), previous), tail)),
+    logs: (nodeName, range, signal) =>
+      unlessCancelled(signal, async () => {
+        const node = getNode(nodeName)
+        // The process table is read only if the answer matters.
+        const isRunning = range.wasStopped === true && (await readNodeProcess(node)) !== null
+        const previous = meansPreviousStart(range, isRunning)
+        return readFileTail(getNodeLogPath(node, previous), range.tail)
+      }),
     cleanerLog: async (nodeName, tail, signal) => {
       const folder = findKafkaLogsDir(getNode(nodeName).argv)
       return folder === undefined ? [] : readCleanerLogByShell(openLocalShell(signal), folder, tail)

@@ -14,7 +14,13 @@ import {
   type TargetIdentity,
   type WaitingReason,
 } from '../../model/node.ts'
-import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import {
+  meansPreviousStart,
+  type NodeRef,
+  type PlatformCommands,
+  type PlatformReader,
+  type PlatformWriter,
+} from '../../ports/platform.ts'
 import { formatDuration } from '../../units.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
@@ -225,7 +231,9 @@ export const createSimPlatformReader = (context: SimPortContext): PlatformReader
     logs: (name, options, signal) =>
       call('platform.logs', signal, () => {
         const node = getSimNode(cluster, name)
-        return (options.previous ? node.previousLog : node.log).slice(-options.tail)
+        return (meansPreviousStart(options, node.state !== 'stopped') ? node.previousLog : node.log).slice(
+          -options.tail,
+        )
       }),
     archiveDataDirs: (name, signal) =>
       call('platform.data', signal, () => {

@@ -9,12 +9,10 @@ import { addBootstrapArgs } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus, NodeRole, NodeVolume } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
-import type { DataDirArchive, NodeRef, PlatformReader } from '../../ports/platform.ts'
+import type { DataDirArchive, NodeRef } from '../../ports/platform.ts'
 import { KIB, type Millis, seconds } from '../../units.ts'
 import type { DataFolderSpace } from '../nodes/data-folders.ts'
 import type { RunningProgram } from './programs.ts'
-
-export type NodeLogRange = Parameters<PlatformReader['logs']>[1]
 
 export const rejectUnsupported = (message: string): Promise<never> =>
   Promise.reject(new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' }))

@@ -44,7 +44,7 @@ const readAs = async (group: string): Promise<readonly string[]> => {
   return stdout.trim().split('\n')
 }
 
-it('names a consumer group that skips new records after a power cut, and prints an offset reset that repairs it', async () => {
+it('kdr names a consumer group that skips new records because a power cut shortened the log, and prints an offset reset that repairs the group', async () => {
   const lab = getLab()
   await lab.ledger.stop()
   const getSegment = (broker: number) => lab.nodePath(`kafka${broker}`, 'data', 'payments-0', `${'0'.repeat(20)}.log`)

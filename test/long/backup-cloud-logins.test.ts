@@ -57,7 +57,7 @@ const list = (store: string, env = {}) =>
   })
 
 it.each(['az://backups', 'gs://backups'])(
-  'trusts the certificates in SSL_CERT_FILE for the backup store %s, and says why the token server refuses the login',
+  'kdr trusts the certificates in SSL_CERT_FILE when it logs in to the backup store %s, and reports why the token server refuses the login',
   async (store) => {
     expect((await list(store, { SSL_CERT_FILE: inHome('cert') })).err).toContain(REFUSAL)
   },

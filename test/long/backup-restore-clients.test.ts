@@ -165,7 +165,7 @@ it('restores the tiered storage settings of a topic only on a cluster with tiere
   expect(await readOverrides(target, 'history')).not.toHaveProperty(['remote.storage.enable'])
 })
 
-it('does not lose a new record as a duplicate after a restore if its producer has id 0, the first id that a cluster assigns', async () => {
+it('Kafka does not drop a new record as a duplicate of a restored one, even if its producer has id 0, the first id that a cluster assigns', async () => {
   const record = { offset: 0n, timestamp: Date.now(), key: null, value: Buffer.from('new'), headers: [] }
   for (const { batch } of encodeBatches([record], { codec: 0, maxBytes: 1000 })) {
     patchForProduce(batch, { id: 0n, epoch: 0 }, 0)
@@ -174,7 +174,7 @@ it('does not lose a new record as a duplicate after a restore if its producer ha
   expect(await (await openTestProducer(target.kafka)).readValues('flags')).toEqual(['old', 'new'])
 })
 
-it('refuses to recreate topics that clients are using, and names each kind of consumer group and the open transaction', async () => {
+it('a restore refuses to recreate topics that clients are using, and names the consumer groups and the open transaction that use them', async () => {
   await source.kafka.deleteTopics(['orders'], newDeadline())
   const { stdout } = startJava('pipe', 'Clients', source.address, 'run', 'orders', 'flags')
   if (stdout !== null) await once(stdout, 'data')
@@ -191,7 +191,7 @@ it('refuses to recreate topics that clients are using, and names each kind of co
   expectExit(await restore(source, '--topic', 'orders', '--topic-prefix', 'dr.'), 0)
 })
 
-it('prints the command that raises a Kafka feature level to the level at the time of the backup', async () => {
+it('a restore prints the command to raise a Kafka feature level that is lower on the target cluster than in the backup', async () => {
   const runFeatures = (...args: readonly string[]) => runJava('org.apache.kafka.tools.FeatureCommand', ...args)
   const waitForLevel = (level: number) =>
     waitUntil(`streams.version is ${level}`, async () => {

@@ -7,7 +7,7 @@ import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 const MAX_MEMORY_MIB = 300
 const RECORDS = Math.round(Number(process.env['KDR_GIGABYTES'] ?? 1) * 1e6)
 
-describe.runIf(process.platform === 'linux')('peak memory', () => {
+describe.runIf(process.platform === 'linux')('the peak memory of kdr', () => {
   const name = 'memory'
   let backups: BackupHarness
   let bootstrap: readonly string[]
@@ -38,16 +38,19 @@ describe.runIf(process.platform === 'linux')('peak memory', () => {
     return most
   }
 
-  it.each(['lz4', 'none'])('stays below the limit in a backup and a restore with the compression %s', async (codec) => {
-    const topic = `load-${codec}`
-    // A restore of `latest` is incomplete while the store has other topics.
-    const store = `${backups.store}-${topic}`
-    await backups.corpus.run('load', bootstrap, topic, codec, '6', String(RECORDS), '1024')
-    expect(await peak(store, ['create', '--topic', topic])).toBeLessThan(MAX_MEMORY_MIB)
-    expect(await peak(store, ['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(
-      MAX_MEMORY_MIB,
-    )
-    await backups.corpus.run('drop', bootstrap, topic)
-    await backups.corpus.run('drop', bootstrap, `again-${topic}`)
-  })
+  it.each(['lz4', 'none'])(
+    'stays below 300 MiB during a backup and a restore of records with the compression %s',
+    async (codec) => {
+      const topic = `load-${codec}`
+      // A restore of `latest` is incomplete while the store has other topics.
+      const store = `${backups.store}-${topic}`
+      await backups.corpus.run('load', bootstrap, topic, codec, '6', String(RECORDS), '1024')
+      expect(await peak(store, ['create', '--topic', topic])).toBeLessThan(MAX_MEMORY_MIB)
+      expect(
+        await peak(store, ['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS]),
+      ).toBeLessThan(MAX_MEMORY_MIB)
+      await backups.corpus.run('drop', bootstrap, topic)
+      await backups.corpus.run('drop', bootstrap, `again-${topic}`)
+    },
+  )
 })

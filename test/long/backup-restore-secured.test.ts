@@ -203,7 +203,7 @@ const backup = (cluster: string, ...args: readonly string[]) =>
     'json',
   ])
 
-describe('backups with SASL authentication', () => {
+describe('backup and restore with SASL authentication', () => {
   it('backs up every record with each SASL mechanism, across re-authentications', async () => {
     const all = await Promise.all(
       MECHANISMS.map((mechanism) => backup(mechanism, 'create', '--topic', 'orders', '--rate', '600KB')),
@@ -234,16 +234,19 @@ describe('backups with SASL authentication', () => {
   it.each([
     ['wrong-password', 'kdr'],
     ['wrong-authority', 'certificate'],
-  ])('fails within 10 s, without printing the password, with the configuration %s', async (cluster, says) => {
-    const result = await backup(cluster, 'create', '--topic', 'orders')
-    expect(result.code).not.toBe(0)
-    expect(result.err).toContain(says)
-    expect(result.out + result.err).not.toContain(PASSWORD)
-    expect(result.seconds).toBeLessThan(10)
-  })
+  ])(
+    'fails a backup within 10 s, without printing the password, if the login is misconfigured (%s)',
+    async (cluster, says) => {
+      const result = await backup(cluster, 'create', '--topic', 'orders')
+      expect(result.code).not.toBe(0)
+      expect(result.err).toContain(says)
+      expect(result.out + result.err).not.toContain(PASSWORD)
+      expect(result.seconds).toBeLessThan(10)
+    },
+  )
 })
 
-describe('backups from a chosen rack', () => {
+describe('a backup that reads from a chosen rack', () => {
   it('fetches from the follower in the chosen rack instead of the leader', async () => {
     const leader = (await lab.clients.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
     const nearby = BROKERS.find((id) => id !== leader) ?? 0
@@ -275,7 +278,7 @@ describe('backups from a chosen rack', () => {
     await kafka.close()
   })
 
-  it('continues a backup at the leader when the follower in the chosen rack is killed', async () => {
+  it('continues from the leader when the follower in the chosen rack is killed', async () => {
     const leader = (await lab.clients.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
     const nearby = BROKERS.find((id) => id !== leader) ?? 0
     const args = [

@@ -94,7 +94,7 @@ it('bypasses the proxy for an S3 server on loopback', async () => {
 it.each([
   [() => formatProxyUrl('hunter2'), /the proxy 127\.0\.0\.1:\d+ answered 407/],
   [() => 'socks5://kdr:hunter2@127.0.0.1:1', /HTTPS_PROXY is no address/],
-])('explains why the proxy does not work, without printing its password (case %#)', async (url, message) => {
+])("kdr explains why it cannot use a proxy, without printing the proxy's password (case %#)", async (url, message) => {
   const { code, out, err } = await verify('https://s3.invalid', { ...S3_ENVIRONMENT, HTTPS_PROXY: url() })
   expect(code).not.toBe(0)
   expect(err.replaceAll(/\s+/g, ' ')).toMatch(message)

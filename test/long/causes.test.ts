@@ -68,85 +68,91 @@ const waitForDiagnosis = async (reason: RegExp): Promise<DiagnosisJson> => {
   return diagnosis as DiagnosisJson
 }
 
-describe.skipIf(explainNoFirewall() !== null)('a network partition between one broker and the others', () => {
-  let firewall: ReturnType<typeof openFirewall> | undefined
-  let isolated: number
+describe.skipIf(explainNoFirewall() !== null)(
+  'the diagnosis of a network partition between one broker and the others',
+  () => {
+    let firewall: ReturnType<typeof openFirewall> | undefined
+    let isolated: number
 
-  beforeAll(async () => {
-    lab = await startChaosLab('3.5')
-    await prepareForPartitions(lab)
-    await createTopic()
-    isolated = (await lab.clients.kafka.metadata(newDeadline())).controllerId === 2 ? 3 : 2
-    firewall = openFirewall(listBrokers())
-    await firewall.isolate(getBroker(isolated))
-    await writeRecords()
-  })
-  afterAll(async () => {
-    await firewall?.remove()
-    await stopProcessLab(lab)
-  })
-
-  it('names the isolated broker and the error that its log repeats', async () => {
-    const diagnosis = await waitForDiagnosis(
-      /The log of broker \d repeats: ".*Exception.*The likely cause is the network/,
-    )
-    expect(diagnosis).toMatchObject({ verdict: 'at-risk', brokers: [isolated], next: [] })
-    expect(diagnosis.instead).toContain(`check the network between broker ${isolated} and`)
-  })
-
-  it('advises checking the network, not a restart, after the isolated broker has started without metadata', async () => {
-    await stopNode(getBroker(isolated), 0)
-    const isRegistered = async () =>
-      (await lab.clients.kafka.metadata(newDeadline())).brokers.some(({ id }) => id === isolated)
-    await waitUntil('its session has ended', async () => !(await isRegistered()))
-    await start(getBroker(isolated))
-
-    const diagnosis = await waitForDiagnosis(/no controller has reached it/)
-    expect(diagnosis).toMatchObject({ because: expect.stringContaining('The likely cause is the network'), next: [] })
-    expect(diagnosis.instead).toMatch(/^check the network .* restart with: kdr recover single-broker/)
-
-    // The broker needed no restart.
-    await firewall?.remove()
-    await waitForDiagnosis(/every ISR is complete/)
-  })
-})
-
-describe.skipIf(explainNoFirewall() !== null)('a network partition that cuts the controller off', () => {
-  it('is named, although the other brokers still report complete ISRs', async () => {
-    lab = await startChaosLab('3.5')
-    onTestFinished(() => stopProcessLab(lab))
-    await prepareForPartitions(lab)
-    await createTopic()
-    const { controllerId } = await lab.clients.kafka.metadata(newDeadline())
-    const firewall = openFirewall(listBrokers())
-    onTestFinished(firewall.remove)
-    await firewall.isolate(getBroker(controllerId))
-    await writeRecords()
-
-    const diagnosis = await waitForDiagnosis(/The likely cause is the network/)
-    expect(diagnosis.instead).toContain(`check the network between broker ${controllerId} and`)
-
-    // kdr must ask the controller even if it was only given the address of another broker.
-    const [other = ''] = getBroker((controllerId % 3) + 1).listeners
-    const { dial } = lab.clients.platform
-    const client = new ClusterClient([other], {
-      clientId: 'kdr-test',
-      tls: null,
-      sasl: null,
-      dial,
-      requestTimeout: 30_000,
+    beforeAll(async () => {
+      lab = await startChaosLab('3.5')
+      await prepareForPartitions(lab)
+      await createTopic()
+      isolated = (await lab.clients.kafka.metadata(newDeadline())).controllerId === 2 ? 3 : 2
+      firewall = openFirewall(listBrokers())
+      await firewall.isolate(getBroker(isolated))
+      await writeRecords()
     })
-    onTestFinished(() => client.close())
-    const { partitions } = await readMetadataView(client, newDeadline())
-    const led = [...partitions.rows()].find(({ topic, leader }) => topic === 'pay' && leader === controllerId)
-    expect(led?.isr).toEqual([controllerId])
+    afterAll(async () => {
+      await firewall?.remove()
+      await stopProcessLab(lab)
+    })
 
-    await firewall.remove()
-    await waitForDiagnosis(/every ISR is complete/)
-  })
-})
+    it('names the isolated broker and the error that its log repeats', async () => {
+      const diagnosis = await waitForDiagnosis(
+        /The log of broker \d repeats: ".*Exception.*The likely cause is the network/,
+      )
+      expect(diagnosis).toMatchObject({ verdict: 'at-risk', brokers: [isolated], next: [] })
+      expect(diagnosis.instead).toContain(`check the network between broker ${isolated} and`)
+    })
 
-describe('a broker whose version or configuration was changed', () => {
+    it('advises checking the network, not another restart, if the isolated broker was restarted and no controller has reached it since', async () => {
+      await stopNode(getBroker(isolated), 0)
+      const isRegistered = async () =>
+        (await lab.clients.kafka.metadata(newDeadline())).brokers.some(({ id }) => id === isolated)
+      await waitUntil('its session has ended', async () => !(await isRegistered()))
+      await start(getBroker(isolated))
+
+      const diagnosis = await waitForDiagnosis(/no controller has reached it/)
+      expect(diagnosis).toMatchObject({ because: expect.stringContaining('The likely cause is the network'), next: [] })
+      expect(diagnosis.instead).toMatch(/^check the network .* restart with: kdr recover single-broker/)
+
+      // The broker needed no restart.
+      await firewall?.remove()
+      await waitForDiagnosis(/every ISR is complete/)
+    })
+  },
+)
+
+describe.skipIf(explainNoFirewall() !== null)(
+  'the diagnosis of a network partition that cuts the controller off',
+  () => {
+    it('names the network as the likely cause, although the other brokers still report complete ISRs', async () => {
+      lab = await startChaosLab('3.5')
+      onTestFinished(() => stopProcessLab(lab))
+      await prepareForPartitions(lab)
+      await createTopic()
+      const { controllerId } = await lab.clients.kafka.metadata(newDeadline())
+      const firewall = openFirewall(listBrokers())
+      onTestFinished(firewall.remove)
+      await firewall.isolate(getBroker(controllerId))
+      await writeRecords()
+
+      const diagnosis = await waitForDiagnosis(/The likely cause is the network/)
+      expect(diagnosis.instead).toContain(`check the network between broker ${controllerId} and`)
+
+      // kdr must ask the controller even if it was only given the address of another broker.
+      const [other = ''] = getBroker((controllerId % 3) + 1).listeners
+      const { dial } = lab.clients.platform
+      const client = new ClusterClient([other], {
+        clientId: 'kdr-test',
+        tls: null,
+        sasl: null,
+        dial,
+        requestTimeout: 30_000,
+      })
+      onTestFinished(() => client.close())
+      const { partitions } = await readMetadataView(client, newDeadline())
+      const led = [...partitions.rows()].find(({ topic, leader }) => topic === 'pay' && leader === controllerId)
+      expect(led?.isr).toEqual([controllerId])
+
+      await firewall.remove()
+      await waitForDiagnosis(/every ISR is complete/)
+    })
+  },
+)
+
+describe('the diagnosis of a broker whose version or configuration was changed', () => {
   beforeAll(async () => {
     lab = await startChaosLab('3.5')
     await createTopic()
@@ -180,7 +186,7 @@ describe('a broker whose version or configuration was changed', () => {
   it.each([
     ['a bad setting', 'log.retention.hours=7d', 'fatal-start-up', /Invalid value 7d .*; correct the configuration/],
     ['a lack of memory', 'log.cleaner.dedupe.buffer.size=2000000000', 'oom', /OutOfMemoryError.*; raise the memory/],
-  ])('names %s as the cause before kdr starts the broker', async (_, setting, kind, cause) => {
+  ])('names %s as the reason why the broker exits at start-up', async (_, setting, kind, cause) => {
     const broker = getBroker(3)
     const properties = readFileSync(broker.file, 'utf8')
     onTestFinished(() => writeFileSync(broker.file, properties))

@@ -23,7 +23,7 @@ const recoverAfterProducers = async (
 }
 
 it.each([true, false])(
-  'recovers a lost cluster that has no ACLs, with one resume after clients wrote during the restore (automatic topic creation: %s)',
+  'a recovery of a lost cluster without ACLs stops if clients write during the restore, and finishes on resume once they are stopped (automatic topic creation: %s)',
   async (createsTopics) => {
     const node = await startLosableNode([`auto.create.topics.enable=${createsTopics}`])
     const outage = await beginOutage(node, [])
@@ -40,7 +40,7 @@ it.each([true, false])(
   },
 )
 
-it('recovers a lost cluster with one command although clients write before the ACLs are restored', async () => {
+it('kdr recovers a lost cluster with one command, although clients create its topics and write to them before the ACLs are restored', async () => {
   // The clients create their topics with other partitions than the backup has.
   const node = await startLosableNode([AUTHORIZER, 'allow.everyone.if.no.acl.found=true'])
   const outage = await beginOutage(node, APPLICATION_ACLS)

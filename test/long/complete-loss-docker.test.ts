@@ -8,12 +8,12 @@ import { testRebuildDrills } from '../lab/drills.suite.ts'
 const shareLab = (kafka: LabVersion) =>
   shareDockerLab(kafka, ['schema-registry', 'application'], `loss-docker-${kafka}`)
 
-describe('lab of Kafka 3.5', () => {
+describe('drills on a test cluster of Kafka 3.5', () => {
   const lab = shareLab('3.5')
   beforeAll(() => lab.up())
   testRebuildDrills(() => ({ sandbox: lab.sandbox, flags: ['--cluster', lab.name] }))
 })
 
-describe('lab of Kafka 4', () => {
+describe('kdr on a test cluster of Kafka 4', () => {
   describeDockerCompleteLoss(shareLab('4'))
 })

@@ -22,7 +22,7 @@ const beginOutageWithBulk = async (records: number) => {
   return { node, countBulk, outage: await beginOutage(node, APPLICATION_ACLS) }
 }
 
-it('resumes a rebuild with --first after kdr is killed five times, and never reloads a topic that clients may already use', async () => {
+it('a rebuild that restores priority topics (--first) resumes after each of five kills, and never restores such a topic again once clients may use it', async () => {
   const records = 50_000
   const { node, outage, countBulk } = await beginOutageWithBulk(records)
   const killAt = async (command: readonly string[], type: string, step: string, delay = 0) => {
@@ -46,7 +46,7 @@ it('resumes a rebuild with --first after kdr is killed five times, and never rel
   await outage.expectRestored()
 })
 
-it('lets clients use the topics named with --first before a fifth of all data is restored', async () => {
+it('a rebuild lets clients use the priority topics (--first) before it has restored a fifth of the other data', async () => {
   const records = Math.round(Number(process.env['KDR_GIGABYTES'] ?? 1) * 1e6)
   const { node, outage, countBulk } = await beginOutageWithBulk(records)
   let kdr: ChildProcess | undefined

@@ -16,7 +16,7 @@ const TIMEOUT_MS = 600_000
 const ACLS = ['TOPIC *', 'GROUP *', 'CLUSTER'].map((resource) => parseAcl(`ALLOW User:java ALL ${resource}`))
 const range = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, at) => from + at)
 
-it('rebuilds a cluster with --first and ACLs so that Kafka Streams and Kafka Connect process every record once', async () => {
+it('Kafka Streams and Kafka Connect process every record once after kdr rebuilds a cluster with ACLs and restores priority topics first', async () => {
   const cluster = await startLosableNode([AUTHORIZER], 3)
   const { kafka } = cluster
   const topics = ['orders', 'totals', 'lines'].map((name) => ({

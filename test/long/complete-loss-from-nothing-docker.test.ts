@@ -103,7 +103,7 @@ it('checks in kdr doctor whether a Compose project could be rebuilt, and names a
   expect(output).toContain('A complete loss could not be recovered as planned')
 })
 
-it('rebuilds a removed Compose project, reports a service that cannot start, and starts all services on resume', async () => {
+it('a rebuild of a removed Compose project stops at a service whose image is missing, and starts all services on resume once the image exists', async () => {
   useDeployment(shells.file)
   docker('rm', '--force', ...docker('ps', '--all', '--quiet', '--filter', `name=${PROJECT}`).split('\n'))
   removeExternals()

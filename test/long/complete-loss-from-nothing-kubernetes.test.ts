@@ -98,7 +98,7 @@ afterAll(async () => {
   await clear()
 })
 
-it("refuses a rebuild that would delete an application's volume, and prints a patch that keeps the volume in the next run", async () => {
+it("kdr refuses a rebuild that would delete an application's volume, and prints a kubectl patch after which the rebuild keeps the volume", async () => {
   expect(await run(0, 'doctor')).toMatch(
     /statefulset\/ledger deletes its volume claims.*could not be recovered as planned/,
   )
@@ -124,7 +124,7 @@ it('recreates a deleted namespace, and starts every workload of the deployment f
   expect(runInPod('kafka-0', READ_RECORD_SCRIPT)).toContain('kept')
 })
 
-it('moves the data of a volume aside if it is older than the backup, and restores the backup', async () => {
+it("a rebuild moves a volume's data aside if that data is older than the backup, and restores the backup", async () => {
   // The rebuild has created it from its file again, with `whenScaled: Delete`.
   const retain = { spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain' } } }
   inNamespace('patch', 'statefulset/ledger', '-p', JSON.stringify(retain))

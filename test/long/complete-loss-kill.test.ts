@@ -18,7 +18,7 @@ describe('kdr killed in a recovery from complete loss, Kafka 4', { timeout: TIME
   }, TIMEOUT_MS)
   afterAll(() => stopProcessLab(lab))
 
-  it('finishes the recovery on resume, after which kdr assess counts the lost records that were in no backup', async () => {
+  it('finishes the recovery on resume, and kdr assess then counts the records that were lost because no backup had them', async () => {
     const lost = await loseEverything(lab, 'resumed')
     await lost.killedAt(KILL_POINTS_BY_PHASE.data)
     await lost.resume()

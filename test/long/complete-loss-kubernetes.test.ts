@@ -12,7 +12,7 @@ import { expectExit } from '../real/kdr-run.ts'
 
 const TIMEOUT_MS = 30 * 60_000
 
-describe('a complete loss on Kubernetes with ZooKeeper', () => {
+describe('the recovery from a complete loss on Kubernetes with ZooKeeper', () => {
   const sandbox = createSandbox()
   let namespace = ''
   let opened: ReturnType<typeof openKubernetesSubject> | null = null

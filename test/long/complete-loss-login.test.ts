@@ -18,7 +18,7 @@ const OWN_ACLS = ['CLUSTER', 'TOPIC *', 'GROUP *', 'TRANSACTIONAL_ID *'].map((on
 
 const toLogin = (username: string, env: string) => ({ sasl: { mechanism: 'plain', username, password: { env } } })
 
-it("warns that kdr's login would be lost with the cluster, and rebuilds the cluster with the login configured as rebuildLogin", {
+it('kdr warns if its own login would be lost together with the cluster, and rebuilds the cluster with a second login (the setting rebuildLogin)', {
   timeout: 1_800_000,
 }, async () => {
   const node = await startLosableNode([AUTHORIZER, 'super.users=User:ANONYMOUS;User:rdkafka'])

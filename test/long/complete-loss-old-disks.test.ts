@@ -11,7 +11,7 @@ import { newDeadline } from '../real/waiting.ts'
 const ORDERS = { topic: 'orders', partition: 0 }
 
 it.each(['3.5', '4'] as const)(
-  'restores the backup and moves the old data aside if the disks come back from an older snapshot, on Kafka %s',
+  "a recovery moves the data on the brokers' disks aside and restores the backup if the disks come from a snapshot that is older than the backup, on Kafka %s",
   { timeout: minutes(30) },
   async (version) => {
     const lab = await startProcessLab('old-disks', version)

@@ -58,7 +58,7 @@ const withProducer = async (
   }
 }
 
-it('restores a deleted namespace with worker pods, after clients may already use the topic named with --first', {
+it('a rebuild of a deleted namespace restores a priority topic (--first) first, and the other topics in worker pods', {
   timeout: 30 * 60_000,
 }, async () => {
   deploy('kafka.json', formatManifests())

@@ -3,6 +3,6 @@ import { describe } from 'vitest'
 import { describeDockerContracts } from '../contract/docker.contract.ts'
 import { shareDockerLab } from '../docker/shared-lab.ts'
 
-describe('lab of Kafka 4', () => {
+describe('kdr on a test cluster of Kafka 4', () => {
   describeDockerContracts(shareDockerLab('4', ['schema-registry', 'application'], 'contract-docker-4'))
 })

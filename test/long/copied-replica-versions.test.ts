@@ -16,7 +16,7 @@ const TRIMMED = { topic: 'trimmed', partition: 0 }
 const KEYS = Array.from({ length: 20 }, (_, at) => `gone-${at}`)
 const TIMEOUT_MS = 240_000
 
-describe.each(['3.5', '4'])('a copied replica on Kafka %s', (kafka) => {
+describe.each(['3.5', '4'])("a replica that kdr has copied from another broker's disk, on Kafka %s", (kafka) => {
   const name = `copied${kafka.replace('.', '')}`
   let lab: ProcessLab
 

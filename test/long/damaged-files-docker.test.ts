@@ -57,7 +57,7 @@ const testContainers = (getLab: () => DockerTestLab): void => {
   })
 }
 
-describe('lab of Kafka 4', () => {
+describe('kdr on a test cluster of Kafka 4', () => {
   const shared = shareDockerLab('4', [], 'damaged-docker')
   const getLab = useLab(() => openDockerTestLab(shared))
   testDamagedFiles(getLab, () => testContainers(getLab))

@@ -4,6 +4,6 @@ import { openKubernetesTestLab } from '../kubernetes/kubernetes-lab.ts'
 import { testDamagedFiles } from '../lab/damaged-files.suite.ts'
 import { useLab } from '../lab/test-lab.ts'
 
-describe('Kafka with KRaft on Kubernetes', () => {
+describe('kdr on Kubernetes, for Kafka with KRaft', () => {
   testDamagedFiles(useLab(() => openKubernetesTestLab('kraft')))
 })

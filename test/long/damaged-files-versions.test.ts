@@ -109,7 +109,7 @@ const testMoreDamage = (getLab: () => ProcessTestLab): void => {
   )
 }
 
-describe.each(['4', '3.5'] as const)('lab of Kafka %s', (kafka) => {
+describe.each(['4', '3.5'] as const)('kdr on a test cluster of Kafka %s', (kafka) => {
   const getLab = useLab(() => openProcessTestLab(`damaged-${kafka.replace('.', '')}`, kafka))
   testDamagedFiles(getLab, () => testMoreDamage(getLab))
 })

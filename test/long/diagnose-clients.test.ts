@@ -127,7 +127,7 @@ describe('diagnosis of client problems on three brokers', () => {
     expect(JSON.stringify((await diagnose(lab.sandbox, lab.flags)).clients)).not.toContain('billing')
   })
 
-  it('names a consumer group that does not advance under --watch, and a transaction that stays open', async () => {
+  it('names a consumer group that makes no progress while kdr diagnose --watch runs, and a transaction that stays open', async () => {
     const { sandbox, flags } = getLab()
     for (const topic of ['payments', 'parcels']) await createTrimmedTopic(topic)
     const job = startKcat(['-P', '-t', 'payments'], ['transactional.id=job-1', 'transaction.timeout.ms=900000'])

@@ -3,7 +3,7 @@ import { beforeAll, describe } from 'vitest'
 import { shareDockerLab } from '../docker/shared-lab.ts'
 import { testDrills, testLostControllerDrills } from '../lab/drills.suite.ts'
 
-describe('Kafka 4 in Docker', () => {
+describe('drills on Kafka 4 in Docker', () => {
   const lab = shareDockerLab('4', [], 'drills-docker')
   beforeAll(() => lab.up())
   const getTarget = () => ({ sandbox: lab.sandbox, flags: ['--cluster', lab.name] })

@@ -4,7 +4,7 @@ import { testDrills } from '../lab/drills.suite.ts'
 import { createSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 
-describe('an untidy, production-like cluster of Kafka 3.5', () => {
+describe('drills on an untidy, production-like cluster of Kafka 3.5', () => {
   const sandbox = createSandbox()
   const name = 'messy'
   beforeAll(async () => {

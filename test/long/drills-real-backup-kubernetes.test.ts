@@ -72,7 +72,7 @@ afterAll(async () => {
   await sandbox.clear()
 })
 
-it('restores a backup and compares its records in the CronJob that kdr readiness install prints', async () => {
+it('the backup drill CronJob that kdr readiness install prints restores a backup and compares the restored records with it', async () => {
   const config = join(sandbox.home, 'kdr.yaml')
   const prod = { platform: { kubernetes: { namespace: NAMESPACE } }, backup: { store: '/backups' } }
   writeFileSync(config, JSON.stringify({ clusters: { prod } }))

@@ -140,7 +140,7 @@ describe('a drill of a real backup while the production cluster runs', () => {
     })
   })
 
-  it('restores chosen topics while kdr protect prunes the store, and holds a lease that keeps its backups from being deleted', async () => {
+  it('passes for chosen topics while kdr protect prunes the store, and holds a lease against the deletion of the backups that it reads', async () => {
     const stop = new AbortController()
     const grants = ['--keep-full', '1', '--non-interactive', '--allow', 'delete', '--confirm', harness.store]
     const protecting = kdr(['protect', ...SOURCE, '--every', '5s', '--listen', await findClosedAddress(), ...grants], {
@@ -230,7 +230,7 @@ describe('a drill of a real backup while the production cluster is down', () => 
     expect(await listLabRemains()).toEqual([])
   })
 
-  it('runs from the crontab line that kdr prints, and keeps the result on this machine if the backup store refuses it', async () => {
+  it('runs from the crontab line that kdr prints, and saves its result locally if it cannot write the result to the backup store', async () => {
     const flags = ['--for', 'cron', '--drill-backup', '--drill-topic', 'pay*']
     const crontab = expectExit(await kdr(['readiness', 'install', 'schedule', '--cluster', 'prod', ...flags]), 0).out
     const line = crontab.split('\n').find((each) => each.includes('--backup-of')) ?? ''

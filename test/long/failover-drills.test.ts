@@ -13,11 +13,14 @@ it.each([
   '--fault kill-mirror --brokers 3',
   '--fault fail-mirror-task --kafka 3.9',
   '--fault fail-mirror-task --mirror connect',
-])('fails over, and recovers the records that the mirror had not copied: %s', async (flags) => {
-  const report = await runFailoverDrill(sandbox, flags.split(' '))
-  expect(report).toMatchObject({ standby: { missing: 0, duplicated: 0 } })
-  expect(report.stranded).toBeGreaterThan(1000)
-})
+])(
+  'a failover drill recovers the records that MirrorMaker had not copied to the standby cluster: %s',
+  async (flags) => {
+    const report = await runFailoverDrill(sandbox, flags.split(' '))
+    expect(report).toMatchObject({ standby: { missing: 0, duplicated: 0 } })
+    expect(report.stranded).toBeGreaterThan(1000)
+  },
+)
 
 it('lets no consumer read a record twice in a planned failover and the failback', async () => {
   expect(await runFailoverDrill(sandbox, ['--planned'])).toMatchObject({

@@ -40,7 +40,7 @@ const readOffsets = async ({ sides }: OwnPair, side: Alias) => {
   return Object.fromEntries(group?.offsets.map(({ topic, offset }) => [topic, offset]) ?? [])
 }
 
-it('fails over with the documented MirrorMaker setup on Connect, and refuses to block writes by message size once a producer uses transactions', async () => {
+it('kdr fails over with the documented MirrorMaker setup on Connect, but refuses to block writes with a message size limit if that would leave transactions hanging', async () => {
   const pair = await openOwnPair('4', 'connect')
   for (const topic of ['orders', 'payments']) await pair.create('a', topic, 2)
   await pair.startOnConnect('size')
@@ -59,7 +59,7 @@ it('fails over with the documented MirrorMaker setup on Connect, and refuses to 
   expect(await ledger.expectWhole()).toMatchObject({ reread: 0 })
 })
 
-it('fails over and back with a manually run MirrorMaker 3.9 that has no heartbeats, keeps offset syncs on the target, and copies unusual topics', async () => {
+it('kdr fails over and back with an unusual MirrorMaker 3.9 setup: started by hand, without heartbeats, and with its offset syncs on the target cluster', async () => {
   const pair = await openOwnPair('3.9')
   const repeat = (length: number) => Array.from({ length }, (_, at) => `${at % 3}`)
   await pair.create('a', 'stamped', 1, { 'message.timestamp.type': 'LogAppendTime' })
@@ -93,7 +93,7 @@ it('fails over and back with a manually run MirrorMaker 3.9 that has no heartbea
   expect(await readOffsets(pair, 'b')).toEqual({ stamped: 1155n })
 })
 
-it('does a planned failover, but refuses to fail back, if the mirror has an empty cluster alias and separator', async () => {
+it('kdr does a planned failover, but refuses to fail back, if MirrorMaker has an empty cluster alias and an empty separator', async () => {
   const pair = await openOwnPair('4')
   await pair.create('a', 'orders')
   await pair.write('a', 'orders', listValues('east', 100))
@@ -107,7 +107,7 @@ it('does a planned failover, but refuses to fail back, if the mirror has an empt
   expect((await pair.move('failback', {}, 5)).why).toContain('empty source.cluster.alias')
 })
 
-it('undoes an interrupted failover, and in the next failover stops a reverse mirror that copies old records back', async () => {
+it('a failback undoes an interrupted failover, and a later failover stops the reverse MirrorMaker when it copies old records back to the primary', async () => {
   const pair = await openOwnPair('4')
   await pair.create('a', 'orders')
   await pair.write('a', 'orders', listValues('east', 100))
@@ -125,7 +125,7 @@ it('undoes an interrupted failover, and in the next failover stops a reverse mir
   expect(await pair.sides.a.uids()).toMatchObject({ 'mirror-back': null })
 })
 
-it('keeps the counts of a Kafka Streams application exact after planned failovers, and after the application reset that kdr advises', async () => {
+it('a Kafka Streams application keeps exact counts after planned failovers, and after the application reset that kdr advises', async () => {
   const pair = await openOwnPair('4')
   const jars = path.join(pair.sandbox.home, 'jars')
   for (const artifact of [

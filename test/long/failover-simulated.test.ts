@@ -29,7 +29,7 @@ it("translates group offsets with MirrorMaker's checkpoints if kdr has saved no 
   expect(pair.listValues('b', 'orders').filter((value) => !pair.seen.audit.includes(value))).toEqual([])
 })
 
-it('archives the records that the mirror had not copied, instead of replaying them, if the operator accepts that', async () => {
+it('a failback archives the records that MirrorMaker had not copied, instead of replaying them, if the operator accepts that', async () => {
   const { pair } = await failOver({ reverse: {} })
   const { report, gates } = await failBack(pair, { replay: false })
   expect(gates.filter(({ effect }) => effect === 'lose-data')).toHaveLength(1)
@@ -38,7 +38,7 @@ it('archives the records that the mirror had not copied, instead of replaying th
   expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
 })
 
-it('copies records back to an old primary that has lost them', async () => {
+it('a failback copies records back from the standby if the old primary has lost them', async () => {
   const pair = await (await openPair()).losePrimary(0)
   await pair.run('failover')
   const { acknowledged } = pair
@@ -50,7 +50,7 @@ it('copies records back to an old primary that has lost them', async () => {
   expect(await pair.audit()).toMatchObject({ lost: [], skipped: NO_SKIP })
 })
 
-it('keeps the newer value of a key that a client writes while kdr replays the older one', async () => {
+it('a failback keeps the newer value of a key if a client writes it while kdr replays an older value from the old primary', async () => {
   const pair = await (await openPair()).losePrimary()
   pair.isProducing = false
   await pair.run('failover', { onEvent: () => Object.assign(pair, { isProducing: false }) })

@@ -58,7 +58,7 @@ const waitForHeartbeats = async (side: LabClients, topic: string): Promise<void>
   await waitUntil(`${topic} grows`, async () => (await readEnd(side, topic)) > before + 2n, 300_000)
 }
 
-describe('a dedicated MirrorMaker', () => {
+describe('failover with a dedicated MirrorMaker', () => {
   const { sandbox, sides, kdr, grants } = sharePair('own', 'dedicated')
   const store = ['--store', path.join(sandbox.home, 'backups')]
   const commit = (offset: bigint) =>
@@ -68,7 +68,7 @@ describe('a dedicated MirrorMaker', () => {
   let protect: ChildProcess | undefined
   afterAll(() => protect?.kill('SIGKILL'))
 
-  it('restores the offset of a rewound consumer group from the position that kdr saved, although the mirror never lowers it on the standby', async () => {
+  it('gives a consumer group that was rewound on the primary its rewound offset, although MirrorMaker never lowers an offset on the standby', async () => {
     const [port] = await findFreePorts(1)
     const started = (child: ChildProcess) => {
       protect = child
@@ -90,7 +90,7 @@ describe('a dedicated MirrorMaker', () => {
     expect(await readOffset(sides.b)).toBe(1000n)
   })
 
-  it('copies no old record and changes no group offset if a reboot starts the mirror after the old primary has returned', async () => {
+  it('lets MirrorMaker copy no old record and change no group offset if it starts again after the failover, when the old primary is back', async () => {
     await write(sides.b, 3030, 3040)
     await kdr('lab', 'break', 'return-primary')
     await sides.b.platform.start({ name: 'mirror', uid: null }, newDeadline())
@@ -100,7 +100,7 @@ describe('a dedicated MirrorMaker', () => {
     expect(await readOffset(sides.b)).toBe(1000n)
   })
 
-  it('neither runs the stored forward mirror nor copies everything back when kdr starts the reverse mirror', async () => {
+  it('does not revive the forward mirror or duplicate records in a failback, although both mirror directions share their stored configuration', async () => {
     // As by default, the reverse mirror shares the stored configuration of the forward one.
     const file = path.join(getSandboxLabs(sandbox), 'own', 'mirror-back', 'node.properties')
     writeFileSync(file, readFileSync(file, 'utf8').replaceAll(/^b\.(group\.id|\w+\.storage\.topic)=.*\n/gm, ''))
@@ -115,7 +115,7 @@ describe('a dedicated MirrorMaker', () => {
   })
 })
 
-describe('MirrorMaker on Connect', () => {
+describe('failover with MirrorMaker on Connect', () => {
   const { sandbox, sides, kdr, grants } = sharePair('rest', 'connect')
   const ask = async (method: string, name: string, body?: object) => {
     const url = `${findLabPair('rest', getSandboxLabs(sandbox))?.connect}/connectors/${name}`

@@ -21,7 +21,7 @@ const createArchive = async () => {
 }
 afterAll(() => rmSync(cache, { recursive: true, force: true }))
 
-it('creates the Java class archive once for the same jars and Java, and leaves no temporary file', async () => {
+it("a test cluster's Java class data sharing archive is created once and then reused for the same jars and Java", async () => {
   const first = await ensureClassArchive(await createArchive(), cache, progressOptions)
   expect(lines.filter((line) => line.includes('saving its classes'))).toHaveLength(1)
   expect(readdirSync(join(cache, 'kafka-classes')).map((name) => join(cache, 'kafka-classes', name))).toEqual([first])
@@ -30,7 +30,7 @@ it('creates the Java class archive once for the same jars and Java, and leaves n
   expect(lines).toEqual([])
 })
 
-it('continues with a message if the Java class data sharing archive cannot be created', async () => {
+it('the start of a test cluster continues with a message if the Java class data sharing archive cannot be created', async () => {
   lines.length = 0
   const other = mkdtempSync(join(tmpdir(), 'kdr-archive-'))
   try {
@@ -44,15 +44,18 @@ it('continues with a message if the Java class data sharing archive cannot be cr
   }
 })
 
-it.runIf(process.platform === 'linux')('starts every node of a lab with the Java class archive', async () => {
-  const lab = await startRealLab('4')
-  try {
-    const { members } = await readLabStatus(lab.name, lab.home)
-    const maps = members.map(({ pid }) => readFileSync(`/proc/${pid}/maps`, 'utf8'))
-    expect(maps).toHaveLength(6)
-    for (const each of maps) expect(each).toContain('.jsa')
-    for (const each of maps) expect(each).toContain(join(KDR_CACHE_FOLDER, 'kafka-classes'))
-  } finally {
-    await lab.down()
-  }
-})
+it.runIf(process.platform === 'linux')(
+  'every node of a test cluster starts with the Java class data sharing archive',
+  async () => {
+    const lab = await startRealLab('4')
+    try {
+      const { members } = await readLabStatus(lab.name, lab.home)
+      const maps = members.map(({ pid }) => readFileSync(`/proc/${pid}/maps`, 'utf8'))
+      expect(maps).toHaveLength(6)
+      for (const each of maps) expect(each).toContain('.jsa')
+      for (const each of maps) expect(each).toContain(join(KDR_CACHE_FOLDER, 'kafka-classes'))
+    } finally {
+      await lab.down()
+    }
+  },
+)

@@ -286,7 +286,7 @@ describe('the two Schema Registry instances of a lab (a local test cluster)', ()
   })
 })
 
-describe("the lab's Schema Registry when one instance is down", () => {
+describe("the test cluster's Schema Registry when one instance is down", () => {
   it('makes the other instance the leader, and answers reads meanwhile', async () => {
     await waitForWritable(NAMES[0])
     const [gone] = await inject('kill-registry')
@@ -337,7 +337,7 @@ describe("the lab's Schema Registry when one instance is down", () => {
   })
 })
 
-describe("the lab's Schema Registry when its topic is lost", () => {
+describe("the test cluster's Schema Registry when its topic is lost", () => {
   it("serves every id again, also soft-deleted ones, after the topic's records are replayed", async () => {
     const before = await listAllSchemas(NAMES[0])
     const records = await readSchemasTopic(lab.clients)
@@ -358,7 +358,7 @@ describe("the lab's Schema Registry when its topic is lost", () => {
     expect(next).toBeGreaterThan(highest)
   })
 
-  it('is empty after the fault lose-schemas, and gets its ids and versions back in IMPORT mode', async () => {
+  it('is empty after the injected fault lose-schemas, and accepts its old ids and versions in IMPORT mode', async () => {
     const before = (await listAllSchemas(NAMES[0])).body as {
       subject: string
       version: number
@@ -400,7 +400,7 @@ describe("the lab's Schema Registry when its topic is lost", () => {
     await waitForReads(NAMES[1])
   })
 
-  it('answers reads but times out on writes after the fault schemas-leaderless', async () => {
+  it('answers reads but times out on writes while the _schemas topic has no leader', async () => {
     const hit = await inject('schemas-leaderless', 2)
     expect(hit).toEqual(['kafka2'])
     await waitUntil('nobody leads it', async () =>
@@ -424,7 +424,7 @@ describe("the lab's Schema Registry when its topic is lost", () => {
     for (const name of NAMES) await waitForWritable(name)
   })
 
-  it('has no running instance after the fault stop-registry', async () => {
+  it('has no running instance after the injected fault stop-registry', async () => {
     const hit = await inject('stop-registry')
     expect(hit).toEqual([...NAMES])
     expect([await readUid(NAMES[0]), await readUid(NAMES[1])]).toEqual([null, null])

@@ -86,7 +86,7 @@ describe('a cluster lock in a Kubernetes Lease', () => {
     }
   })
 
-  it('can be acquired again only by the same run, from any machine, once its holder stops renewing it', async () => {
+  it('stays reserved for the same recovery run after its holder dies, and that run can acquire it from another machine once the Lease expires', async () => {
     const elsewhere = { user: 'ann', host: 'laptop', pid: 7, processStartOf: () => 'another-boot/1' }
     const target = { ...LOCK_TARGET, identity: `${process.pid}-expired` }
     const dead = await spawnFromSource(
@@ -140,7 +140,7 @@ describe('two kdr processes with different kubeconfigs', () => {
   const recover = (cluster: readonly string[], ...args: readonly string[]) =>
     sandbox.kdr(['recover', 'single-broker', ...cluster, ...grantRecovery(NAMESPACE), '--output', 'ndjson', ...args])
 
-  it('refuses the second run while the first one has the lock', async () => {
+  it('refuse a second recovery while another run holds the cluster lock', async () => {
     const held = await openKubernetesLock(makeSettings(NAMESPACE), localActor).acquire(target, 'run-at-work', null)
     try {
       const result = await recover(second)
@@ -152,7 +152,7 @@ describe('two kdr processes with different kubeconfigs', () => {
     }
   })
 
-  it('takes over the lock of a dead run only if --take-over names that run', async () => {
+  it('take over the cluster lock of a dead run only if --take-over names that run', async () => {
     // Killed with its intent on record and nothing done yet.
     const killed = await sandbox.kdr(
       ['recover', 'single-broker', '--broker', '3', ...first, ...grantRecovery(NAMESPACE), '--output', 'ndjson'],

@@ -38,7 +38,7 @@ describe('a restore of an Apache Kafka backup into an imitated managed service',
     },
   )
 
-  it('writes with the producer id that the service assigns if it refuses any other', async () => {
+  it('uses a producer id that the service assigns if the service refuses the id that kdr chose', async () => {
     let refusals = 0
     const { service, restore } = await moveTo({ ...CONFLUENT_CLOUD, onRefusedProducerId: () => refusals++ })
     expectExit(restore, 0)

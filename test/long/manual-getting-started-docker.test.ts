@@ -67,7 +67,7 @@ const waitUntilRestorable = async (port: number, moment: number): Promise<void> 
   await waitForValue('a backup has the last records', isRestorable, { timeout: minutes(3), every: 2000 })
 }
 
-it('follows the getting-started guide: protects a cluster, and recovers it from an empty home folder', async () => {
+it('the commands of the getting-started guide protect a cluster, and then recover it from a new home folder', async () => {
   const [first, second] = [openShell(), openShell()]
   packKdr(first.home)
   const s3 = await startS3Server()

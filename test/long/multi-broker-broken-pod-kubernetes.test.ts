@@ -73,7 +73,7 @@ describe('the recovery of several brokers, with ZooKeeper on Kubernetes', () => 
       expect(filterMutations(requests)).toEqual([])
     })
 
-    it('changes nothing without --allow delete', async () => {
+    it('changes nothing unless the operator approves deletions with --allow delete', async () => {
       const { result, requests } = await recordApiRequests(deployment.namespace, () =>
         recover('--non-interactive', '--allow', 'restart,change,stop'),
       )
@@ -82,7 +82,7 @@ describe('the recovery of several brokers, with ZooKeeper on Kubernetes', () => 
     })
 
     it(
-      'starts the brokers that a broken pod with a lower ordinal was blocking, needs no unclean election, and names the broker that is still down',
+      'starts the brokers that the broken pod was blocking, and names the broker that is still down',
       async () => {
         const result = await recover(...grants())
         expectExit(result, 6)

@@ -7,7 +7,7 @@ import { useLab } from '../lab/test-lab.ts'
 import { createOrdersTopic } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 
-describe('Kafka 3.5 in Docker', () => {
+describe('drills on Kafka 3.5 in Docker', () => {
   const name = 'drill-docker-3.5'
   const sandbox = createDockerSandbox()
   afterAll(() => sandbox.clear())

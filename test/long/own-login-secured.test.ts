@@ -32,14 +32,17 @@ afterAll(() => node?.stop())
 it.each([
   ['diagnose', 7],
   ['doctor', 1],
-])('asks for a login in kdr %s, and suggests no ACL for User:ANONYMOUS', async (command, exit) => {
-  const result = await node.sandbox.kdr([command, '--bootstrap', node.address('ADMIN'), '--timeout', '60s'])
-  const text = flattenOutput(expectExit(result, exit))
+])(
+  'kdr %s advises configuring a login if it connects anonymously, and suggests no ACL for User:ANONYMOUS',
+  async (command, exit) => {
+    const result = await node.sandbox.kdr([command, '--bootstrap', node.address('ADMIN'), '--timeout', '60s'])
+    const text = flattenOutput(expectExit(result, exit))
 
-  expect(text).toContain('give kdr a login: add --command-config')
-  expect(text).toContain('every client without a login would get them')
-  expect(text).not.toContain('--allow-principal')
-})
+    expect(text).toContain('give kdr a login: add --command-config')
+    expect(text).toContain('every client without a login would get them')
+    expect(text).not.toContain('--allow-principal')
+  },
+)
 
 it('lets kdr protect connect with a client certificate that is replaced while it runs', async () => {
   const { keys, sandbox, address } = node

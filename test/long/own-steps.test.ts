@@ -61,7 +61,7 @@ afterAll(async () => {
   await stopProcessLab(lab)
 })
 
-it('runs a user-defined step of each kind, and repeats none after kdr is killed unless the operator asks for that', async () => {
+it('a recovery runs each kind of user-defined step, and after kdr is killed repeats such a step only if the operator asks for it', async () => {
   const { sandbox, name, clients } = lab
   const kdr = (...args: readonly string[]) => sandbox.kdr(args, { env })
   const recover = ['recover', 'single-broker', '--cluster', 'prod']

@@ -121,7 +121,7 @@ it("refuses to stop a systemd unit if kdr could no longer find the node's settin
   expect(await readStates('kafka')).toBe('active')
 })
 
-it('works with the sudo rule that kdr doctor prints, and stops no broker that sudo would not let it start again', async () => {
+it('kdr works with the sudo rule that kdr doctor prints, and does not stop a broker if sudo would not allow starting it again', async () => {
   await startUnits({ kafka: BROKER })
   const limited = open(`ops@${HOST}`)
   await expect(stop(limited, 'kafka')).rejects.toMatchObject({ code: 'permission-missing' })
@@ -144,7 +144,7 @@ it('works with the sudo rule that kdr doctor prints, and stops no broker that su
   expect((await readDoctor(limited))['host-write']).toMatchObject({ result: 'PASS' })
 })
 
-it('prints a sudo rule that can stop ZooKeeper without its dependent broker, and rejects a rule that needs a password', async () => {
+it('kdr doctor does not accept a sudo rule that needs a password, and prints a rule with which kdr can stop ZooKeeper while the dependent broker keeps running', async () => {
   await startUnits({ zookeeper: ZOOKEEPER, kafka: `[Unit]\nRequires=zookeeper.service\n${BROKER}` })
   const limited = open(`ops@${HOST}`)
   const rules = 'ops ALL=(ALL:ALL) ALL\nops ALL=(root) NOPASSWD: /usr/bin/systemctl status kafka\n'

@@ -61,7 +61,7 @@ afterAll(async () => {
   await sandbox.clear()
 }, 120_000)
 
-it("reads the mirror's state, counts the records that it has not copied, and translates the offsets of a lagging group", {
+it('kdr counts the records that MirrorMaker has not copied to the standby cluster, and translates the offsets of a lagging consumer group', {
   timeout: 900_000,
 }, async () => {
   const address = await findClosedAddress()

@@ -31,7 +31,7 @@ describe.each([
   ['2.8.2', '3.5'],
   ['3.3.2', '3.9'],
   ['4.4.0', '4'],
-] as const)('a cluster of the supported Kafka version %s', { timeout: minutes(10) }, (version, labVersion) => {
+] as const)('kdr on the supported Kafka version %s', { timeout: minutes(10) }, (version, labVersion) => {
   const { home, clear } = createSandbox()
   afterAll(clear)
   const getLab = useLab(async () => {
@@ -40,12 +40,12 @@ describe.each([
     return openProcessTestLab('promised', labVersion)
   })
 
-  it('is diagnosed as healthy', async () => {
+  it('diagnoses an intact cluster as healthy', async () => {
     expect(readFileSync(getLab().nodePath('kafka1', 'out.log'), 'utf8')).toContain(`Kafka version: ${version}`)
     await waitForHealthyLab(getLab())
   })
 
-  it('has a killed and a wiped broker recovered without a lost record', async () => {
+  it('recovers a killed broker and a wiped broker without losing a record', async () => {
     const lab = getLab()
     for (const fault of ['kill-broker', 'wipe-broker'] as const) {
       await lab.injectFault(fault, 3)
@@ -55,7 +55,7 @@ describe.each([
     await expectNoRecordLost(lab.ledger, 50)
   })
 
-  it('has a chain of backups restored, including the offsets of a consumer group', async () => {
+  it('restores a full and an incremental backup, including the offsets of a consumer group', async () => {
     const { clients, sandbox, flags, name } = getLab()
     const [broker] = (await clients.kafka.metadata(newDeadline())).brokers
     const kcat = (args: string, input = '') =>

@@ -3,6 +3,6 @@ import { describe } from 'vitest'
 import { describeDockerQuorum } from '../docker/quorum.suite.ts'
 import { shareDockerLab } from '../docker/shared-lab.ts'
 
-describe('lab of Kafka 3.5', () => {
+describe('kdr on a test cluster of Kafka 3.5', () => {
   describeDockerQuorum(shareDockerLab('3.5', [], 'quorum-docker-3.5'))
 })

@@ -94,7 +94,7 @@ it('reports that the controllers lost their metadata while the brokers still ser
   expect(await readBrokerUids()).toEqual(before)
 })
 
-it("still reports the lost metadata after the controllers' newer epoch has made every broker exit, and starts no broker", async () => {
+it("kdr still reports that the controllers lost their metadata after every broker has exited because of the controllers' newer epoch, and starts no broker", async () => {
   await stopControllers()
   setEpoch(200)
   await startControllers()
@@ -113,7 +113,7 @@ it("still reports the lost metadata after the controllers' newer epoch has made 
   expect(await readBrokerUids()).toEqual([null, null, null])
 })
 
-it('recovers every record, although one broker was started against the empty controllers', async () => {
+it('kdr recovers every record, although one broker was started while the controllers had empty metadata', async () => {
   await clients.platform.start({ name: 'kafka1', uid: null }, newDeadline())
   // It sets its partitions aside, or keeps its first records and serves them: that depends on the length of the new log.
   const hasFollowed = async () => {

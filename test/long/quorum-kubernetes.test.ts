@@ -5,6 +5,6 @@ import { openKubernetesTestLab } from '../kubernetes/kubernetes-lab.ts'
 import { testQuorumRecovery } from '../lab/quorum.suite.ts'
 import { useLab } from '../lab/test-lab.ts'
 
-describe('Kafka with ZooKeeper on Kubernetes', () => {
+describe('kdr on Kubernetes, for Kafka with ZooKeeper', () => {
   testQuorumRecovery(useLab(() => openKubernetesTestLab('zookeeper')))
 })

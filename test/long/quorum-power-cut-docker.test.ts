@@ -6,7 +6,7 @@ import { shareDockerLab } from '../docker/shared-lab.ts'
 import { testPowerCut } from '../lab/power-cut.suite.ts'
 import { NODE_IDS, useLab } from '../lab/test-lab.ts'
 
-describe('lab of Kafka 3.5', () => {
+describe('kdr on a test cluster of Kafka 3.5', () => {
   const shared = shareDockerLab('3.5', [], 'power-docker')
   testPowerCut(
     useLab(() => openDockerTestLab(shared)),

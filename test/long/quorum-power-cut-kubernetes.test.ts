@@ -5,7 +5,7 @@ import { openKubernetesTestLab } from '../kubernetes/kubernetes-lab.ts'
 import { testPowerCut } from '../lab/power-cut.suite.ts'
 import { NODE_IDS, useLab } from '../lab/test-lab.ts'
 
-describe('Kafka with ZooKeeper on Kubernetes', () => {
+describe('kdr on Kubernetes, for Kafka with ZooKeeper', () => {
   testPowerCut(
     useLab(() => openKubernetesTestLab('zookeeper')),
     {

@@ -12,7 +12,7 @@ describe.each([
   ['ZooKeeper', () => openProcessTestLab('power-35', '3.5'), 1000, 'copy-replicas'],
   ['KRaft controllers of Kafka 4', () => openProcessTestLab('power-4', '4'), 1000, 'elect-whole'],
   ['combined brokers and controllers', () => openCombinedTestLab('power-combined'), 12, 'copy-replicas'],
-] as const)('a power cut in a cluster with %s', (_, open, partitions, step) => {
+] as const)('the recovery from a power cut in a cluster with %s', (_, open, partitions, step) => {
   testPowerCut(useLab(open), {
     partitions,
     steps: [step],

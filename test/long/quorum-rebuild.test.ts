@@ -121,7 +121,7 @@ describe('rebuilding a dynamic KRaft quorum', { timeout: 900_000 }, () => {
     expect(await expectRebuilt(lab, () => lab.injectFault('lose-controllers'))).toMatch(/metadata-log-kafka\d-0+\.log/)
   })
 
-  it('takes the voters from a snapshot, and replaces the directory ids of formatted disks', async () => {
+  it('reads the voters from a metadata snapshot, and replaces the directory id of a controller disk that is already formatted', async () => {
     const lab = getLab()
     const folder = lab.nodePath('ctl1', 'data', METADATA_LOG_DIR)
     await waitUntil('ctl1 has a snapshot', () => readdirSync(folder).some((name) => name.endsWith('.checkpoint')))

@@ -98,7 +98,7 @@ describe('the recovery of a ZooKeeper ensemble on Kubernetes that has lost all i
     expect(deployment.uids()).toEqual(before)
   })
 
-  it('scales the StatefulSets to 0, compares the disks, restores one server from a copy of its data, and starts the brokers one by one', async () => {
+  it('restores one ZooKeeper server from a copy of its data while the StatefulSets are scaled to 0, and then starts the brokers one by one', async () => {
     const done = expectRestored(await recover(...grantRecovery(deployment.namespace), '--output', 'ndjson'))
     expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual([
       'stop-sets',
@@ -109,7 +109,7 @@ describe('the recovery of a ZooKeeper ensemble on Kubernetes that has lost all i
     expect(done).toEqual(expect.arrayContaining(['evidence/log-ends-before.tsv', 'evidence/log-ends.tsv']))
   })
 
-  it('resumes after kdr was killed just before it installed the ZooKeeper data and left its helper pod behind', async () => {
+  it('resumes after kdr was killed just before it restored the ZooKeeper data, although a helper pod of the killed run still exists', async () => {
     await deployment.healthy()
     await lose()
     const env = { KDR_KILL_TYPE: 'step.intent', KDR_KILL_STEP: 'place-snapshot' }

@@ -107,7 +107,7 @@ const testProcessFaults = (getLab: () => ProcessRegistryLab): void => {
 
 const kafka = '4'
 
-describe(`processes of Kafka ${kafka}`, () => {
+describe(`kdr on Kafka ${kafka} as local processes`, () => {
   const getLab = useLab(async () => {
     const lab = await openEmptyRegistryLab(`registry-${kafka}`, kafka)
     await waitForWritableRegistry(lab)

@@ -129,7 +129,7 @@ describe("schema recovery for records written by Confluent's serializers", { tim
     })
   })
 
-  it('gives a reused schema id its old schema back with --accept-loss all, also after a restart', async () => {
+  it('restores the old schema of an id that was reused after the loss if --accept-loss all is given, and the schema survives a registry restart', async () => {
     expect(await recover(20, '--backup', 'latest', ...getStoreFlag(), '--accept-loss', 'all')).toEqual([
       'mails',
       'orders',

@@ -10,7 +10,7 @@ import { parseAcl } from '../simulated/authorizer.ts'
 
 const ACLS = ['ALLOW User:java ALL TOPIC *', 'ALLOW User:java ALTER CLUSTER', 'ALLOW User:rdkafka WRITE TOPIC *']
 
-it('blocks clients from 10,000 topics with ACLs and unblocks them, without blocking kdr itself', async () => {
+it('a restore blocks clients from 10,000 topics with ACLs and unblocks them again, without blocking kdr itself', async () => {
   const node = await startLosableNode([AUTHORIZER])
   const waitForOwnAcls = () =>
     waitUntil(

@@ -33,7 +33,7 @@ const freezeBroker = async (lab: TestLab): Promise<() => void> => {
   return () => void process.kill(pid, 'SIGCONT')
 }
 
-describe.each(['3.5', '4'] as const)('a broker that heals by itself, on Kafka %s', (kafka) => {
+describe.each(['3.5', '4'] as const)('the recovery of a broker that heals by itself, on Kafka %s', (kafka) => {
   const getLab = useLab(async () => {
     const lab = await openProcessTestLab('healed', kafka)
     await lab.ledger.stop()

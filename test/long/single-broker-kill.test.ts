@@ -8,7 +8,7 @@ const KILLS_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
 const TIMEOUT = ['--timeout', '40s']
 const ACTION_EVENTS: ReadonlySet<string> = new Set(['step.intent', 'step.acted'])
 
-describe('kdr killed in a recovery, Kafka 3.5', () => {
+describe('a recovery in which kdr is killed, on Kafka 3.5', () => {
   let lab: ProcessLab
   beforeAll(async () => {
     lab = await startProcessLab('killed', '3.5')
@@ -26,7 +26,7 @@ describe('kdr killed in a recovery, Kafka 3.5', () => {
     }
   })
 
-  it('tells the operator that a wait may take as long as the value of --timeout', async () => {
+  it('tells the operator how long a wait may take, according to --timeout', async () => {
     const events = parseEvents(await lab.sandbox.kdr(['runs', 'show', '--output', 'ndjson']))
     expect(events).toContainEqual(
       expect.objectContaining({ type: 'note', text: expect.stringContaining('this may take 40 s') }),

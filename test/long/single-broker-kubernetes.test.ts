@@ -73,7 +73,7 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
 
   beforeAll(causeCrashLoop)
 
-  it('names the failed broker 3 in the diagnosis', async () => {
+  it('kdr diagnoses a single-broker failure, and names the failed broker', async () => {
     expect(await getDeployment().diagnosis()).toMatchObject({
       verdict: 'single-broker',
       brokers: [3],
@@ -81,7 +81,7 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
     })
   })
 
-  it('asks the API server for no change in a dry run', async () => {
+  it('a dry run of the recovery sends no changing request to the Kubernetes API server', async () => {
     const { namespace, recover } = getDeployment()
     const { result, requests } = await recordApiRequests(namespace, () => recover('--dry-run', '--output', 'ndjson'))
     expect(expectFullPreview(result).some(({ type, gate }) => type === 'step.withheld' && gate !== null)).toBe(true)
@@ -89,7 +89,7 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
     expect(filterMutations(requests)).toEqual([])
   })
 
-  it('recovers the broker when the operator answers y', async () => {
+  it('kdr recovers the broker when the operator answers y at the approval prompts', async () => {
     await waitForBackOff(2)
     const { code, screen } = await recoverInTerminal([
       [/start kafka-2[\s\S]*Do it now\?/, 'y\r'],
@@ -102,14 +102,14 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
 }
 
 // The kubelet behaves the same with either quorum.
-describe('Kafka with ZooKeeper on Kubernetes', () => {
+describe('kdr on Kubernetes, for Kafka with ZooKeeper', () => {
   const getLab = useLab(() => openKubernetesTestLab('zookeeper'))
   const testPodFaults = (): void => {
     it('leaves the StatefulSet scaled back up after the recovery', () => {
       expect(getLab().deployment.kubectl('get', 'statefulset', 'kafka', '-o', 'jsonpath={.spec.replicas}')).toBe('3')
     })
 
-    describe('a broker pod in CrashLoopBackOff', () => testCrashLoop(() => getLab().deployment))
+    describe('the recovery of a broker pod in CrashLoopBackOff', () => testCrashLoop(() => getLab().deployment))
 
     it('recovers a pod that was deleted by force, and replaces no other pod or volume claim', async () => {
       const { deployment } = getLab()

@@ -98,7 +98,7 @@ const CASES: readonly PodFailureCase[] = [
 
 const joinLines = (text: string): string => text.replace(/\s+/g, ' ')
 
-describe('failures that keep a broker pod from running', () => {
+describe('kdr and a broker pod that cannot run', () => {
   let deployment: KafkaDeployment
   beforeAll(async () => {
     deployment = await openKafkaDeployment('zookeeper')

@@ -29,7 +29,7 @@ const testProcessFaults = (getLab: () => ProcessTestLab): void => {
     expect(readFileSync(lab.nodePath('kafka1', 'out.log'), 'utf8')).not.toContain('NodeExistsException')
   })
 
-  it('diagnoses a hung broker repeatedly, and restarts it', async () => {
+  it('kdr diagnoses a hung broker as failed three times in a row, and restarts it', async () => {
     const lab = getLab()
     await lab.injectFault('hang-broker', 3)
     for (let round = 0; round < 3; round += 1) {

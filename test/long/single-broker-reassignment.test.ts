@@ -50,7 +50,7 @@ describe('recovery of a broker that has replicas assigned, on Kafka 4', () => {
     expect(areAllInSync(await lab.clients.rows())).toBe(true)
   })
 
-  it('recovers a stopped broker, and moves the replicas of a broker that no longer exists with --gone', async () => {
+  it('starts a stopped broker, and moves the replicas off a broker that --gone declares permanently lost', async () => {
     await injectFault('kill-broker', 3)
     const file = path.join(lab.sandbox.home, 'kdr', 'labs', 'waited', 'lab.json')
     const state = JSON.parse(readFileSync(file, 'utf8')) as { nodes: { name: string }[] }

@@ -18,7 +18,7 @@ const followOutdatedAdvice = async (lab: TestLab): Promise<string> => {
   return flattenOutput(expectExit(await runRecover(lab, 'multi-broker', ...grantRecovery(lab.name)), 5))
 }
 
-describe.each(['3.5', '4'] as const)('failures of running brokers on Kafka %s', (kafka) => {
+describe.each(['3.5', '4'] as const)('the recovery from failures of running brokers on Kafka %s', (kafka) => {
   const getLab = useLab(async () => {
     const lab = await openProcessTestLab('running', kafka)
     await lab.ledger.stop()
@@ -49,7 +49,7 @@ describe.each(['3.5', '4'] as const)('failures of running brokers on Kafka %s', 
   })
 
   it.skipIf(kafka === '4')(
-    'replaces an active controller that has stopped doing its work, and starts the dead broker',
+    'replaces an active controller that no longer acts on failures, and starts a broker that has died meanwhile',
     async () => {
       const lab = getLab()
       const [controller] = await lab.injectFault('stall-controller')

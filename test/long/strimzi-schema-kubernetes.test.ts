@@ -35,7 +35,7 @@ spec:
 })
 afterAll(() => void kubectl('delete', 'crd', CRD))
 
-it('names a value and a field that a CRD does not allow, before the namespace exists, and creates nothing', async () => {
+it('a rebuild checks the backed-up Strimzi resources against the CRDs before it creates anything, and names each value and field that a CRD does not allow', async () => {
   const specs = { fits: { type: 'tls' }, value: { type: 'oauth' }, field: { resources: {} } }
   const resources = Object.entries(specs).map(([name, spec]) => ({
     apiVersion: 'schema.kdr.test/v1',

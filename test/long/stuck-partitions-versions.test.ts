@@ -22,7 +22,7 @@ const CASES: readonly (readonly [PartitionFault, RegExp, readonly string[]])[] =
   ['fail-follower', /marked the partition as failed/, ['fetch-again']],
 ]
 
-describe.each(['3.5', '4'])('stuck partitions on Kafka %s', (kafka) => {
+describe.each(['3.5', '4'])('the recovery of stuck partitions on Kafka %s', (kafka) => {
   const name = `stuck${kafka.replace('.', '')}`
   let lab: ProcessLab
 

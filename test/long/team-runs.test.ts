@@ -71,7 +71,7 @@ const watchOutput = (text: string) => {
   return { started, printed }
 }
 
-it('lets a colleague watch a recovery run, refuses a second run, and lets the colleague finish the first run after a kill -9', async () => {
+it('a colleague on another machine can watch a recovery, cannot start a second one, and can finish it after its kdr process is killed', async () => {
   const [ana, bob, guest] = await Promise.all([
     openMachine('ana', { store: STORE }),
     openMachine('bob', { store: STORE }),

@@ -34,7 +34,7 @@ log.retention.check.interval.ms=2000
 log.initial.task.delay.ms=1000
 `
 
-describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
+describe('the recovery of a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
   const getLab = useLab(() => openProcessTestLab('tiered', '4', ['--empty']))
   const inFolder = (topic: string, file = '') => getLab().nodePath('kafka3', 'data', `${topic}-0`, file)
   const findEpochs = (topic: string) => inFolder(topic, 'leader-epoch-checkpoint')
@@ -93,7 +93,7 @@ describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
     expect(await countRecords('history')).toBe(2 * RECORDS_PER_EPOCH)
   })
 
-  it("is not started while the leader epoch file of a partition's only replica is damaged, and recovers once the file is repaired", async () => {
+  it("does not start the broker while the leader epoch file of a partition's only replica is damaged, and starts it once the file is repaired", async () => {
     await createWithTwoEpochs('single', [3])
     await getLab().injectFault('stop-broker', 3)
     const intact = readFileSync(findEpochs('single'))
@@ -107,7 +107,7 @@ describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
     expect(await countRecords('single')).toBe(2 * RECORDS_PER_EPOCH)
   })
 
-  it('is diagnosed as at risk after the leader epoch file of a follower was removed', async () => {
+  it('diagnoses the cluster as at risk after the leader epoch file of a follower was removed', async () => {
     const lab = getLab()
     await createWithTwoEpochs('followed', [1, 3])
     await restart(3, () => rmSync(findEpochs('followed')))

@@ -1,4 +1,8 @@
 // Implements, on the simulated cluster, the Kafka requests with which a backup reads and a restore writes.
+//
+// `call` and its variants (port-calls.ts) run one request of kdr, under a name by which a test can make it hang.
+// `record` notes a change that kdr has made, for tests to check. An answer is wrapped in `known` together with its
+// source, which the code calls `by`.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import {
@@ -65,11 +69,13 @@ const assignAndCreateTopic = (
   const live = cluster.brokers.map(({ id }) => id).filter((id) => cluster.isLive(id))
   createSimTopic(cluster, {
     name,
+    // Start at a different broker for each topic, so that the leaders are spread.
     assignments: assignRoundRobin(live, partitions, replicationFactor, cluster.topics.size),
     configs,
   })
 }
 
+/** Creates topics, and returns the reason for each that was refused, by name. */
 const createTopics = (
   { cluster, record }: SimPortContext,
   topics: readonly NewTopic[],
@@ -103,6 +109,7 @@ const waitForLeader = async (
   return partition
 }
 
+/** Deletes the records of a partition before an offset, as DeleteRecords does. -1 stands for the high watermark. */
 const deleteRecords = async (
   { cluster, record }: SimPortContext,
   row: TopicPartition & { readonly before: bigint },
@@ -112,9 +119,11 @@ const deleteRecords = async (
   const partition = await waitForLeader(cluster, row, what, signal)
   if (!(partition.topic.configs.get('cleanup.policy') ?? 'delete').includes('delete'))
     throw simKafkaError('POLICY_VIOLATION', what)
+
   const end = getSimHighWatermark(cluster, partition)
   const before = row.before === -1n ? end : Number(row.before)
   if (before < 0 || before > end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
+
   const log = cluster.getLog(partition.leader, partition)
   log.startAt(Math.max(log.start, before), cluster.now)
   replicateToIsr(cluster, partition)
@@ -122,10 +131,12 @@ const deleteRecords = async (
   cluster.notifyWatchers()
 }
 
+/** Throws `api-not-offered` in ZooKeeper mode. The simulation is Kafka 3.5 in that mode, and Kafka 4 with KRaft. */
 const requireKafka4 = ({ mode }: SimCluster, what: string): void => {
   if (mode === 'zookeeper') throw new KdrError(`this version of Kafka has no ${what}`, { code: 'api-not-offered' })
 }
 
+/** Stores the offsets of a consumer group or share group. As in Kafka, the group must have no members. */
 const commitOffsets = async (
   { cluster, record }: SimPortContext,
   group: string,
@@ -136,6 +147,8 @@ const commitOffsets = async (
   const what = `cannot commit offsets for group ${group}`
   const isShare = protocolType === SHARE_GROUP_PROTOCOL
   if (isShare) requireKafka4(cluster, 'share groups')
+
+  // Kafka creates `__consumer_offsets` when the first client asks for a coordinator.
   if (!cluster.topics.has(OFFSETS_TOPIC)) {
     await waitForSimController(cluster, what, signal)
     const replicationFactor = Math.min(3, cluster.announced.length)
@@ -153,29 +166,31 @@ const commitOffsets = async (
     what,
     signal,
   )
-  const found = cluster.groups.get(group) ?? {
+
+  const groupState = cluster.groups.get(group) ?? {
     state: 'Empty',
     protocolType,
     offsets: new Map<string, GroupOffset>(),
   }
-  if (isShare !== (found.protocolType === SHARE_GROUP_PROTOCOL)) throw simKafkaError('GROUP_ID_NOT_FOUND', what)
-  if (found.state !== 'Empty' && found.state !== 'Dead') throw simKafkaError('UNKNOWN_MEMBER_ID', what)
-  const missing = offsets.find((row) => cluster.partition(row.topic, row.partition) === undefined)
-  if (missing !== undefined)
+  if (isShare !== (groupState.protocolType === SHARE_GROUP_PROTOCOL)) throw simKafkaError('GROUP_ID_NOT_FOUND', what)
+  if (groupState.state !== 'Empty' && groupState.state !== 'Dead') throw simKafkaError('UNKNOWN_MEMBER_ID', what)
+  const unknownPartition = offsets.find((row) => cluster.partition(row.topic, row.partition) === undefined)
+  if (unknownPartition !== undefined)
     throw simKafkaError(
       'UNKNOWN_TOPIC_OR_PARTITION',
-      `cannot commit the offset of ${formatPartition(missing)} for group ${group}`,
+      `cannot commit the offset of ${formatPartition(unknownPartition)} for group ${group}`,
     )
-  found.state = 'Empty'
+
+  groupState.state = 'Empty'
   for (const { topic, partition, offset, metadata } of offsets)
-    found.offsets.set(formatPartition({ topic, partition }), {
+    groupState.offsets.set(formatPartition({ topic, partition }), {
       topic,
       partition,
       offset,
       leaderEpoch: -1,
       metadata: metadata ?? '',
     })
-  cluster.groups.set(group, found)
+  cluster.groups.set(group, groupState)
   record('commit-offsets', group)
 }
 
@@ -284,6 +299,10 @@ const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by
   complete: known(true, `Metadata from ${by}`),
 })
 
+/**
+ * Returns the committed offsets of a group. Kafka reports an unknown group as Dead. A share group's offsets are read
+ * with another request.
+ */
 const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
   const { state, protocolType, offsets } = cluster.groups.get(group) ?? {
     state: 'Dead',
@@ -303,11 +322,11 @@ const readGroupOffsets = async (
   signal: AbortSignal,
 ): Promise<readonly GroupOffsets[]> => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
-  const asked =
+  const coordinatorPartitions =
     groups === null || partitions.length === 0
       ? partitions
       : groups.flatMap((group) => partitions[computeCoordinatorPartition(group, partitions.length)] ?? [])
-  for (const partition of new Set(asked)) {
+  for (const partition of new Set(coordinatorPartitions)) {
     const why =
       partition.leader < 0 ? 'the partition has no leader' : await findConnectError(cluster, partition.leader, signal)
     if (why !== null)
@@ -318,7 +337,7 @@ const readGroupOffsets = async (
   return [...(groups ?? cluster.groups.keys())].sort().map((group) => toGroupOffsets(cluster, group))
 }
 
-/** Names of the groups whose coordinators answer. */
+/** Lists the names of the groups whose coordinators answer. */
 const listGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly string[]> => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   const names: string[] = []
@@ -338,10 +357,11 @@ const listShareGroupOffsets = ({ groups }: SimCluster) =>
   )
 
 const describeOverrides = (cluster: SimCluster, name: string, by: string): Known<Map<string, string>> => {
-  const own = cluster.topics.get(name)?.configs
-  return own === undefined ? unknown('UNKNOWN_TOPIC_OR_PARTITION', by) : known(new Map(own), by)
+  const overrides = cluster.topics.get(name)?.configs
+  return overrides === undefined ? unknown('UNKNOWN_TOPIC_OR_PARTITION', by) : known(new Map(overrides), by)
 }
 
+/** Lists the dynamic settings of each broker that has any. The broker `null` stands for the defaults of all brokers. */
 const listBrokerSettings = (cluster: SimCluster) =>
   [null, ...cluster.announced]
     .map((broker) => ({ broker, configs: Object.fromEntries(cluster.getBrokerConfigs(String(broker ?? '')) ?? []) }))

@@ -85,13 +85,17 @@ const countFromOne = (count: number): readonly number[] => Array.from({ length: 
  */
 const createQuorumNodes = ({ mode, ids, combined, observers, set }: SimClusterOptions): readonly SimNode[] => {
   if (mode === 'zookeeper') {
-    const name = (at: number) => (set ? `zookeeper-${at - 1}` : `zk${at}`)
-    return countFromOne(3 + observers).map((at) =>
-      createNode(name(at), 'zookeeper', at, 19010 + at, { observer: at > 3 }),
+    // With `set`, the nodes are pods of a StatefulSet, whose names count from 0.
+    const name = (number: number) => (set ? `zookeeper-${number - 1}` : `zk${number}`)
+    return countFromOne(3 + observers).map((number) =>
+      createNode(name(number), 'zookeeper', number, 19010 + number, { observer: number > 3 }),
     )
   }
-  const first = ids.includes(101) ? 0 : 100
-  return combined > 0 ? [] : countFromOne(3).map((at) => createNode(`ctl${at}`, 'controller', first + at, 19040 + at))
+  // The controllers have the ids 101 to 103, or 1 to 3 if a broker has the id 101. Combined brokers replace them.
+  const idBase = ids.includes(101) ? 0 : 100
+  return combined > 0
+    ? []
+    : countFromOne(3).map((number) => createNode(`ctl${number}`, 'controller', idBase + number, 19040 + number))
 }
 
 const createNodes = (options: SimClusterOptions): readonly SimNode[] => {
@@ -120,10 +124,12 @@ export const buildSimCluster = (overrides: SimClusterOverrides, time: VirtualTim
   const random = createSeededRandom(options.seed, 'world')
   const nodes = createNodes(options)
   const quorumNodes = nodes.filter(({ role, combined }) => role === 'zookeeper' || role === 'controller' || combined)
+  // These nodes must run before the quorum is created, because its constructor chooses the leader among them.
   for (const node of quorumNodes) {
     node.state = 'running'
     node.voting = true
   }
+
   const cluster = new SimCluster(
     options,
     formatSimUuid(random.hex(16)),
@@ -134,17 +140,23 @@ export const buildSimCluster = (overrides: SimClusterOverrides, time: VirtualTim
   )
   cluster.statefulSets = options.set ? createStatefulSets(options) : []
   cluster.applications = createSimApplications(options.applications, options.registries)
+
+  // The nodes started an hour ago, one after the other.
   for (const [at, node] of nodes.entries()) initRunningNode(cluster, node, time.begins - hours(1) + at * 900)
   reconcileCluster(cluster)
+
   for (const topic of options.topics) {
     const assignments =
       topic.assignments ?? assignRoundRobin(options.ids, topic.partitions, topic.replicationFactor ?? 3)
     createSimTopic(cluster, { name: topic.name, assignments, configs: topic.configs ?? {} })
   }
+
   if (options.registries > 0 && !cluster.topics.has(DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic))
     createSimSchemasTopic(cluster)
-  const process = { later: () => {}, exit: () => {}, serve: () => {} }
-  for (const node of listSimRegistries(cluster)) bootRegistry(cluster, node, process)
+  // The registries already serve, so booting them only fills their caches and adds them to their group.
+  const noProcessHooks = { later: () => {}, exit: () => {}, serve: () => {} }
+  for (const node of listSimRegistries(cluster)) bootRegistry(cluster, node, noProcessHooks)
+
   cluster.ensemble.onChange = () => onQuorumChange(cluster)
   watchSimApplications(cluster)
   return cluster

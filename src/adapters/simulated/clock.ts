@@ -52,7 +52,10 @@ export class ProcessKilledError extends Error {
 
 export class ProcessLife {
   readonly number: number
-  /** The disks of nodes without a pod that this process has read, with the node's boot count at that time. */
+  /**
+   * The disks of nodes without a pod that this process has read, by node. `boot` counts the node's starts and exits
+   * until then, and `replicas` says whether kdr has read the replicas too.
+   */
   readonly inspectedDisks = new Map<string, { readonly boot: number; readonly replicas: boolean }>()
   alive = true
 
@@ -104,9 +107,12 @@ export class VirtualTime {
   readonly begins: Instant
   #now: Millis = 0
   #sequence = 0
+  /** The number of queued events for which code sleeps. */
   #awaited = 0
+  /** The number of kdr's calls that are in progress. */
   #calls = 0
   #pauses = 0
+  /** Whether `#turn` is already scheduled. */
   #pumping = false
   readonly #queue: TimerEvent[] = []
 
@@ -118,7 +124,10 @@ export class VirtualTime {
     return this.#now
   }
 
-  /** Runs `run` after `durationMs`. Returns a function that cancels it. */
+  /**
+   * Runs `run` after `durationMs`, and returns a function that cancels it. `TimerEvent` explains the last two
+   * parameters.
+   */
   after(durationMs: Millis, run: () => void, awaited = false, noticed = alwaysTrue): () => void {
     this.#sequence += 1
     const event: TimerEvent = { at: this.#now + Math.max(0, durationMs), order: this.#sequence, run, awaited, noticed }
@@ -151,6 +160,7 @@ export class VirtualTime {
     }
   }
 
+  /** Returns the index at which the event is, or belongs, in the sorted queue. */
   #findPosition(event: TimerEvent): number {
     let low = 0
     let high = this.#queue.length
@@ -184,6 +194,7 @@ export class VirtualTime {
     setImmediate(() => setImmediate(() => this.#turn()))
   }
 
+  /** Runs events until code may have noticed one. That code then gets to run before time advances again. */
   #turn(): void {
     this.#pumping = false
     if (!this.#mayAdvance()) return
@@ -208,16 +219,16 @@ export class VirtualTime {
 export const sleepVirtual = (time: VirtualTime, durationMs: Millis, signal?: AbortSignal): Promise<void> =>
   new Promise((resolve, reject) => {
     if (signal?.aborted === true) return reject(signal.reason)
-    const aborted = () => {
+    const onAbort = () => {
       cancel()
       reject(signal?.reason)
     }
     const wake = () => {
-      signal?.removeEventListener('abort', aborted)
+      signal?.removeEventListener('abort', onAbort)
       resolve()
     }
     const cancel = time.after(durationMs, wake, true)
-    signal?.addEventListener('abort', aborted, { once: true })
+    signal?.addEventListener('abort', onAbort, { once: true })
   })
 
 /**
@@ -231,6 +242,9 @@ const getTimeoutError = (durationMs: Millis): DOMException => {
   return reason
 }
 
+/**
+ * Returns a signal that aborts after this much virtual time, or together with `parent`. It does not make time advance.
+ */
 const createVirtualDeadline = (time: VirtualTime, durationMs: Millis, parent?: AbortSignal): AbortSignal => {
   if (parent?.aborted === true) return AbortSignal.abort(parent.reason)
   const controller = new AbortController()

@@ -79,11 +79,11 @@ export const addSimScramUser = (
   security: SimSecurity,
   { user, mechanism, iterations, password }: NewScramCredential,
 ): void => {
-  const others =
+  const otherMechanisms =
     security.users.find((each) => each.user === user)?.mechanisms.filter((each) => each.mechanism !== mechanism) ?? []
   security.users = [
     ...security.users.filter((each) => each.user !== user),
-    { user, mechanisms: [...others, { mechanism, iterations }] },
+    { user, mechanisms: [...otherMechanisms, { mechanism, iterations }] },
   ]
   security.passwords.set(`${user} ${mechanism}`, password)
 }
@@ -100,19 +100,20 @@ const ACL_OPERATIONS = [
   'CLUSTER_ACTION',
 ]
 
+/** Lists what kdr may do with the cluster, these topics and these groups. `by` names the source of the answer. */
 export const listSimPermissions = (
   { may }: SimSecurity,
   topics: readonly string[],
   groups: readonly string[],
   by: string,
 ): AuthorizedOperations => {
-  const of = (resource: string, name: string) =>
+  const listAllowed = (resource: string, name: string) =>
     known(new Set(ACL_OPERATIONS.filter((operation) => may(resource, name, operation))), by)
   return {
     principal: 'User:ANONYMOUS',
-    cluster: of('CLUSTER', 'kafka-cluster'),
-    topics: new Map(topics.map((name) => [name, of('TOPIC', name)])),
-    groups: new Map(groups.map((name) => [name, of('GROUP', name)])),
+    cluster: listAllowed('CLUSTER', 'kafka-cluster'),
+    topics: new Map(topics.map((name) => [name, listAllowed('TOPIC', name)])),
+    groups: new Map(groups.map((name) => [name, listAllowed('GROUP', name)])),
   }
 }
 
@@ -142,6 +143,7 @@ export class SimCluster {
   readonly time: VirtualTime
   readonly random: SeededRandom
   readonly nodes: readonly SimNode[]
+  /** The quorum, which is the ZooKeeper servers or the KRaft controllers. */
   readonly ensemble: SimQuorum
   /** When the cluster's machines were last booted. */
   poweredSince: number
@@ -151,6 +153,7 @@ export class SimCluster {
    * pods.
    */
   statefulSets: readonly SimStatefulSet[] = []
+  /** The functions and values that tests replace to disturb the cluster. */
   readonly hooks = createSimHooks()
   readonly registries: SimRegistryGroup = { caches: new Map(), joined: new Set(), rebalancing: false, leader: null }
   readonly security: SimSecurity = { acls: null, quotas: new Map(), users: [], passwords: new Map(), may: () => true }
@@ -165,7 +168,9 @@ export class SimCluster {
   features: ClusterFeatures = { levels: {}, newestMetadataVersion: null }
   /** The last id given to an idempotent producer. */
   lastProducer = 1000n
+  /** Every change that kdr, a fault or the cluster itself has made, for tests to check. */
   readonly effects: SimEffect[] = []
+  /** The records whose writes were acknowledged. Tests compare them with the logs to count what was lost. */
   readonly acknowledged = new Map<SimPartition, SimRecord[]>()
   readonly topics = new Map<string, SimTopic>()
   readonly registrations = new Map<number, SimRegistration>()
@@ -187,7 +192,7 @@ export class SimCluster {
   readonly isolated = new Set<number>()
   /** Replicas in the ISR that cannot fetch what they lack, by `broker/topic id/partition`. */
   readonly lagging = new Set<string>()
-  /** Transactions that no coordinator knows, as after a lost marker (KAFKA-20716). */
+  /** The hanging transactions, which are open although no coordinator knows them (KAFKA-20716). */
   readonly hanging = new Map<SimPartition, ProducerState>()
   /** The replica logs on each broker's mounted disk, by broker id. */
   readonly disks = new Map<number, Map<SimPartition, ReplicaLog>>()
@@ -252,18 +257,24 @@ export class SimCluster {
     return !this.isolated.has(follower) && !this.isolated.has(leader)
   }
 
-  /** Whether the controller counts the broker as registered: a broker that died a moment ago still is. */
+  /** Returns whether the broker is registered and not shutting down. A broker that died a moment ago is still live. */
   isLive(id: number): boolean {
     return this.registrations.has(id) && !this.leaving.has(id)
   }
 
-  /** Whether the broker is live and the log directory of this partition works. */
+  /**
+   * Returns whether the broker is live and can serve this partition. It cannot if the log directory is offline, or if
+   * the partition's folder has the id of another topic (`foreign`).
+   */
   hosts(id: number, partition: SimPartition): boolean {
     if (this.disks.get(id)?.get(partition)?.damage?.kind === 'foreign') return false
     return this.isLive(id) && !(this.broker(id)?.secondLogDir.offline === true && isInSecondLogDir(partition))
   }
 
-  /** Whether the cluster can now elect leaders, and change ISRs and topics. */
+  /**
+   * Whether the cluster can now elect leaders, and change ISRs and topics. It cannot if the quorum has no leader, or
+   * has lost its data (`emptied`).
+   */
   get hasActiveController(): boolean {
     return (
       this.ensemble.serving &&
@@ -286,6 +297,7 @@ export class SimCluster {
     return this.topics.get(topic)?.partitions[index]
   }
 
+  /** Returns a broker's log of a partition, and creates an empty one if there is none. */
   getLog(broker: number, partition: SimPartition): ReplicaLog {
     const disk = this.disks.get(broker) ?? new Map<SimPartition, ReplicaLog>()
     this.disks.set(broker, disk)
@@ -337,10 +349,12 @@ export class SimCluster {
     this.acknowledged.set(partition, list)
   }
 
+  /** Deletes one broker's log of a partition. */
   drop(broker: number, partition: SimPartition): void {
     this.disks.get(broker)?.delete(partition)
   }
 
+  /** Deletes all logs of a partition, and its acknowledged records. */
   forget(partition: SimPartition): void {
     for (const disk of this.disks.values()) disk.delete(partition)
     this.acknowledged.delete(partition)
@@ -378,6 +392,7 @@ export class SimCluster {
     for (const listener of [...this.#watchers]) listener()
   }
 
+  /** Adds a change to `effects`. `life` is the number of the simulated kdr process that made it, or 0 if none did. */
   recordEffect(by: SimEffect['by'], life: number, what: SimEffect['what'], target: string): void {
     this.effects.push({ at: this.time.now(), by, life, what, target })
   }

@@ -1,6 +1,9 @@
 // Simulates Kafka's controller. It elects leaders from the live replicas of the ISR, shrinks ISRs, keeps the eligible
 // leader replicas (ELR, KIP-966) with KRaft, and takes replicas back into the ISR once they have caught up. It also
 // reassigns partitions, and creates and deletes topics.
+//
+// A leader of -1 means that the partition has none. A broker is "up" if it answers requests, and "live" if the
+// controller has its registration. It "hosts" a partition if it is live and its copy of that partition is usable.
 import { KdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { SimCluster } from './cluster.ts'
@@ -8,8 +11,8 @@ import { formatInvalidFetchLog, formatReplicaRemovedLog } from './log-lines.ts'
 import type { SimPartition, SimRecord, SimRecordInput, SimTopic } from './state.ts'
 
 /**
- * Returns a partition's effective `min.insync.replicas`. Without a setting of the topic it is 1, which Kafka 4 with ELR
- * uses whatever the broker's file says.
+ * Returns a partition's effective `min.insync.replicas`. If the topic has no such setting it is 1, because Kafka 4 with
+ * ELR ignores the value in the broker's file. From Kafka 3.7 on, it is `capped` at the number of replicas.
  */
 export const getSimMinIsr = ({ topic, replicas }: SimPartition): number => {
   const minIsr = Number(topic.configs.get('min.insync.replicas') ?? '1')
@@ -37,14 +40,16 @@ interface LeaderChange {
 const applyLeaderChange = (cluster: SimCluster, partition: SimPartition, change: LeaderChange): void => {
   const sameIsr = change.isr.length === partition.isr.length && change.isr.every((id, at) => partition.isr[at] === id)
   if (sameIsr && change.leader === partition.leader) return
+
   if (cluster.mode === 'kraft') updateElr(partition, change)
-  const elected = change.leader !== partition.leader
-  const shrunk = change.isr.length < partition.isr.length
-  if (elected || (shrunk && cluster.mode === 'zookeeper')) partition.epoch += 1
+  const isNewLeader = change.leader !== partition.leader
+  const hasIsrShrunk = change.isr.length < partition.isr.length
+  if (isNewLeader || (hasIsrShrunk && cluster.mode === 'zookeeper')) partition.epoch += 1
   partition.leader = change.leader
   partition.isr = change.isr
   partition.version += 1
-  if (elected && change.leader >= 0) {
+
+  if (isNewLeader && change.leader >= 0) {
     cluster.getLog(change.leader, partition).recreatedAt = null
     cluster.hooks.onElection(partition, change.unclean === true)
   }
@@ -59,9 +64,11 @@ const updateElr = (partition: SimPartition, change: LeaderChange): void => {
     partition.lastKnownElr = []
     return
   }
+
+  // After an unclean election, the new leader's log is the only valid one, so no other replica stays eligible.
   if (change.unclean === true) partition.lastKnownElr = []
-  const before = change.unclean === true ? [] : [...new Set([...partition.elr, ...partition.isr])]
-  partition.elr = before.filter((id) => !change.isr.includes(id))
+  const candidates = change.unclean === true ? [] : [...new Set([...partition.elr, ...partition.isr])]
+  partition.elr = candidates.filter((id) => !change.isr.includes(id))
 }
 
 /** Kafka's default of replica.lag.time.max.ms. */
@@ -82,6 +89,7 @@ const scheduleIsrShrink = (cluster: SimCluster, partition: SimPartition, id: num
   cluster.lagging.add(key)
   cluster.time.after(MAX_REPLICA_LAG_MS, () => {
     cluster.lagging.delete(key)
+    // The topic may have been deleted during the wait.
     if (cluster.partition(topic.name, index) !== partition) return
 
     const canShrink = partition.leader === leader && cluster.isUp(leader) && cluster.hasActiveController
@@ -133,22 +141,29 @@ const electController = (cluster: SimCluster): void => {
   if (next !== undefined) cluster.controllerEpoch += 1
 }
 
-/** The leader and ISR for the brokers that are registered now. */
+/**
+ * Chooses the leader and ISR for the brokers that are registered now. It prefers the current leader, then a replica in
+ * the ISR, then one in the ELR, and last any replica if unclean elections are allowed.
+ */
 const chooseLeaderAndIsr = (cluster: SimCluster, partition: SimPartition): LeaderChange => {
   // With ZooKeeper, a leader in controlled shutdown that has no successor keeps leading until its registration is gone.
-  const counts = (id: number) =>
+  const staysInIsr = (id: number) =>
     cluster.hosts(id, partition) ||
     (cluster.mode === 'zookeeper' && cluster.leaving.has(id) && cluster.registrations.has(id))
-  const liveIsr = partition.isr.filter(counts)
+  const liveIsr = partition.isr.filter(staysInIsr)
   if (liveIsr.includes(partition.leader)) return { leader: partition.leader, isr: liveIsr }
+
   const inSync = partition.replicas.find((id) => liveIsr.includes(id) && cluster.hosts(id, partition))
   if (inSync !== undefined) return { leader: inSync, isr: liveIsr }
+
   const eligible = cluster.mode === 'kraft' ? chooseFromElr(cluster, partition) : undefined
   if (eligible !== undefined) return { leader: eligible, isr: [eligible] }
+
   const stale = isUncleanAllowed(cluster, partition.topic)
     ? partition.replicas.find((id) => cluster.hosts(id, partition))
     : undefined
   if (stale !== undefined) return { leader: stale, isr: [stale], unclean: true }
+
   // ZooKeeper's ReplicaStateMachine removes dead replicas one by one and keeps the last. With ELR, the ISR becomes
   // empty.
   return { leader: -1, isr: cluster.mode === 'kraft' ? [] : partition.isr.slice(-1) }
@@ -159,8 +174,8 @@ const chooseLeaderAndIsr = (cluster: SimCluster, partition: SimPartition): Leade
  * (`canElectLastKnownLeader`).
  */
 const chooseFromElr = (cluster: SimCluster, partition: SimPartition): number | undefined => {
-  const known = partition.elr.length === 0 && partition.isr.length === 0 ? partition.lastKnownElr : partition.elr
-  return partition.replicas.find((id) => known.includes(id) && cluster.hosts(id, partition))
+  const candidates = partition.elr.length === 0 && partition.isr.length === 0 ? partition.lastKnownElr : partition.elr
+  return partition.replicas.find((id) => candidates.includes(id) && cluster.hosts(id, partition))
 }
 
 /** Lets running replicas outside the ISR catch up and rejoin it after a random delay. */
@@ -181,10 +196,13 @@ const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => 
 /** Below this rate in bytes per second, a throttled follower never catches up. */
 const STALLING_RATE = 100_000
 
+/** Returns whether a replication throttle is so low that this follower never catches up. */
 const isThrottled = (cluster: SimCluster, { topic, index }: SimPartition, id: number): boolean => {
-  const list = topic.configs.get('follower.replication.throttled.replicas')?.split(',') ?? []
+  const throttledReplicas = topic.configs.get('follower.replication.throttled.replicas')?.split(',') ?? []
   const rate = cluster.getBrokerConfigs(String(id))?.get('follower.replication.throttled.rate')
-  return Number(rate) < STALLING_RATE && (list.includes('*') || list.includes(`${index}:${id}`))
+  return (
+    Number(rate) < STALLING_RATE && (throttledReplicas.includes('*') || throttledReplicas.includes(`${index}:${id}`))
+  )
 }
 
 /**
@@ -193,15 +211,21 @@ const isThrottled = (cluster: SimCluster, { topic, index }: SimPartition, id: nu
  */
 const isFetchBlocked = (cluster: SimCluster, partition: SimPartition, id: number): boolean => {
   if (!cluster.areConnected(id, partition.leader)) return true
+
+  // A fetcher that has marked the partition as failed tries again only after a restart or a new leader epoch.
   const { end, failedIn } = cluster.getLog(id, partition)
   const node = cluster.broker(id)
   if (failedIn?.epoch === partition.epoch && failedIn.boot === node?.boot) return true
+
+  // If the leader has no corrupt batch, or the follower is already past it, only a throttle can block the fetch.
   if (end > (cluster.getLog(partition.leader, partition).corruptAt ?? -1)) return isThrottled(cluster, partition, id)
+
   const name = `${partition.topic.name}-${partition.index}`
   node?.log.push(...formatInvalidFetchLog(id, partition.leader, name, end))
   return true
 }
 
+/** Lets a follower copy the leader's log and join the ISR, if that is still possible after its delay. */
 const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): void => {
   const exists =
     cluster.partition(partition.topic.name, partition.index) === partition && partition.replicas.includes(id)
@@ -215,6 +239,7 @@ const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): vo
     reconcileCluster(cluster)
     return
   }
+
   if (isFetchBlocked(cluster, partition, id)) return
   cluster.getLog(id, partition).follow(cluster.getLog(partition.leader, partition), cluster.now)
   applyLeaderChange(cluster, partition, { leader: partition.leader, isr: [...partition.isr, id] })
@@ -231,7 +256,7 @@ const completeReassignment = (cluster: SimCluster, partition: SimPartition): voi
     shrinkReplicas(cluster, partition, partition.moving.to)
 }
 
-/** Deletes replicas that are no longer assigned, and removes them from the ISR. */
+/** Ends a reassignment with these replicas. The other replicas leave the ISR, and their logs are deleted. */
 const shrinkReplicas = (cluster: SimCluster, partition: SimPartition, replicas: readonly number[]): void => {
   const removed = excludeIds(partition.replicas, replicas)
   partition.moving = null
@@ -242,6 +267,7 @@ const shrinkReplicas = (cluster: SimCluster, partition: SimPartition, replicas: 
     : partition.leader
   partition.elr = excludeIds(partition.elr, removed)
   applyLeaderChange(cluster, partition, { leader, isr })
+
   for (const id of removed) {
     cluster.drop(id, partition)
     if (cluster.isUp(id))
@@ -262,18 +288,20 @@ export const removeFromElr = (cluster: SimCluster, id: number): void => {
  * partition still needs this broker.
  */
 export const moveLeadershipAway = (cluster: SimCluster, id: number): boolean => {
-  let moved = true
+  let hasMovedAll = true
   for (const partition of cluster.partitions()) {
     if (!partition.isr.includes(id)) continue
-    const rest = partition.isr.filter((other) => other !== id)
-    const next =
+    const remainingIsr = partition.isr.filter((other) => other !== id)
+    const nextLeader =
       partition.leader === id
-        ? partition.replicas.find((other) => rest.includes(other) && cluster.isLive(other))
+        ? partition.replicas.find((other) => remainingIsr.includes(other) && cluster.isLive(other))
         : partition.leader
-    if (next !== undefined && rest.length > 0) applyLeaderChange(cluster, partition, { leader: next, isr: rest })
-    else if (partition.replicas.length > 1) moved = false
+    // A partition with a single replica can never move, so it does not delay the shutdown.
+    if (nextLeader !== undefined && remainingIsr.length > 0)
+      applyLeaderChange(cluster, partition, { leader: nextLeader, isr: remainingIsr })
+    else if (partition.replicas.length > 1) hasMovedAll = false
   }
-  return moved
+  return hasMovedAll
 }
 
 // Reassignment of partitions (KIP-455): new replicas are added and catch up. Old ones are removed only
@@ -290,15 +318,18 @@ export const reassignSimPartition = (
 ): string | null => {
   if (partition === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION'
   if (replicas === null) return cancelReassignment(cluster, partition)
+
   const from = partition.moving?.from ?? partition.replicas
   const valid = replicas.length > 0 && new Set(replicas).size === replicas.length
   if (!valid || excludeIds(replicas, from).some((id) => !cluster.isLive(id))) return 'INVALID_REPLICA_ASSIGNMENT'
+
   // A new order of the same replicas takes effect at once, even without a leader
   // (KafkaController.isReassignmentComplete).
   if (partition.moving === null && from.length === replicas.length && excludeIds(replicas, from).length === 0) {
     partition.replicas = replicas
     return null
   }
+
   partition.moving = { from, to: replicas }
   partition.replicas = [...replicas, ...excludeIds(from, replicas)]
   completeReassignment(cluster, partition)
@@ -333,11 +364,11 @@ export const assignRoundRobin = (
     ids.slice(0, factor).map((__, at) => ids[(first + index + at) % ids.length] as number),
   )
 
-/** A refusal with Kafka's error name, in the form of the real adapter. */
+/** Builds the error that the real adapter throws for Kafka's error `name`. `what` begins the message. */
 export const simKafkaError = (name: string, what: string): KdrError =>
   new KdrError(`${what}: ${name}`, { code: `kafka-${name.toLowerCase().replaceAll('_', '-')}` })
 
-/** In Kafka's notation for ids (Uuid.toString): base64url. */
+/** Formats 16 bytes as Kafka prints an id (Uuid.toString), which is base64url. */
 export const formatSimUuid = (hex: string): string => Buffer.from(hex, 'hex').toString('base64url')
 
 export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopic => {
@@ -351,6 +382,7 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
     partitions: [],
     czxid: cluster.nextZxid(),
   }
+
   for (const [index, replicas] of plan.assignments.entries()) {
     const isr = replicas.filter((id) => cluster.isLive(id))
     const leader = isr[0]
@@ -369,6 +401,7 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
       version: 0,
     })
   }
+
   cluster.topics.set(plan.name, topic)
   reconcileCluster(cluster)
   return topic
@@ -425,7 +458,10 @@ export interface PendingAppend {
   readonly records: readonly SimRecord[]
 }
 
-/** The leader appends the records, and its running followers fetch them. Refuses below min ISR, as for acks=all. */
+/**
+ * Appends records to the leader's log, and copies them to its running followers. Throws if the ISR is below min ISR, as
+ * for acks=all.
+ */
 export const appendToLeader = (
   cluster: SimCluster,
   partition: SimPartition,
@@ -458,11 +494,13 @@ export const getAppendStatus = (cluster: SimCluster, pending: PendingAppend): 'w
   const what = `cannot produce to ${partition.topic.name}-${partition.index}`
   const last = records.at(-1)
   if (last === undefined) return 'acknowledged'
+
   if (cluster.partition(partition.topic.name, partition.index) !== partition)
     return simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
   if (cluster.broker(leader)?.state === 'stopped')
     return new KdrError(`${what}: broker ${leader} closed the connection`, { code: 'broker-refused' })
   if (partition.leader !== leader) return simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
+
   if (!cluster.isUp(leader) || !partition.isr.every((id) => cluster.getLog(id, partition).has(last))) return 'waiting'
   return partition.isr.length < getSimMinIsr(partition)
     ? simKafkaError('NOT_ENOUGH_REPLICAS_AFTER_APPEND', what)

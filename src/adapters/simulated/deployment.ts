@@ -20,8 +20,8 @@ const APP_STARTUP_MS = 1500
 const RECONNECT_DELAY_MS = 400
 
 /**
- * Programs that use the simulated cluster: the registries, and applications that write a record once they reach it. An
- * application creates its topic if missing, as real ones do with auto.create.topics.enable.
+ * Creates the programs that use the simulated cluster. These are the Schema Registries, and applications that write a
+ * record once they reach the cluster.
  */
 export const createSimApplications = (
   options: readonly SimApplicationOptions[],
@@ -36,10 +36,11 @@ export const createSimApplications = (
       topic: null,
       replicas: registries,
     },
-    ...options.map((own) => ({ ...defaults, ...own, role: 'application' as const })),
+    ...options.map((option) => ({ ...defaults, ...option, role: 'application' as const })),
   ])
 }
 
+/** Writes a record to an application's topic. A missing topic is created, as with auto.create.topics.enable. */
 const writeRecord = (cluster: SimCluster, app: SimApplication, value: Buffer): void => {
   const { topic } = app
   if (topic === null) return
@@ -70,9 +71,11 @@ export const watchSimApplications = (cluster: SimCluster): void => {
   })
 }
 
+/** Lists the simulated processes of an application. Only the Schema Registry has any. */
 const listApplicationNodes = (cluster: SimCluster, { role }: SimApplication) =>
   role === 'schema-registry' ? listSimRegistries(cluster) : []
 
+/** Scales an application to 0, and saves its number of instances. A second stop keeps the number of the first. */
 const stopApplication = (cluster: SimCluster, app: SimApplication): void => {
   app.savedReplicas = app.savedReplicas ?? app.replicas
   app.replicas = 0
@@ -89,6 +92,7 @@ const startApplication = (cluster: SimCluster, app: SimApplication, replicas: nu
   for (const node of listApplicationNodes(cluster, app)) if (node.state === 'stopped') startSimNode(cluster, node)
   const { version } = app
   cluster.time.after(APP_STARTUP_MS, () => {
+    // The version has changed if the application was stopped or started again during the wait.
     if (app.version !== version || app.neverReady) return
     app.ready = true
     cluster.notifyWatchers()
@@ -110,6 +114,7 @@ const toApplication = (cluster: SimCluster, app: SimApplication): KafkaApplicati
     replicas: app.replicas,
     ready: known(ready, PLATFORM_SOURCE),
     savedReplicas: app.savedReplicas,
+    // This tells the operator why kdr takes the program for a client of this cluster.
     because:
       app.role === 'application' ? `its settings name ${cluster.brokers[0]?.address}` : 'it keeps its data in Kafka',
     owner: known(null, PLATFORM_SOURCE),
@@ -142,11 +147,13 @@ export const createSimServiceProbe = ({ cluster, call }: SimPortContext): Servic
 export const listSimKafkaNodes = (cluster: SimCluster): readonly SimNode[] =>
   cluster.nodes.filter(({ role }) => role !== 'schema-registry')
 
+/** Returns whether a deployment would have to start this node: it is stopped, or its StatefulSet is scaled down. */
 const isMissing = (cluster: SimCluster, node: SimNode): boolean => {
   const set = cluster.findStatefulSet(node)
   return set === null ? node.state === 'stopped' : !isInOrdinalRange(set, node)
 }
 
+/** Lists what a deployment would change. The `digest` lets `deploy` check that this plan is still current. */
 const planDeployment = (cluster: SimCluster): DeploymentPlan => {
   const changes = listSimKafkaNodes(cluster)
     .filter((node) => isMissing(cluster, node))
@@ -164,7 +171,8 @@ const planDeployment = (cluster: SimCluster): DeploymentPlan => {
   }
 }
 
-const listReleasedVolumes = (cluster: SimCluster): readonly UnusedVolume[] =>
+/** Lists the volumes that no claim uses, but that still have a node's data. Kubernetes calls them Released. */
+const listUnusedVolumes = (cluster: SimCluster): readonly UnusedVolume[] =>
   cluster.nodes
     .filter(({ released }) => released)
     .map(({ name }) => ({
@@ -174,18 +182,24 @@ const listReleasedVolumes = (cluster: SimCluster): readonly UnusedVolume[] =>
       giveBack: `(simulated) give pv-${name} back to data-${name}`,
     }))
 
-/** Returns the functions that list applications and unused volumes, and plan a new deployment. */
+/**
+ * Returns the functions that list applications and unused volumes, and plan a new deployment. The first argument of
+ * `call` is only a label, by which a test can make that call hang.
+ */
 export const createSimRebuildReader = ({ cluster, call }: SimPortContext): RebuildReader => ({
-  applications: (named, signal) =>
+  applications: (requestedNames, signal) =>
     call('rebuild.applications', signal, () =>
       cluster.applications
-        .filter(({ name, role }) => named.length === 0 || role !== 'application' || named.includes(name))
+        .filter(
+          ({ name, role }) => requestedNames.length === 0 || role !== 'application' || requestedNames.includes(name),
+        )
         .map((app) => toApplication(cluster, app)),
     ),
-  unusedVolumes: (signal) => call('rebuild.looseVolumes', signal, () => listReleasedVolumes(cluster)),
+  unusedVolumes: (signal) => call('rebuild.looseVolumes', signal, () => listUnusedVolumes(cluster)),
   plan: (_files, signal) => call('rebuild.plan', signal, () => planDeployment(cluster)),
 })
 
+/** Returns the application if it still has the version that kdr saw. Throws `application-changed` otherwise. */
 const getUnchangedApplication = (
   cluster: SimCluster,
   { name, version }: { readonly name: string; readonly version: string },

@@ -1,5 +1,8 @@
 // The disks of simulated nodes: the volumes that the platform shows, full disks, damaged files, and the copying of
 // replicas between disks.
+//
+// A broker's "leftovers" are the files that Kafka has marked for deletion, but not yet deleted. The restart policy
+// `always` means that the nodes behave like pods on Kubernetes.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type DataFile, KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
@@ -22,7 +25,7 @@ export const SIM_DISK_BYTES = { total: 64 * GIB, usable: 48 * GIB }
 const PARTITION_BYTES = GIB
 
 export interface DiskFillOptions {
-  /** Bytes that Kafka had marked for deletion. */
+  /** The size of the leftovers, in bytes. */
   readonly leftovers?: number
   /** The bytes that stay free. If there are any, the broker keeps running. */
   readonly left?: number
@@ -35,7 +38,7 @@ export interface DiskFillOptions {
 interface FilledDisk extends DiskFillOptions {
   total: number
   leftovers: number
-  /** Bytes of other topics. */
+  /** The bytes of data that is not simulated. They take up the rest of the disk, so that only `left` bytes are free. */
   readonly rest: number
 }
 
@@ -91,9 +94,9 @@ export const applyFreeSpace = (
   const [first] = volumes
   if (disk === undefined || first === undefined) return volumes
   // On Kubernetes, kdr measures free space with a command in the pod, so it is unknown while the pod does not run.
-  const hidden = cluster.options.restartPolicy === 'always' && node.state !== 'running'
+  const isUnmeasurable = cluster.options.restartPolicy === 'always' && node.state !== 'running'
   const toKnown = (bytes: number, { by }: Known<number>): Known<number> =>
-    hidden ? unknown('its pod does not run', by) : known(bytes, by)
+    isUnmeasurable ? unknown('its pod does not run', by) : known(bytes, by)
   const usableBytes = toKnown(computeFreeBytes(cluster, node, disk), first.usableBytes)
   const totalBytes = toKnown(disk.total, first.totalBytes)
   return volumes.map((volume, at) =>
@@ -101,6 +104,7 @@ export const applyFreeSpace = (
   )
 }
 
+/** Returns the node of a volume claim. The claim of a node is named `data-NODE`. */
 const findClaimOwner = (cluster: SimCluster, claim: string): SimNode => getSimNode(cluster, claim.replace(/^data-/, ''))
 
 const getClaimSize = (cluster: SimCluster, claim: string): VolumeClaimSize => {
@@ -141,6 +145,7 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
         reserved: [],
       }
     }),
+  // On Kubernetes, kdr can delete the leftovers of a stopped broker, although it cannot measure its disk first.
   canClearUninspected: cluster.options.restartPolicy === 'always',
   claim:
     cluster.options.restartPolicy === 'always'
@@ -148,6 +153,7 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
       : null,
 })
 
+/** Returns the functions that free disk space: `clear` deletes the leftovers, and `grow` expands a volume claim. */
 export const createSimDiskWriter = ({ cluster, call, record }: SimPortContext): DiskSpaceWriter => ({
   clear: (name, signal) =>
     call('platform.room.clear', signal, () => {
@@ -156,6 +162,7 @@ export const createSimDiskWriter = ({ cluster, call, record }: SimPortContext): 
       record('wipe', `leftovers on ${name}`)
       const disk = filledDisks.get(node)
       const bytes = disk?.leftovers ?? 0
+      // `enough` says whether the disk has free space now. Null leaves that to kdr's next reading of the cluster.
       if (disk === undefined) return { bytes, enough: null }
       disk.leftovers = 0
       clearDiskFullFault(cluster, node, disk)
@@ -175,7 +182,8 @@ export const createSimDiskWriter = ({ cluster, call, record }: SimPortContext): 
 export const SIM_PLATFORM_SOURCE = 'simulated process table'
 
 /**
- * Returns whether kdr cannot know a node's disk: no pod mounts it, and this simulated kdr process has not inspected it.
+ * Returns whether kdr cannot know a node's disk. That is so if no pod mounts it, and this simulated kdr process
+ * (`life`) has not inspected it since the node last ran.
  */
 export const isDiskUninspected = (cluster: SimCluster, life: ProcessLife, node: SimNode): boolean =>
   cluster.findStatefulSet(node) !== null &&
@@ -189,11 +197,13 @@ const UNMOUNTED_REASON = 'an empty folder on the disk of its parent: perhaps not
 const hasClusterId = ({ role, disk, formatted }: SimNode): boolean =>
   role !== 'zookeeper' && (disk === 'intact' || (role === 'controller' && formatted))
 
+/** Describes the volume claim and the persistent volume behind a node's disk. */
 const toBacking = ({ name, claimed }: SimNode): VolumeBacking =>
   claimed
     ? { claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Retain', node: null }
     : { claim: `data-${name}`, phase: 'Missing', volume: null, reclaim: null, node: null }
 
+/** Names one partition folder on a broker's disk. The folders of kdr's own test topics do not count. */
 const findPartitionFolder = (
   cluster: SimCluster,
   { role, disk, id }: SimNode,
@@ -204,7 +214,7 @@ const findPartitionFolder = (
   return {}
 }
 
-/** Why kdr cannot see the disk of a node; null if it can. */
+/** Returns why kdr cannot see the disk of a node, or null if it can. */
 const explainHiddenDisk = (cluster: SimCluster, life: ProcessLife, node: SimNode): string | null => {
   if (isDiskUninspected(cluster, life, node)) return SIM_NO_POD_REASON
   return node.unmounted ? UNMOUNTED_REASON : null
@@ -214,21 +224,23 @@ const explainHiddenDisk = (cluster: SimCluster, life: ProcessLife, node: SimNode
 export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: SimNode): readonly NodeVolume[] => {
   if (node.role === 'schema-registry') return []
   const path = getSimDataDir(node)
-  const hidden = explainHiddenDisk(cluster, life, node)
+  const whyHidden = explainHiddenDisk(cluster, life, node)
   const toKnown = <T>(value: T, by = SIM_PLATFORM_SOURCE) =>
-    hidden === null ? known(value, by) : unknown<T>(hidden, SIM_PLATFORM_SOURCE)
+    whyHidden === null ? known(value, by) : unknown<T>(whyHidden, SIM_PLATFORM_SOURCE)
+
   const first: NodeVolume = {
     name: 'data',
     path,
     state: node.claimed ? toKnown(node.disk) : known('gone', SIM_PLATFORM_SOURCE),
     ...(node.role === 'zookeeper' && node.disk === 'intact' ? { zxid: BigInt(SIM_LAST_ZXID) } : {}),
-    ...(hidden === null ? findPartitionFolder(cluster, node) : {}),
+    ...(whyHidden === null ? findPartitionFolder(cluster, node) : {}),
     usableBytes: known(node.startupFault?.kind === 'disk-full' ? 0 : SIM_DISK_BYTES.usable, SIM_PLATFORM_SOURCE),
     totalBytes: known(SIM_DISK_BYTES.total, SIM_PLATFORM_SOURCE),
     clusterId: toKnown(hasClusterId(node) ? cluster.clusterId : null, `${path}/meta.properties`),
     backing: cluster.options.restartPolicy === 'always' ? toBacking(node) : null,
   }
   if (node.role !== 'broker' || cluster.options.logDirs === 1) return [first]
+
   const error = 'ls: reading directory: Input/output error'
   return [
     first,
@@ -253,6 +265,7 @@ interface SimDamagedFile {
 
 const damagedFiles = new WeakMap<SimNode, readonly SimDamagedFile[]>()
 
+/** Replaces a node's list of damaged files. The first of them makes the node exit at every start. */
 export const setDamagedFiles = (node: SimNode, files: readonly SimDamagedFile[]): void => {
   damagedFiles.set(node, files)
   if (files[0] !== undefined) node.startupFault = { kind: 'damaged-file', lines: files[0].lines }
@@ -291,15 +304,16 @@ export const hasDamagedFile = (node: SimNode, name: string): boolean =>
  */
 export const listSimDataFiles = (cluster: SimCluster, node: SimNode): readonly LogDirFiles[] => {
   if (node.disk === 'blank') return []
-  const damaged = (damagedFiles.get(node) ?? []).map(({ name }) => name.split('/'))
+  const damagedPaths = (damagedFiles.get(node) ?? []).map(({ name }) => name.split('/'))
   const toFile = (name: string): DataFile => ({ name, bytes: 64, content: Buffer.alloc(64) })
-  const listFolder = (name: string, start: number) => ({
+  const listFolder = (name: string, baseOffset: number) => ({
     name,
     files: [
-      { name: `${String(start).padStart(20, '0')}.log`, bytes: 64, content: null },
-      ...damaged.flatMap(([folder, file]) => (folder === name && file ? [toFile(file)] : [])),
+      { name: `${String(baseOffset).padStart(20, '0')}.log`, bytes: 64, content: null },
+      ...damagedPaths.flatMap(([folder, file]) => (folder === name && file ? [toFile(file)] : [])),
     ],
   })
+
   // If the metadata log has a snapshot, the segments before it are deleted, so the log begins at offset 10.
   const hasSnapshot = hasDamagedFile(node, SIM_FILE_DAMAGES.snapshot[0])
   const folders = compact([
@@ -307,10 +321,11 @@ export const listSimDataFiles = (cluster: SimCluster, node: SimNode): readonly L
     cluster.mode === 'kraft' && listFolder(METADATA_LOG_DIR, hasSnapshot ? 10 : 0),
     hasDamagedFile(node, 'lost+found') && { name: 'lost+found', files: [] },
   ])
-  const own = damaged.flatMap(([name = '', file]) =>
+
+  const damagedAtTop = damagedPaths.flatMap(([name = '', file]) =>
     file === undefined && name !== 'lost+found' ? [toFile(name)] : [],
   )
-  const files = [...own, { name: 'recovery-point-offset-checkpoint', bytes: 0, content: Buffer.alloc(0) }]
+  const files = [...damagedAtTop, { name: 'recovery-point-offset-checkpoint', bytes: 0, content: Buffer.alloc(0) }]
   return [{ path: getSimDataDir(node), files, folders }]
 }
 
@@ -323,6 +338,8 @@ export const moveSimFilesAside = (cluster: SimCluster, node: SimNode, names: rea
   )
   if (names.includes('.kafka_cleanshutdown')) node.cleanShutdown = false
   if (node.role === 'controller' && isMoved(METADATA_LOG_DIR)) Object.assign(node, { disk: 'blank', formatted: true })
+
+  // A broker loses each replica whose folder was moved.
   for (const partition of node.role === 'broker' ? listHostedPartitions(cluster, node) : []) {
     const folder = `${partition.topic.name}-${partition.index}`
     // With KRaft, a broker drops a folder without a topic id.
@@ -342,18 +359,29 @@ export const copySimReplicas = (
 ): ReplicaCopyResult => {
   if (to.startupFault?.kind === 'disk-full')
     throw new KdrError(`${getSimDataDir(to)} has no free space`, { code: 'data-unreachable' })
+
   const failures: ReplicaCopyFailure[] = []
   for (const partition of listHostedPartitions(cluster, to)) {
     const name = `${partition.topic.name}-${partition.index}`
     if (!names.has(name)) continue
-    const [source, log] = [cluster.getLog(from.id, partition), cluster.getLog(to.id, partition)]
-    const last = log.records.at(-1)
-    if (last !== undefined && source.records[last.offset]?.epoch === last.epoch && !source.has(last)) {
-      failures.push({ name, diverged: true, why: `the logs differ at offset ${last.offset}, in the same leader epoch` })
+    const [sourceLog, targetLog] = [cluster.getLog(from.id, partition), cluster.getLog(to.id, partition)]
+    const lastRecord = targetLog.records.at(-1)
+    // Refuse the copy if both logs have a record at this offset from the same leader epoch, but not the same record.
+    if (
+      lastRecord !== undefined &&
+      sourceLog.records[lastRecord.offset]?.epoch === lastRecord.epoch &&
+      !sourceLog.has(lastRecord)
+    ) {
+      failures.push({
+        name,
+        diverged: true,
+        why: `the logs differ at offset ${lastRecord.offset}, in the same leader epoch`,
+      })
       continue
     }
-    log.follow(source, cluster.now)
-    log.damage &&= { ...log.damage, kind: 'shortened' }
+    targetLog.follow(sourceLog, cluster.now)
+    // The folder is no longer missing or of another topic. `damage` stays set, because it holds the old checkpoint.
+    targetLog.damage &&= { ...targetLog.damage, kind: 'shortened' }
   }
   return { kept: [`${getSimDataDir(to)}/${KEPT_FILES_DIR}/kept-1`], failures }
 }

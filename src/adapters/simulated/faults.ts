@@ -1,5 +1,8 @@
 // Injects the faults of drills into the simulated cluster. Each fault hits the same nodes in the same way as in a lab,
 // which is a test cluster of real processes.
+//
+// Most faults are described by a recipe (src/ports/faults.ts), which says which nodes the fault `hits` and with what
+// action. The others take several steps, and have a function of their own here.
 import { compact } from '../../collections.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import { LAB_SAMPLE_TOPIC } from '../../model/lab.ts'
@@ -57,8 +60,10 @@ export const injectSimKill = (cluster: SimCluster, node: SimNode): void => {
   killSimNode(cluster, node)
 }
 
+/** Stops a node gracefully, and kills it if it has not ended in time. */
 const injectStop = async (cluster: SimCluster, node: SimNode, signal: AbortSignal): Promise<void> => {
   cluster.recordEffect('fault', 0, 'stop', node.name)
+  // `boot` rises at every exit and start, so it also shows the end of a node that was restarted at once.
   const boot = node.boot
   terminateSimNode(cluster, node)
   if (!(await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => node.boot !== boot || node.state === 'stopped')))
@@ -81,11 +86,15 @@ const injectPause = (cluster: SimCluster, node: SimNode): void => {
 
 const injectFileDamage = (cluster: SimCluster, node: SimNode): void => {
   cluster.recordEffect('fault', 0, 'kill', node.name)
-  const ofBroker = node.role === 'broker' ? (['checkpoint', 'epochs', 'topic-id', 'foreign-folder'] as const) : []
-  const ofKraft = cluster.mode === 'kraft' ? (['snapshot', 'quorum-state'] as const) : []
-  damageSimFiles(cluster, node, [...ofKraft, ...ofBroker])
+  const brokerFiles = node.role === 'broker' ? (['checkpoint', 'epochs', 'topic-id', 'foreign-folder'] as const) : []
+  const kraftFiles = cluster.mode === 'kraft' ? (['snapshot', 'quorum-state'] as const) : []
+  damageSimFiles(cluster, node, [...kraftFiles, ...brokerFiles])
 }
 
+/**
+ * Breaks the last running node of a role (`one`), or kills all nodes of that role (`quorum`). In the second case, it
+ * empties all disks but the first `keptDisks`.
+ */
 const injectQuorumFault = (
   cluster: SimCluster,
   recipe: Extract<FaultRecipe, { hits: 'one' | 'quorum' }>,
@@ -94,26 +103,32 @@ const injectQuorumFault = (
   const all = cluster.nodes.filter((node) => node.role === role)
   if (all.length === 0) throw impossibleFaultError(`${cluster.name} has no separate ${role}`, 'no-such-role')
   const running = all.filter(({ state }) => state === 'running')
-  const hit = recipe.hits === 'quorum' ? all : running.slice(-1)
-  if (hit.length === 0) throw impossibleFaultError(`no ${role} of ${cluster.name} runs`, 'nothing-to-break')
+  const victims = recipe.hits === 'quorum' ? all : running.slice(-1)
+  if (victims.length === 0) throw impossibleFaultError(`no ${role} of ${cluster.name} runs`, 'nothing-to-break')
+
   // Scales the StatefulSet to 0: otherwise it would recreate its nodes at once.
   const set = cluster.statefulSets.find((each) => each.role === role)
   if (set !== undefined && recipe.hits === 'quorum') Object.assign(set, { replicas: 0, version: set.version + 1 })
-  const hitNode = recipe.hits === 'one' && recipe.action === 'damage' ? injectFileDamage : injectSimKill
-  for (const node of hit) hitNode(cluster, node)
-  const emptied = recipe.hits === 'quorum' ? all.slice(recipe.keptDisks) : hit.filter(() => recipe.action === 'wipe')
+  const breakNode = recipe.hits === 'one' && recipe.action === 'damage' ? injectFileDamage : injectSimKill
+  for (const node of victims) breakNode(cluster, node)
+
+  const emptied =
+    recipe.hits === 'quorum' ? all.slice(recipe.keptDisks) : victims.filter(() => recipe.action === 'wipe')
   for (const node of emptied) {
     cluster.recordEffect('fault', 0, 'wipe', node.name)
     node.disk = 'blank'
     node.formatted = false
+    // In a StatefulSet, the node loses its volume claim too.
     node.claimed = set === undefined
   }
+
+  // With `restarts`, the empty nodes are formatted with the old cluster id and started again.
   if (recipe.hits === 'quorum' && recipe.restarts === true) {
     cluster.ensemble.keepsId = true
     for (const node of all) startSimNode(cluster, Object.assign(node, { formatted: true }))
   }
   cluster.notifyWatchers()
-  return hit
+  return victims
 }
 
 const BROKER_ACTIONS: Partial<
@@ -127,17 +142,20 @@ const BROKER_ACTIONS: Partial<
   fill: (cluster, node) => fillSimDisk(cluster, node),
 }
 
-/** Chooses `count` brokers for a fault: the named one first, and then running ones from the highest id down. */
+/**
+ * Chooses `count` brokers for a fault. The named broker comes first, and must be in one of the `allowedStates`. The
+ * others are running brokers, from the highest id down.
+ */
 const chooseBrokers = (
   cluster: SimCluster,
   brokerId: number | undefined,
   count: number,
-  from: readonly NodeState[] = ['running'],
+  allowedStates: readonly NodeState[] = ['running'],
 ): readonly SimNode[] => {
   const named = brokerId === undefined ? undefined : cluster.broker(brokerId)
   if (brokerId !== undefined && named === undefined)
     throw impossibleFaultError(`${cluster.name} has no broker ${brokerId}`, 'no-such-broker')
-  if (named !== undefined && !from.includes(named.state))
+  if (named !== undefined && !allowedStates.includes(named.state))
     throw impossibleFaultError(`broker ${named.id} of ${cluster.name} is ${named.state}`, 'nothing-to-break')
   const others = cluster.brokers
     .filter((broker) => broker.state === 'running' && broker !== named)
@@ -159,9 +177,12 @@ const waitForRegistered = (cluster: SimCluster, nodes: readonly SimNode[], signa
 }
 
 /**
- * Injects a fault after which only a stale replica runs. One broker is killed first, so that it leaves the ISR, and is
- * the only one that starts again. With `lose-isr`, the last ISR member also loses its disk; with `isr-apart`, the ISR
- * members keep theirs.
+ * Injects a fault after which only a stale replica runs. Returns the brokers that stay stopped.
+ *
+ * - `lose-isr` kills all brokers but `lastInIsr`, waits until that one is alone in the ISRs, and wipes its disk.
+ * - `isr-apart` kills `survivor` first, so that it drops out of the ISRs, and then all others at once.
+ *
+ * In both cases, only `survivor` is started again.
  */
 const injectIsrFault = async (
   cluster: SimCluster,
@@ -169,25 +190,27 @@ const injectIsrFault = async (
   brokerId: number | undefined,
   signal: AbortSignal,
 ): Promise<readonly SimNode[]> => {
-  const [last, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
+  const [lastInIsr, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
   const survivor = others.at(-1)
-  if (last === undefined || survivor === undefined)
+  if (lastInIsr === undefined || survivor === undefined)
     throw impossibleFaultError(`${cluster.name} has too few brokers`, 'nothing-to-break')
-  const rest = [last, ...others.filter((node) => node !== survivor)]
+  const stayingDown = [lastInIsr, ...others.filter((node) => node !== survivor)]
+
   if (fault === 'lose-isr') {
     for (const node of others) injectSimKill(cluster, node)
-    await waitForRegistered(cluster, [last], signal)
-    injectWipe(cluster, last)
+    await waitForRegistered(cluster, [lastInIsr], signal)
+    injectWipe(cluster, lastInIsr)
   } else {
     injectSimKill(cluster, survivor)
-    await waitForRegistered(cluster, rest, signal)
-    for (const node of rest) injectSimKill(cluster, node)
+    await waitForRegistered(cluster, stayingDown, signal)
+    for (const node of stayingDown) injectSimKill(cluster, node)
   }
+
   await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
   cluster.recordEffect('fault', 0, 'start', survivor.name)
   startSimNode(cluster, survivor)
   await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => survivor.serving)
-  return rest
+  return stayingDown
 }
 
 /** Kills the brokers so that only the last one is in the ISR, and then scales their StatefulSet to 0. */
@@ -199,18 +222,23 @@ const injectScaleToZero = async (
   const set = cluster.statefulSets.find(({ role }) => role === 'broker')
   if (set === undefined)
     throw impossibleFaultError(`the brokers of ${cluster.name} have no StatefulSet`, 'not-on-this-platform')
-  const [last, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
-  if (last === undefined) return []
+  const [lastInIsr, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
+  if (lastInIsr === undefined) return []
+
+  // Pause the StatefulSet, or it would recreate each killed pod at once.
   set.isPaused = true
   for (const node of others) injectSimKill(cluster, node)
-  await waitForRegistered(cluster, [last], signal)
-  injectSimKill(cluster, last)
+  await waitForRegistered(cluster, [lastInIsr], signal)
+  injectSimKill(cluster, lastInIsr)
   await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
   Object.assign(set, { replicas: 0, version: set.version + 1, isPaused: false })
-  return [last, ...others]
+  return [lastInIsr, ...others]
 }
 
-/** Kills all nodes and empties the disks of Kafka and its quorum. A disk that is not mounted keeps its data. */
+/**
+ * Kills all nodes and empties the disks of Kafka and its quorum. A disk keeps its data if it is `unmounted`, or
+ * `released` from its volume claim.
+ */
 export const injectSimTotalLoss = (cluster: SimCluster): readonly SimNode[] => {
   const lost = listSimKafkaNodes(cluster)
   // Without this, a StatefulSet would recreate its nodes at once.
@@ -227,7 +255,9 @@ export const injectSimTotalLoss = (cluster: SimCluster): readonly SimNode[] => {
       claimed: cluster.findStatefulSet(node) === null,
     })
   }
+
   cluster.forgetEverything(formatSimUuid(cluster.random.hex(16)))
+  // Each application will write again as soon as it reaches the new cluster.
   for (const app of cluster.applications) app.wrote = false
   cluster.notifyWatchers()
   return lost
@@ -280,8 +310,8 @@ const killRegistryLeader = (cluster: SimCluster): readonly SimNode[] => {
 }
 
 /**
- * Injects a fault of a single partition, such as a hanging transaction or a stuck follower. It creates a topic for
- * this, and every broker serves afterwards.
+ * Creates a topic, and makes its partition 0 stuck, for example by a hanging transaction or a follower that cannot
+ * fetch. Partition 1 stays intact, so that its ISR shows when the victim is back. Every broker serves afterwards.
  */
 const injectPartitionFault = async (
   cluster: SimCluster,
@@ -291,6 +321,7 @@ const injectPartitionFault = async (
 ): Promise<readonly SimNode[]> => {
   const [victim, leader, other] = chooseBrokers(cluster, brokerId, 3) as readonly [SimNode, SimNode, SimNode]
   const isAboutCleaner = fault === 'damage-compacted-copy' || fault === 'kill-cleaner'
+  // The victim leads for the faults of the log cleaner, and is a follower for the others.
   const replicas = (isAboutCleaner ? [victim, leader, other] : [leader, other, victim]).map(({ id }) => id)
   const topic = createSimTopic(cluster, {
     name: `sample-${fault}-${cluster.random.hex(2)}`,
@@ -303,20 +334,25 @@ const injectPartitionFault = async (
     const records = Array.from({ length: 5 }, () => ({ key: null, value: Buffer.from('kdr') }))
     cluster.acknowledge(partition, appendToLeader(cluster, partition, records).records)
   }
+
   if (fault === 'hang-transaction') {
     cluster.hanging.set(partition, { producerId: 4711n, producerEpoch: 0, lastTimestamp: cluster.now, openSince: 0n })
     write()
     return [leader]
   }
+
   if (isAboutCleaner) {
     write()
     victim.log.push(...(fault === 'kill-cleaner' ? CLEANER_DIED_LOG : formatUncleanableLog(name)))
     return [victim]
   }
+
+  // The remaining faults keep a follower from catching up. So first let the victim miss some records.
   await injectStop(cluster, victim, signal)
   await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => !partition.isr.includes(victim.id))
   write()
   if (victim.state === 'stopped') startSimNode(cluster, victim)
+
   if (fault === 'leave-throttle') {
     topic.configs.set('follower.replication.throttled.replicas', `0:${victim.id}`)
     cluster.getBrokerConfigs(String(victim.id))?.set('follower.replication.throttled.rate', '2000')
@@ -325,12 +361,14 @@ const injectPartitionFault = async (
     cluster.getLog(victim.id, partition).failedIn = { boot: victim.boot, epoch: partition.epoch }
     victim.log.push(...formatFailedFetcherLog(victim.id, partition.leader, name, 0))
   }
+
   await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => intact.isr.includes(victim.id))
-  // Give the victim's other replicas time to catch up.
+  // Give the victim's other replicas time to catch up. The condition is never true, so this waits the full 3 s.
   await waitForSimState(cluster, seconds(3), signal, () => false)
   return fault === 'damage-leader-copy' ? [leader, victim] : [victim]
 }
 
+/** Injects a fault in the process or the settings of one running broker, such as an expired certificate. */
 const injectRunningFault = async (
   cluster: SimCluster,
   fault: (typeof RUNNING_FAULTS)[number],
@@ -348,6 +386,7 @@ const injectRunningFault = async (
       injectWipe(cluster, node)
       node.idLost = true
     }
+    // A flapping broker loses its session and registers again, three times.
     for (let flap = 0; fault === 'flap-broker' && flap < 3 && cluster.ensemble.serving; flap += 1) {
       expireSimSession(cluster, node)
       await sleepVirtual(cluster.time, SIM_SESSION_TIMEOUT_MS, signal)
@@ -372,8 +411,9 @@ const injectFault = async (
   if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
   if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
   if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
-  const running = RUNNING_FAULTS.find((each) => each === fault)
-  if (running !== undefined) return injectRunningFault(cluster, running, brokerId, signal)
+  const runningFault = RUNNING_FAULTS.find((each) => each === fault)
+  if (runningFault !== undefined) return injectRunningFault(cluster, runningFault, brokerId, signal)
+
   const recipe = getFaultRecipe(fault)
   if (recipe.hits === 'one' || recipe.hits === 'quorum') return injectQuorumFault(cluster, recipe)
   const act = recipe.hits === 'brokers' ? BROKER_ACTIONS[recipe.action] : undefined
@@ -384,6 +424,7 @@ const injectFault = async (
   return nodes
 }
 
+/** Moves the offsets of the named group, or else of any stopped group, to the end of its topics. Returns its name. */
 const resetGroupOffsets = (cluster: SimCluster, name: string | undefined): string => {
   const found = [...cluster.groups].find(
     ([id, group]) => id === (name ?? id) && group.offsets.size > 0 && !isGroupRunning(group),
@@ -398,6 +439,7 @@ const resetGroupOffsets = (cluster: SimCluster, name: string | undefined): strin
   return id
 }
 
+/** Deletes or recreates a topic, or resets a group's offsets. Returns the name of that topic or group. */
 const injectDataFault = (
   cluster: SimCluster,
   fault: Fault,

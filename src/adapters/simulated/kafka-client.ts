@@ -1,4 +1,8 @@
 // How a client reaches the simulated brokers, and what it reads from their logs: offsets, epochs and records.
+//
+// An answer of the type `Known` is either a value or the reason why it is unknown. Both name their source, which the
+// code calls `by`. A node that is `paused` hangs, so a request to it takes the client's timeout. A node that is
+// `refusing` runs, but accepts no new connection.
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
@@ -80,11 +84,12 @@ export const readFromSimLeader = async <T>(
   return problem === null ? read(partition) : unknown(problem, `broker ${partition.leader}`)
 }
 
+/** Reads the log start offset or the log end offset of one broker's own replica, which need not be the leader. */
 const readLocalOffset = async (
   cluster: SimCluster,
   at: TopicPartition,
   broker: number,
-  end: boolean,
+  wantsEnd: boolean,
   signal: AbortSignal,
 ): Promise<Known<bigint>> => {
   const by = `ListOffsets from broker ${broker}`
@@ -94,7 +99,7 @@ const readLocalOffset = async (
   if (partition === undefined) return unknown('UNKNOWN_TOPIC_OR_PARTITION', by)
   if (!partition.replicas.includes(broker)) return unknown('NOT_LEADER_OR_FOLLOWER', by)
   const log = cluster.getLog(broker, partition)
-  return known(BigInt(end ? log.end : log.start), by)
+  return known(BigInt(wantsEnd ? log.end : log.start), by)
 }
 
 /** Returns the offset and the epoch of the last record in a broker's own log. The offset is -1 for an empty log. */
@@ -120,13 +125,14 @@ export const getSimLastStable = (cluster: SimCluster, partition: SimPartition): 
 
 type SimOffsetKind = 'high-watermark' | 'last-stable' | 'log-start'
 
-const getLeaderOffset = (cluster: SimCluster, ask: SimOffsetKind, partition: SimPartition): number => {
-  if (ask === 'log-start') return cluster.getLog(partition.leader, partition).start
-  if (ask === 'last-stable') return getSimLastStable(cluster, partition)
+const getLeaderOffset = (cluster: SimCluster, kind: SimOffsetKind, partition: SimPartition): number => {
+  if (kind === 'log-start') return cluster.getLog(partition.leader, partition).start
+  if (kind === 'last-stable') return getSimLastStable(cluster, partition)
+
   // A real open transaction has at least one record. An injected hanging one may have none in the log, so count one for
   // it.
-  const open = cluster.hanging.get(partition)?.openSince ?? null
-  return Math.max(getSimHighWatermark(cluster, partition), open === null ? 0 : Number(open) + 1)
+  const hangingOffset = cluster.hanging.get(partition)?.openSince ?? null
+  return Math.max(getSimHighWatermark(cluster, partition), hangingOffset === null ? 0 : Number(hangingOffset) + 1)
 }
 
 /**
@@ -145,20 +151,22 @@ const findRecordByTime = (cluster: SimCluster, since: Instant | null, partition:
   )
 }
 
+/** Answers ListOffsets for a time, as `findRecordByTime` does. The offset is -1 if there is no such record. */
 const readOffsetByTime = async (
   cluster: SimCluster,
   since: Instant | null,
   at: TopicPartition,
   signal: AbortSignal,
 ): Promise<OffsetResult> => {
-  const found = await readFromSimLeader(cluster, at, signal, (partition) =>
+  const lookup = await readFromSimLeader(cluster, at, signal, (partition) =>
     known(findRecordByTime(cluster, since, partition), `ListOffsets from broker ${partition.leader}`),
   )
-  const record = valueOr(found, null)
-  const offset = mapKnown(found, () => BigInt(record?.offset ?? -1))
+  const record = valueOr(lookup, null)
+  const offset = mapKnown(lookup, () => BigInt(record?.offset ?? -1))
   return { ...at, offset, leaderEpoch: record?.epoch ?? null, ...omitUndefined({ timestamp: record?.timestamp }) }
 }
 
+/** Answers ListOffsets. A request that names a broker asks that broker's own replica, and any other asks the leader. */
 export const handleListOffsets = async (
   cluster: SimCluster,
   request: OffsetQuery,
@@ -169,14 +177,16 @@ export const handleListOffsets = async (
   if (request.kind === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
   if (request.kind === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
   if (request.kind === 'since') return readOffsetByTime(cluster, request.time, at, signal)
-  const read = (ask: SimOffsetKind) => (partition: SimPartition) =>
-    known(BigInt(getLeaderOffset(cluster, ask, partition)), `ListOffsets from broker ${partition.leader}`)
+
+  const readFromLeader = (kind: SimOffsetKind) => (partition: SimPartition) =>
+    known(BigInt(getLeaderOffset(cluster, kind, partition)), `ListOffsets from broker ${partition.leader}`)
   const offset = await ('broker' in request
     ? readLocalOffset(cluster, at, request.broker, request.kind === 'local-end', signal)
-    : readFromSimLeader(cluster, at, signal, read(request.kind)))
+    : readFromSimLeader(cluster, at, signal, readFromLeader(request.kind)))
   return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
 }
 
+/** Answers OffsetForLeaderEpoch: where this epoch ends in the leader's log. The current epoch ends at the log's end. */
 export const handleOffsetForEpoch = async (
   cluster: SimCluster,
   at: TopicPartition & { epoch: number },
@@ -207,7 +217,9 @@ const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from
   const records: KafkaRecord[] = []
   let [bytes, next] = [0, from]
   for (const record of replicated) {
+    // The 70 bytes are a rough allowance for the headers of the batch and the record.
     bytes += 70 + (record.key?.length ?? 0) + (record.value?.length ?? 0)
+    // Stop at the first record of an open transaction, or at the size limit. The first record is always returned.
     if (record === open[0] || (bytes > maxBytes && records.length > 0)) break
 
     next = record.offset + 1
@@ -218,23 +230,25 @@ const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from
 }
 
 /**
- * Waits until `ready` returns true, and checks it after every change of the cluster. Returns false if `length` ms pass
- * first.
+ * Waits until `ready` returns true, and checks it after every change of the cluster. Returns false if the timeout
+ * passes first.
  */
 export const waitForSimState = async (
   cluster: SimCluster,
-  length: Millis,
+  timeoutMs: Millis,
   signal: AbortSignal,
   ready: () => boolean,
 ): Promise<boolean> => {
   if (ready()) return true
+
+  // Sleep for the whole timeout, and abort that sleep as soon as the condition is true.
   const woken = new AbortController()
   const unwatch = cluster.watch(() => {
     if (ready()) woken.abort()
   })
-  const either = AbortSignal.any([woken.signal, signal])
+  const readyOrAborted = AbortSignal.any([woken.signal, signal])
   try {
-    await sleepVirtual(cluster.time, length, either)
+    await sleepVirtual(cluster.time, timeoutMs, readyOrAborted)
     return false
   } catch (error) {
     if (!woken.signal.aborted) throw error
@@ -244,6 +258,7 @@ export const waitForSimState = async (
   }
 }
 
+/** Answers a Fetch with read_committed. It waits up to `options.maxWait` for records at this offset. */
 export const handleFetch = async (
   cluster: SimCluster,
   at: TopicPartition,
@@ -252,22 +267,24 @@ export const handleFetch = async (
   signal: AbortSignal,
 ) => {
   const what = `cannot fetch ${formatPartition(at)}`
-  const found = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
-  if (!found.known) throw new KdrError(`${what}: ${found.why}`, { code: 'no-leader' })
-  const partition = found.value
+  const lookup = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
+  if (!lookup.known) throw new KdrError(`${what}: ${lookup.why}`, { code: 'no-leader' })
+
+  const partition = lookup.value
   const { leader } = partition
-  const from = Number(offset)
+  const fetchOffset = Number(offset)
   const log = cluster.getLog(leader, partition)
-  if (from < log.start || from > log.end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
+  if (fetchOffset < log.start || fetchOffset > log.end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
+
   const isLeaderGone = () => partition.leader !== leader || !cluster.isUp(leader)
   await waitForSimState(
     cluster,
     options.maxWait,
     signal,
-    () => isLeaderGone() || getSimHighWatermark(cluster, partition) > from,
+    () => isLeaderGone() || getSimHighWatermark(cluster, partition) > fetchOffset,
   )
   if (isLeaderGone()) throw simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
-  return readCommittedRecords(cluster, partition, from, options.maxBytes)
+  return readCommittedRecords(cluster, partition, fetchOffset, options.maxBytes)
 }
 
 /** How long a request may wait: for the controller, or until the ISR has the records. */

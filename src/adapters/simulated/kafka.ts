@@ -1,5 +1,9 @@
 // Answers kdr's Kafka requests from the simulated cluster: Metadata, the quorum, settings, elections, and test writes
 // to kdr's own topics. As in Kafka, Metadata keeps returning the old state while the cluster has no quorum.
+//
+// An answer of the type `Known` is either a value or the reason why it is unknown. Both name their source, which the
+// code calls `by`. `call` and its variants (port-calls.ts) run one request of kdr, under a name by which a test can
+// make it hang. `record` notes a change that kdr has made, for tests to check.
 import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
@@ -85,6 +89,7 @@ const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInf
   uncleanElection: known(isUncleanAllowed(cluster, topic), by),
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
   isTiered: topic.configs.get('remote.storage.enable') === 'true',
+  // A restore marks a topic with a special setting while it is still loading the topic's records.
   ...(showsLoadMarker(topic.configs) && { isLoading: true }),
 })
 
@@ -124,6 +129,7 @@ const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView =>
   })
   return {
     clusterId: cluster.clusterId,
+    // With KRaft, Metadata names an arbitrary broker as the controller. -1 means that there is none.
     controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
     brokers,
     partitions: buildPartitionTable(cluster, by, cluster.hooks.hiddenTopics),
@@ -140,11 +146,12 @@ const filterMetadata = (view: MetadataView, topics: readonly string[]): PartialM
 
 const INITIAL_METADATA_RECORDS = 1000n
 /**
- * Returns how many metadata records an idle quorum writes in `length` ms: one every 500 ms
+ * Returns how many metadata records an idle quorum writes in `durationMs`: one every 500 ms
  * (metadata.max.idle.interval.ms).
  */
-const countIdleRecords = (length: number): bigint => BigInt(Math.floor(length / 500))
+const countIdleRecords = (durationMs: number): bigint => BigInt(Math.floor(durationMs / 500))
 
+/** Answers DescribeQuorum. Returns null with ZooKeeper, and throws `no-quorum-leader` if no controller leads. */
 const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   if (cluster.mode === 'zookeeper') return null
   const { leader, epoch, voters: nodes, emptied, emptiedAt, electedAt } = cluster.ensemble
@@ -153,15 +160,20 @@ const describeQuorum = (cluster: SimCluster): QuorumState | null => {
       code: 'no-quorum-leader',
       hint: advise`see ${kdrNext('diagnose')}`,
     })
+
+  // A quorum that has lost its data (`emptied`) has begun a new log at offset 0.
   const end = emptied
     ? countIdleRecords(cluster.time.now() - emptiedAt)
     : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
+
+  // A voter that has stopped fetching lacks a few records. Kafka reports -1 for one that has never fetched.
   const voters = nodes.map((node) => {
-    const behind = cluster.ensemble.lastFetchAgo(node)
-    const fetchedOffset = behind === 0 ? end : end - 60n
-    const logEndOffset = behind === null ? -1n : fetchedOffset
-    return { id: node.id, logEndOffset, lastFetchAgo: behind, lastCaughtUpAgo: behind }
+    const sinceLastFetch = cluster.ensemble.lastFetchAgo(node)
+    const fetchedOffset = sinceLastFetch === 0 ? end : end - 60n
+    const logEndOffset = sinceLastFetch === null ? -1n : fetchedOffset
+    return { id: node.id, logEndOffset, lastFetchAgo: sinceLastFetch, lastCaughtUpAgo: sinceLastFetch }
   })
+
   // Brokers appear as observers a moment after a leader's election. A leader that has lost its log refuses their
   // fetches.
   const fetching =
@@ -172,7 +184,10 @@ const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   return { leaderId: leader, leaderEpoch: epoch, highWatermark: end - 1n, voters, observers }
 }
 
-/** The last record of the metadata log that serving brokers have applied. */
+/**
+ * Returns the offset of the last metadata record that the brokers have applied. It stops rising when the quorum loses
+ * its data.
+ */
 const getMetadataOffset = ({ ensemble, time }: SimCluster): bigint =>
   INITIAL_METADATA_RECORDS + countIdleRecords(ensemble.emptied ? ensemble.emptiedAt : time.now()) - 1n
 
@@ -194,6 +209,9 @@ const readControllerMetadata = (cluster: SimCluster, controllers: readonly strin
   return { partitions: buildPartitionTable(cluster, `the log of controller ${by}`), registered: cluster.announced, by }
 }
 
+/**
+ * Simulates an ApiVersions request to one broker, which is `ready`, has `refused` the connection, or stays `silent`.
+ */
 const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSignal): Promise<BrokerPing> => {
   const node = cluster.brokers.find((broker) => broker.address === endpoint)
   if (node === undefined || node.state === 'stopped' || (node.state === 'running' && !node.serving))
@@ -214,7 +232,7 @@ const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSi
   return { endpoint, answer: 'ready', id: node.id, detail: 'answered ApiVersions' }
 }
 
-/** Kafka reports no sizes for a directory that has failed. */
+/** Describes a log directory. Kafka reports no sizes for one that has failed. */
 const toLogDir = (path: string, failed: boolean): LogDir =>
   failed
     ? { path, error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }
@@ -260,16 +278,24 @@ const describeConfigs = async (
 ) => {
   const by = `DescribeConfigs of ${name}`
   const problem = type === 'broker' ? await findConnectError(cluster, Number(name), signal) : null
-  const own = findConfigs(cluster, type, name)
-  if (problem !== null || own === undefined) return unknown<ConfigValues>(problem ?? 'UNKNOWN_TOPIC_OR_PARTITION', by)
-  const files: Readonly<Record<string, string>> = {
+  const overrides = findConfigs(cluster, type, name)
+  if (problem !== null || overrides === undefined)
+    return unknown<ConfigValues>(problem ?? 'UNKNOWN_TOPIC_OR_PARTITION', by)
+
+  const fileConfigs: Readonly<Record<string, string>> = {
     ...DEFAULT_CONFIGS,
     ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS),
     ...cluster.hooks.files,
   }
-  const listed = keys.filter((key) => key !== ALLOW_EVERYONE_KEY || key in files)
+  // Kafka reports allow.everyone.if.no.acl.found only if the broker's file sets it.
+  const knownKeys = keys.filter((key) => key !== ALLOW_EVERYONE_KEY || key in fileConfigs)
   return known(
-    new Map(listed.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])),
+    new Map(
+      knownKeys.map((key) => [
+        key,
+        overrides.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? fileConfigs[key] ?? null,
+      ]),
+    ),
     by,
   )
 }
@@ -307,7 +333,7 @@ const connectToAllBrokers = async (
   if (problem !== undefined) throw new KdrError(`${what}: ${problem}`, { code })
 }
 
-/** The groups whose partition of `__consumer_offsets` this broker leads. */
+/** Lists the groups that this broker coordinates, because it leads their partition of `__consumer_offsets`. */
 const listGroupsOf = (cluster: SimCluster, broker: number): readonly GroupInfo[] => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   return [...cluster.groups]
@@ -368,6 +394,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
       )
       return listSimTransactions(cluster)
     }),
+  // A fence marker is an ACL by which kdr recognises the DENY ACLs that a restore has set.
   fenceMarkers: (signal) =>
     callBroker('kafka.fenceMarkers', signal, ({ address }) =>
       known([...(cluster.security.acls?.values() ?? [])].filter(isFenceMarker), `DescribeAcls from ${address}`),
@@ -394,6 +421,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
   close: async () => undefined,
 })
 
+/** Throws `not-a-canary` unless the topic is one of kdr's own, whose names begin with `__kdr_`. */
 const assertProbeTopic = (topic: string): void => {
   if (!isProbeTopic(topic)) throw new KdrError(`${topic} is not a topic of kdr`, { code: 'not-a-canary' })
 }
@@ -409,6 +437,7 @@ export const produceSimRecords = async (
   const partition = cluster.partition(at.topic, at.partition)
   if (partition === undefined || partition.leader < 0)
     throw new KdrError(`${what}: the partition has no leader`, { code: 'no-leader' })
+
   const leader = cluster.broker(partition.leader)
   if (leader?.state === 'paused') {
     await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => leader.state !== 'paused')
@@ -416,6 +445,7 @@ export const produceSimRecords = async (
   }
   if (!cluster.isUp(partition.leader) || leader?.misadvertised === true || leader?.refusing !== undefined)
     throw new KdrError(`${what}: broker ${partition.leader} refused the connection`, { code: 'broker-refused' })
+
   const pending = appendToLeader(cluster, partition, inputs)
   const status = await waitForAppend(cluster, pending, signal)
   if (status === 'waiting') throw simKafkaError('REQUEST_TIMED_OUT', what)
@@ -484,15 +514,16 @@ export const createSimKafkaWriter = ({ cluster, call, callController, record }: 
       if (configs === undefined)
         throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
       applyConfigChanges(configs, changes)
+      // A broker restarts its log cleaner when one of the cleaner's settings changes.
       if ('log.cleaner.backoff.ms' in changes) cluster.broker(Number(resource.name))?.log.push(CLEANER_STARTED_LOG)
       record('alter-configs', resource.name)
       reconcileCluster(cluster)
     }),
   abortTransaction: (at, { producerId }, signal) =>
     call('kafka.abortTransaction', signal, async () => {
-      const found = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
-      if (!found.known) throw new KdrError(`${formatPartition(at)}: ${found.why}`, { code: 'no-leader' })
-      if (cluster.hanging.get(found.value)?.producerId === producerId) cluster.hanging.delete(found.value)
+      const lookup = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
+      if (!lookup.known) throw new KdrError(`${formatPartition(at)}: ${lookup.why}`, { code: 'no-leader' })
+      if (cluster.hanging.get(lookup.value)?.producerId === producerId) cluster.hanging.delete(lookup.value)
       record('abort', formatPartition(at))
     }),
   reassign: (moves, signal) =>

@@ -1,5 +1,8 @@
 // What happens to simulated processes: start, registration, controlled shutdown, exit and hang, and the StatefulSets
 // that create their pods.
+//
+// A node's `boot` is a counter that rises with every start and exit. A timer compares it to tell whether the process
+// for which it was set still exists. `cluster.ensemble` is the quorum: the ZooKeeper servers or the KRaft controllers.
 import { KdrError } from '../../errors.ts'
 import { parsePodOrdinal } from '../../model/node.ts'
 import type { WorkloadWriter } from '../../ports/platform.ts'
@@ -43,14 +46,17 @@ const getLogLines = (cluster: SimCluster, node: SimNode): LifecycleLogLines => {
 export const getSimDataDir = (node: SimNode): string => `/var/lib/${node.name}/data`
 export const getSecondLogDir = (node: SimNode): string => `${getSimDataDir(node)}2`
 
+/**
+ * Appends lines to a node's log. A line that begins with a level gets a timestamp, and one of a stack trace does not.
+ */
 export const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly string[] = []): void => {
   for (const line of lines) node.log.push(/^[A-Z]+ /.test(line) ? `${formatLog4jTime(cluster.now)} ${line}` : line)
 }
 
-/** Runs `then` after `length` ms, unless the node's current process has ended or hangs by then. */
-const scheduleWhileRunning = (cluster: SimCluster, node: SimNode, length: number, then: () => void): void => {
+/** Runs `then` after `delayMs`, unless the node's current process has ended or hangs by then. */
+const scheduleWhileRunning = (cluster: SimCluster, node: SimNode, delayMs: number, then: () => void): void => {
   const boot = node.boot
-  cluster.time.after(length, () => {
+  cluster.time.after(delayMs, () => {
     if (node.boot === boot && node.state === 'running') then()
   })
 }
@@ -66,6 +72,7 @@ export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
   node.previousLog = node.log
   node.log = []
   appendLog(cluster, node, getLogLines(cluster, node).starting(node.id, getSimDataDir(node)))
+
   const { startupFault: fault } = node
   if (fault !== null) scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, fault.lines))
   else if (node.role === 'broker') bootBroker(cluster, node)
@@ -76,15 +83,16 @@ export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
   else bootNonBroker(cluster, node)
 }
 
+/** Lets a ZooKeeper server, a controller or a Schema Registry serve after a short delay. */
 const bootNonBroker = (cluster: SimCluster, node: SimNode): void => {
-  const ready = () => startServing(cluster, node)
-  const process = {
-    later: (length: number, then: () => void) => scheduleWhileRunning(cluster, node, length, then),
+  const serveNow = () => startServing(cluster, node)
+  const processHooks = {
+    later: (delayMs: number, then: () => void) => scheduleWhileRunning(cluster, node, delayMs, then),
     exit: (lines: readonly string[]) => exitProcess(cluster, node, 1, lines),
-    serve: ready,
+    serve: serveNow,
   }
-  const boot = node.role === 'schema-registry' ? () => bootRegistry(cluster, node, process) : ready
-  scheduleWhileRunning(cluster, node, cluster.random.between(900, 1800) + cluster.hooks.startDelay(), boot)
+  const finishStart = node.role === 'schema-registry' ? () => bootRegistry(cluster, node, processHooks) : serveNow
+  scheduleWhileRunning(cluster, node, cluster.random.between(900, 1800) + cluster.hooks.startDelay(), finishStart)
 }
 
 const startServing = (cluster: SimCluster, node: SimNode): void => {
@@ -101,43 +109,54 @@ const joinQuorum = (cluster: SimCluster, node: SimNode): void => {
   cluster.ensemble.reconcile()
 }
 
+/** Returns whether the node has a role other than broker, so that its start or end may affect the quorum. */
 const isNotOnlyBroker = ({ role, combined }: SimNode): boolean => role !== 'broker' || combined
 
+/** Starts a broker, which registers once it has formatted its disk and recovered its logs, if those are needed. */
 const bootBroker = (cluster: SimCluster, node: SimNode): void => {
   // A KRaft broker with an empty disk is formatted before it starts, as container entrypoints and kdr's labs do.
-  const format = node.disk === 'blank' && cluster.mode === 'kraft' ? cluster.random.between(1200, 1800) : 0
+  const formatMs = node.disk === 'blank' && cluster.mode === 'kraft' ? cluster.random.between(1200, 1800) : 0
   // The disk of a combined broker and controller counts as intact only once it has the quorum's data, which quorum.ts
   // decides.
   if (node.combined)
-    scheduleWhileRunning(cluster, node, format + cluster.random.between(900, 1800), () => joinQuorum(cluster, node))
+    scheduleWhileRunning(cluster, node, formatMs + cluster.random.between(900, 1800), () => joinQuorum(cluster, node))
   else node.disk = 'intact'
+
   appendLog(cluster, node, getLogLines(cluster, node).recovering?.(getSimDataDir(node), node.cleanShutdown))
-  const recovery = node.cleanShutdown ? 0 : cluster.random.between(300, 900)
-  const boot = format + cluster.random.between(2200, 3800) + recovery + cluster.hooks.startDelay()
-  scheduleWhileRunning(cluster, node, boot, () => registerBroker(cluster, node, 0))
+  const recoveryMs = node.cleanShutdown ? 0 : cluster.random.between(300, 900)
+  const startupMs = formatMs + cluster.random.between(2200, 3800) + recoveryMs + cluster.hooks.startDelay()
+  scheduleWhileRunning(cluster, node, startupMs, () => registerBroker(cluster, node, 0))
+
   const exitDelay = cluster.hooks.exitAfter(node.id)
   if (exitDelay !== null)
     scheduleWhileRunning(cluster, node, exitDelay, () => exitProcess(cluster, node, 1, formatScriptedExitLog(node.id)))
 }
 
-const registerBroker = (cluster: SimCluster, node: SimNode, waited: number): void => {
-  const { serving } = cluster.ensemble
-  const zookeeper = cluster.mode === 'zookeeper'
-  // With ZooKeeper, a broker whose old registration still exists exits with NODEEXISTS. With KRaft, it repeats its
-  // registration until KRaft has fenced the old session.
-  if (serving && cluster.ensemble.emptied)
+/**
+ * Tries to register a broker, and retries every 500 ms. `waitedMs` is how long it has tried so far.
+ *
+ * - If the quorum has lost its data (`emptied`), the broker exits.
+ * - If its old registration still exists, a broker in ZooKeeper mode exits with NODEEXISTS. In KRaft mode, it retries
+ *   until that registration has expired.
+ * - If the quorum has no leader, it retries until the registration timeout, and then exits.
+ */
+const registerBroker = (cluster: SimCluster, node: SimNode, waitedMs: number): void => {
+  const { serving: hasQuorum } = cluster.ensemble
+  const usesZooKeeper = cluster.mode === 'zookeeper'
+
+  if (hasQuorum && cluster.ensemble.emptied)
     exitProcess(
       cluster,
       node,
       1,
       cluster.ensemble.keepsId ? formatNoQuorumLog(node.id) : formatWrongClusterIdLog(cluster.clusterId),
     )
-  else if (serving && zookeeper && cluster.registrations.has(node.id))
+  else if (hasQuorum && usesZooKeeper && cluster.registrations.has(node.id))
     exitProcess(cluster, node, 1, formatNodeExistsLog(node.id))
-  else if (serving && !cluster.registrations.has(node.id)) joinCluster(cluster, node)
-  else if (serving || waited < REGISTRATION_TIMEOUT_MS[cluster.mode])
-    scheduleWhileRunning(cluster, node, 500, () => registerBroker(cluster, node, waited + 500))
-  else exitProcess(cluster, node, 1, zookeeper ? formatNoZooKeeperLog(node.id) : formatNoQuorumLog(node.id))
+  else if (hasQuorum && !cluster.registrations.has(node.id)) joinCluster(cluster, node)
+  else if (hasQuorum || waitedMs < REGISTRATION_TIMEOUT_MS[cluster.mode])
+    scheduleWhileRunning(cluster, node, 500, () => registerBroker(cluster, node, waitedMs + 500))
+  else exitProcess(cluster, node, 1, usesZooKeeper ? formatNoZooKeeperLog(node.id) : formatNoQuorumLog(node.id))
 }
 
 const addRegistration = (cluster: SimCluster, { id }: SimNode, since: Instant): void => {
@@ -168,19 +187,20 @@ export const terminateSimNode = (cluster: SimCluster, node: SimNode): void => {
   else scheduleWhileRunning(cluster, node, cluster.random.between(200, 500), () => exitProcess(cluster, node, 143, []))
 }
 
-/** Controlled shutdown: takes as long as the controller needs to move the broker's leaderships. */
+/** Runs a controlled shutdown, which takes as long as the controller needs to move the broker's leaderships. */
 const runControlledShutdown = (cluster: SimCluster, node: SimNode): void => {
   const lines = getLogLines(cluster, node)
   appendLog(cluster, node, lines.stopping?.(node.id))
-  const governed = cluster.hasActiveController
+  const hasController = cluster.hasActiveController
   cluster.leaving.add(node.id)
-  const moved = governed && moveLeadershipAway(cluster, node.id)
+  const hasMovedAll = hasController && moveLeadershipAway(cluster, node.id)
   reconcileCluster(cluster)
-  const stuck = cluster.mode === 'zookeeper' && !moved ? STUCK_SHUTDOWN_MS : 0
+
+  const retriesMs = cluster.mode === 'zookeeper' && !hasMovedAll ? STUCK_SHUTDOWN_MS : 0
   scheduleWhileRunning(
     cluster,
     node,
-    cluster.random.between(800, 1500) + (governed ? stuck : NO_CONTROLLER_SHUTDOWN_MS),
+    cluster.random.between(800, 1500) + (hasController ? retriesMs : NO_CONTROLLER_SHUTDOWN_MS),
     () => {
       node.cleanShutdown = true
       appendLog(cluster, node, lines.stopped?.(node.id))
@@ -201,7 +221,7 @@ export const crashWithFault = (cluster: SimCluster, node: SimNode): void => {
   if (node.state !== 'stopped') exitProcess(cluster, node, 1, node.startupFault?.lines ?? [])
 }
 
-/** Like SIGSTOP: the process exists and its sockets accept connections, but nothing answers. */
+/** Pauses a node like SIGSTOP. The process exists and its sockets accept connections, but nothing answers. */
 export const pauseSimNode = (cluster: SimCluster, node: SimNode): void => {
   if (node.state !== 'running') return
   node.state = 'paused'
@@ -210,6 +230,7 @@ export const pauseSimNode = (cluster: SimCluster, node: SimNode): void => {
   reconcileCluster(cluster)
 }
 
+/** Ends a process by its own exit. The code 143 is the orderly exit after SIGTERM, and any other is a crash. */
 const exitProcess = (cluster: SimCluster, node: SimNode, code: number, lines: readonly string[]): void => {
   if (code !== 143) node.exits += 1
   appendLog(cluster, node, lines)
@@ -217,6 +238,7 @@ const exitProcess = (cluster: SimCluster, node: SimNode, code: number, lines: re
   onProcessEnd(cluster, node, { code, signal: code === 143 ? 'SIGTERM' : null, oomKilled: false })
 }
 
+/** Marks a node as stopped, and lets the cluster and the platform react to that. */
 const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['lastExit']): void => {
   node.state = 'stopped'
   node.serving = false
@@ -225,6 +247,7 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
   node.startedAt = null
   node.boot += 1
   node.lastExit = lastExit
+
   if (node.role === 'schema-registry') onRegistryExit(cluster, node, lastExit?.code === 143)
   else if (node.role === 'broker') {
     cluster.leaving.delete(node.id)
@@ -232,10 +255,13 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
       for (const partition of cluster.partitions())
         if (partition.replicas.includes(node.id)) cluster.getLog(node.id, partition).revertToCheckpoint(cluster.now)
   }
+
+  // A broker that shuts down cleanly ends its session. After a crash, the session stays until it expires.
   if (node.role === 'broker' && node.cleanShutdown && cluster.ensemble.serving) cluster.registrations.delete(node.id)
   else stopHeartbeats(cluster, node)
   if (isNotOnlyBroker(node)) cluster.ensemble.reconcile()
   reconcileCluster(cluster)
+
   const set = cluster.findStatefulSet(node)
   if (set !== null && hasNoPod(node)) reconcileStatefulSet(cluster, set)
   else if (cluster.options.restartPolicy === 'always') scheduleRestart(cluster, node)
@@ -261,8 +287,9 @@ const stopHeartbeats = (cluster: SimCluster, node: SimNode): void => {
   scheduleSessionExpiry(cluster, registration, SIM_SESSION_TIMEOUT_MS - cluster.random.between(0, 1500))
 }
 
-const scheduleSessionExpiry = (cluster: SimCluster, registration: SimRegistration, length: number): void => {
-  cluster.time.after(length, () => {
+const scheduleSessionExpiry = (cluster: SimCluster, registration: SimRegistration, delayMs: number): void => {
+  cluster.time.after(delayMs, () => {
+    // No session expires while the quorum has no leader. `onQuorumChange` sets the timer again after an election.
     if (!cluster.ensemble.serving || cluster.registrations.get(registration.broker) !== registration) return
     cluster.registrations.delete(registration.broker)
     reconcileCluster(cluster)
@@ -307,12 +334,12 @@ export const initRunningNode = (cluster: SimCluster, node: SimNode, startedAt: n
   node.voting = isNotOnlyBroker(node)
   node.cleanShutdown = false
   const lines = getLogLines(cluster, node)
-  const all = [
+  const startupLog = [
     ...lines.starting(node.id, getSimDataDir(node)),
     ...(lines.recovering?.(getSimDataDir(node), true) ?? []),
     ...lines.started(node.id),
   ]
-  for (const line of all) node.log.push(`${formatLog4jTime(startedAt)} ${line}`)
+  for (const line of startupLog) node.log.push(`${formatLog4jTime(startedAt)} ${line}`)
   if (node.role === 'broker') addRegistration(cluster, node, startedAt)
 }
 
@@ -334,6 +361,7 @@ const schedulePodCreation = (cluster: SimCluster, set: SimStatefulSet, node: Sim
   })
 }
 
+/** Returns whether the StatefulSet may create this pod. With OrderedReady, all lower ordinals must be ready first. */
 const canCreatePod = (cluster: SimCluster, set: SimStatefulSet, node: SimNode): boolean =>
   !set.ordered ||
   cluster
@@ -350,6 +378,7 @@ const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void =>
   if (set.isPaused) return
   for (const node of cluster.nodesWithRole(set.role)) {
     if (!isInOrdinalRange(set, node)) {
+      // A stopped node without exits counts as having no pod.
       node.exits = 0
       terminateSimNode(cluster, node)
     } else if (hasNoPod(node) && canCreatePod(cluster, set, node)) schedulePodCreation(cluster, set, node)
@@ -365,6 +394,7 @@ export const updateStatefulSet = (
   reconcileStatefulSet(cluster, set)
 }
 
+/** Returns the StatefulSet if it still has the version that kdr saw. Throws `workload-changed` otherwise. */
 const findUnchangedStatefulSet = (
   { statefulSets }: SimCluster,
   { name, version }: { readonly name: string; readonly version: string },
@@ -380,18 +410,19 @@ export const throwSimUnsupported = (message: string): never => {
   throw new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' })
 }
 
+/** Returns the functions with which kdr scales a StatefulSet, or recreates it with another pod management policy. */
 export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContext): WorkloadWriter => ({
-  scale: (of, replicas, signal) =>
+  scale: (expected, replicas, signal) =>
     call('workloads.scale', signal, () => {
-      const set = findUnchangedStatefulSet(cluster, of)
+      const set = findUnchangedStatefulSet(cluster, expected)
       record('scale', set.name)
       updateStatefulSet(cluster, set, { replicas })
     }),
-  recreate: (of, { podManagementPolicy, replicas }, keep, signal) =>
+  recreate: (expected, { podManagementPolicy, replicas }, saveOldManifest, signal) =>
     call('workloads.recreate', signal, () => {
-      const set = findUnchangedStatefulSet(cluster, of)
+      const set = findUnchangedStatefulSet(cluster, expected)
       const oldPolicy = set.ordered ? 'OrderedReady' : 'Parallel'
-      keep(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: oldPolicy })}\n`)
+      saveOldManifest(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: oldPolicy })}\n`)
       record('recreate', set.name)
       updateStatefulSet(cluster, set, { ordered: podManagementPolicy === 'OrderedReady', replicas })
     }),

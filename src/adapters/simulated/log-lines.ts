@@ -10,28 +10,28 @@ export const formatLog4jTime = (at: Instant): string =>
  * point.
  */
 export interface LifecycleLogLines {
-  readonly starting: (id: number, data: string) => readonly string[]
-  readonly recovering?: (data: string, clean: boolean) => readonly string[]
+  readonly starting: (id: number, dataDir: string) => readonly string[]
+  readonly recovering?: (dataDir: string, clean: boolean) => readonly string[]
   readonly started: (id: number) => readonly string[]
   readonly stopping?: (id: number) => readonly string[]
   readonly stopped?: (id: number) => readonly string[]
 }
 
-const formatRecoveryLines = (data: string, clean: boolean): readonly string[] =>
+const formatRecoveryLines = (dataDir: string, clean: boolean): readonly string[] =>
   clean
-    ? [`INFO Skipping recovery of 11 logs from ${data} since clean shutdown file was found (kafka.log.LogManager)`]
+    ? [`INFO Skipping recovery of 11 logs from ${dataDir} since clean shutdown file was found (kafka.log.LogManager)`]
     : [
-        `INFO Attempting recovery for all logs in ${data} since no clean shutdown file was found ` +
+        `INFO Attempting recovery for all logs in ${dataDir} since no clean shutdown file was found ` +
           '(kafka.log.LogManager)',
         `INFO Recovering 1 unflushed segments for orders-0; 0/1 remaining. (kafka.log.LogLoader)`,
       ]
 
 /** The log of a Kafka 3.5 broker with ZooKeeper. */
 export const ZOOKEEPER_BROKER_LOG: LifecycleLogLines = {
-  starting: (id, data) => [
+  starting: (id, dataDir) => [
     'INFO Registered kafka:type=kafka.Log4jController MBean (kafka.utils.Log4jControllerRegistration$)',
     'INFO starting (kafka.server.KafkaServer)',
-    `INFO KafkaConfig values: broker.id = ${id} log.dirs = ${data} (kafka.server.KafkaConfig)`,
+    `INFO KafkaConfig values: broker.id = ${id} log.dirs = ${dataDir} (kafka.server.KafkaConfig)`,
   ],
   recovering: formatRecoveryLines,
   started: (id) => [`INFO [KafkaServer id=${id}] started (kafka.server.KafkaServer)`],
@@ -48,10 +48,10 @@ export const ZOOKEEPER_BROKER_LOG: LifecycleLogLines = {
 
 /** The log of a Kafka 4 broker with KRaft. */
 export const KRAFT_BROKER_LOG: LifecycleLogLines = {
-  starting: (id, data) => [
+  starting: (id, dataDir) => [
     'INFO Registered kafka:type=kafka.Log4jController MBean (kafka.utils.Log4jControllerRegistration$)',
     `INFO [BrokerServer id=${id}] Transition from SHUTDOWN to STARTING (kafka.server.BrokerServer)`,
-    `INFO KafkaConfig values: node.id = ${id} log.dirs = ${data} (kafka.server.KafkaConfig)`,
+    `INFO KafkaConfig values: node.id = ${id} log.dirs = ${dataDir} (kafka.server.KafkaConfig)`,
   ],
   recovering: formatRecoveryLines,
   started: (id) => [
@@ -76,8 +76,8 @@ export const KRAFT_CONTROLLER_LOG: LifecycleLogLines = {
 }
 
 export const ZOOKEEPER_SERVER_LOG: LifecycleLogLines = {
-  starting: (id, data) => [
-    `INFO Starting quorum peer, myid=${id}, dataDir=${data} (org.apache.zookeeper.server.quorum.QuorumPeerMain)`,
+  starting: (id, dataDir) => [
+    `INFO Starting quorum peer, myid=${id}, dataDir=${dataDir} (org.apache.zookeeper.server.quorum.QuorumPeerMain)`,
   ],
   started: (id) => [
     `INFO [QuorumPeer[myid=${id}]] Peer state changed: ` +
@@ -105,23 +105,23 @@ export const formatNoQuorumLog = (id: number): readonly string[] => [
 ]
 
 /** The log of a broker whose disk has another cluster id than the recreated quorum (`KafkaServer.startup`). */
-export const formatWrongClusterIdLog = (own: string): readonly string[] => [
+export const formatWrongClusterIdLog = (storedId: string): readonly string[] => [
   'ERROR Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)',
   'kafka.common.InconsistentClusterIdException: ' +
-    `The Cluster ID of the quorum doesn't match stored clusterId Some(${own}) in meta.properties.`,
+    `The Cluster ID of the quorum doesn't match stored clusterId Some(${storedId}) in meta.properties.`,
 ]
 
 /** The log of a controller whose disk has no meta.properties (`KafkaRaftServer.initializeLogDirs`). */
-export const formatUnformattedLog = (data: string): readonly string[] => [
+export const formatUnformattedLog = (dataDir: string): readonly string[] => [
   'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
-  `java.lang.RuntimeException: No readable meta.properties files found in ${data}.`,
+  `java.lang.RuntimeException: No readable meta.properties files found in ${dataDir}.`,
 ]
 
-export const formatDiskFullLog = (data: string): readonly string[] => [
-  `ERROR Error while writing to checkpoint file ${data}/replication-offset-checkpoint ` +
+export const formatDiskFullLog = (dataDir: string): readonly string[] => [
+  `ERROR Error while writing to checkpoint file ${dataDir}/replication-offset-checkpoint ` +
     '(org.apache.kafka.storage.internals.log.LogDirFailureChannel)',
   'java.io.IOException: No space left on device',
-  `ERROR Shutdown broker because all log dirs in ${data} have failed (kafka.log.LogManager)`,
+  `ERROR Shutdown broker because all log dirs in ${dataDir} have failed (kafka.log.LogManager)`,
 ]
 
 const formatCheckpointLog = (path: string): readonly string[] => [
@@ -141,7 +141,10 @@ const formatMetadataLog = (exception: string): readonly string[] => [
   'ERROR Encountered fatal fault: caught exception (org.apache.kafka.server.fault.ProcessTerminatingFaultHandler)',
 ]
 
-/** For each kind of damage, the file that it hits and a function that returns the node's log lines for that path. */
+/**
+ * For each kind of damage, the file that it hits and a function that returns the node's log lines for that path.
+ * `PARTITION` stands for the folder of a partition.
+ */
 export const SIM_FILE_DAMAGES = {
   checkpoint: ['replication-offset-checkpoint', formatCheckpointLog],
   epochs: ['PARTITION/leader-epoch-checkpoint', formatCheckpointLog],

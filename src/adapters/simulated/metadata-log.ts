@@ -4,6 +4,7 @@ import { EMPTY_METADATA_LOG, type MetadataLogCopy, type MetadataLogInstall } fro
 import type { SimCluster } from './cluster.ts'
 import type { SimNode } from './state.ts'
 
+/** The end offset of the metadata log. It is an arbitrary number, because no records are simulated. */
 const LOG_END = 5000
 /** How many of the last records a stopped node's copy lacks. */
 const STOPPED_NODE_LAG = 100
@@ -13,26 +14,30 @@ export const readSimMetadataLog = (cluster: SimCluster, node: SimNode): Metadata
   const { ensemble, clusterId } = cluster
   if (node.unmounted || (node.role === 'broker' && cluster.hooks.hidesDisk(node.id)))
     throw new KdrError(`cannot read the disk of ${node.name}`, { code: 'data-unreachable' })
+
   const identity = { clusterId, nodeId: node.id, directoryId: null }
   if (node.disk === 'blank')
     return { ...EMPTY_METADATA_LOG, identity: node.role === 'controller' && node.formatted ? identity : null }
+
   const { epoch } = ensemble
   // A quorum that came back with empty disks has a new log without the old data. As in reality, it may be the longest
   // one and have the highest epoch.
   if (ensemble.emptied && ensemble.nodes.includes(node) && !ensemble.hasOldData(node))
     return { ...EMPTY_METADATA_LOG, fingerprint: 'new', identity, epoch, end: 2 * LOG_END, electionEpoch: epoch }
+
   const end = node.state === 'stopped' ? LOG_END - STOPPED_NODE_LAG : LOG_END
-  const partitions = [...cluster.partitions()].map(({ topic, index, leader, epoch: leaderEpoch, ...replicas }) => ({
+  const partitions = [...cluster.partitions()].map(({ topic, index, leader, epoch: leaderEpoch, ...state }) => ({
     topic: topic.name,
     topicId: topic.id,
     partition: index,
     leader,
     leaderEpoch,
-    replicas: replicas.replicas,
-    isr: replicas.isr,
-    elr: replicas.elr,
-    lastKnownElr: replicas.lastKnownElr,
+    replicas: state.replicas,
+    isr: state.isr,
+    elr: state.elr,
+    lastKnownElr: state.lastKnownElr,
   }))
+
   const files = [{ name: '00000000000000000000.log', content: Buffer.from(`the metadata log of ${node.name}`) }]
   return {
     ...EMPTY_METADATA_LOG,
@@ -50,7 +55,7 @@ export const readSimMetadataLog = (cluster: SimCluster, node: SimNode): Metadata
 
 /**
  * Gives a controller a copy of the old metadata log. `seal` has the changes that kdr adds to it: a new epoch, corrected
- * leaders and ISRs, and the topics whose unclean elections are turned off.
+ * leaders and ISRs, and the topics whose unclean elections are turned off. Returns null, because no old files are kept.
  */
 export const installSimMetadataLog = (cluster: SimCluster, node: SimNode, { seal }: MetadataLogInstall): null => {
   const { ensemble } = cluster

@@ -28,7 +28,7 @@ export const createPortContext = (cluster: SimCluster, random: SeededRandom, lif
   ): Promise<T> => {
     life.throwIfKilled()
     signal.throwIfAborted()
-    const ended = cluster.time.begin()
+    const endCall = cluster.time.begin()
     try {
       if (cluster.hooks.hangs(name)) await hangUntilAborted(signal)
       await sleepVirtual(cluster.time, duration ?? random.between(2, 6), signal)
@@ -37,7 +37,7 @@ export const createPortContext = (cluster: SimCluster, random: SeededRandom, lif
       life.throwIfKilled()
       return answer
     } finally {
-      ended()
+      endCall()
     }
   }
   return {

@@ -30,11 +30,13 @@ export class SimQuorum {
    * new.
    */
   keepsId = false
-  /** In virtual time: when the present leader was elected, and when the quorum lost its data. */
+  /** When the present leader was elected, in virtual time. */
   electedAt = Number.NEGATIVE_INFINITY
+  /** When the quorum lost its data, in virtual time. */
   emptiedAt = 0
   /** False if the nodes cannot reach each other, and so elect no new leader. */
   canElect = true
+  /** Is called when the quorum has lost or elected a leader, or a follower has copied the leader's data. */
   onChange = (): void => {}
   readonly #time: VirtualTime
   readonly #random: SeededRandom
@@ -102,8 +104,10 @@ export class SimQuorum {
   lastFetchAgo(node: SimNode): Millis | null {
     if (node.id === this.leader) return 0
     const following = this.#following.get(node)
-    const last = following?.until ?? this.#time.now()
-    return following === undefined || last < following.since + FIRST_FETCH_DELAY_MS ? null : this.#time.now() - last
+    const lastFetchTime = following?.until ?? this.#time.now()
+    return following === undefined || lastFetchTime < following.since + FIRST_FETCH_DELAY_MS
+      ? null
+      : this.#time.now() - lastFetchTime
   }
 
   /**
@@ -111,48 +115,54 @@ export class SimQuorum {
    * ended.
    */
   reconcile(): void {
-    const majority = this.#hasMajority()
-    const leads = this.voters.some((node) => node.id === this.leader && isActiveInQuorum(node))
-    if (majority && leads) {
+    const hasMajority = this.#hasMajority()
+    const isLeaderActive = this.voters.some((node) => node.id === this.leader && isActiveInQuorum(node))
+    if (hasMajority && isLeaderActive) {
       this.#follow()
       this.#sync()
       return
     }
-    const before = this.leader
+
+    const oldLeader = this.leader
     this.leader = null
-    if (before !== null) this.onChange()
-    if (majority && this.canElect && !this.#electing) this.#elect()
+    if (oldLeader !== null) this.onChange()
+    if (hasMajority && this.canElect && !this.#electing) this.#elect()
   }
 
+  /** Notes which nodes have begun or ceased to follow the leader. Followers of an empty leader lose their data. */
   #follow(): void {
     const now = this.#time.now()
     for (const node of this.nodes) {
-      const before = this.#following.get(node)
+      const period = this.#following.get(node)
       if (this.emptied && isActiveInQuorum(node)) this.#lostData.add(node)
       if (!isActiveInQuorum(node)) {
-        if (before !== undefined) before.until ??= now
-      } else if (before === undefined || before.until !== null) this.#following.set(node, { since: now, until: null })
+        if (period !== undefined) period.until ??= now
+      } else if (period === undefined || period.until !== null) this.#following.set(node, { since: now, until: null })
     }
   }
 
+  /** Elects a leader after a short delay, if a majority still runs then. */
   #elect(): void {
     this.#electing = true
     this.#time.after(this.#random.between(300, 900), () => {
       this.#electing = false
-      const best = this.#chooseLeader()
-      if (best === null) return
-      this.leader = best
+      const winnerId = this.#chooseLeader()
+      if (winnerId === null) return
+      this.leader = winnerId
       this.epoch += 1
       this.electedAt = this.#time.now()
-      const leader = this.voters.find(({ id }) => id === best)
+
+      const leader = this.voters.find(({ id }) => id === winnerId)
       // If the new leader still has the old data, that replaces the empty history of the others.
       if (leader !== undefined && this.hasOldData(leader)) this.#regainData()
+      // A leader with an empty disk starts a new history. That loses the old data, unless this is a new cluster anyway.
       if (leader?.disk === 'blank') {
         if (!this.emptied) this.emptiedAt = this.#time.now()
         this.emptied = !this.#foundsNewCluster
         leader.disk = 'intact'
       }
       this.#foundsNewCluster = false
+
       this.#following.clear()
       this.#follow()
       this.#sync()
@@ -160,12 +170,13 @@ export class SimQuorum {
     })
   }
 
-  /** Followers with empty disks copy the leader's data. */
+  /** Lets followers with empty disks copy the leader's data, after a short delay. */
   #sync(): void {
     for (const node of this.nodes) {
       if (!isActiveInQuorum(node) || node.disk === 'intact') continue
       const { boot } = node
       this.#time.after(this.#random.between(500, 2500), () => {
+        // `boot` has changed if the node was stopped or restarted during the delay.
         if (!this.serving || node.boot !== boot || !isActiveInQuorum(node) || node.disk === 'intact') return
         node.disk = 'intact'
         this.onChange()
@@ -184,9 +195,9 @@ export class SimQuorum {
    */
   #chooseLeader(): number | null {
     if (!this.#hasMajority()) return null
-    const up = this.voters.filter(isActiveInQuorum)
-    const old = up.filter((node) => this.hasOldData(node))
-    const full = old.length > 0 ? old : up.filter(({ disk }) => disk === 'intact')
-    return Math.max(...(full.length > 0 ? full : up).map(({ id }) => id))
+    const active = this.voters.filter(isActiveInQuorum)
+    const withOldData = active.filter((node) => this.hasOldData(node))
+    const withData = withOldData.length > 0 ? withOldData : active.filter(({ disk }) => disk === 'intact')
+    return Math.max(...(withData.length > 0 ? withData : active).map(({ id }) => id))
   }
 }

@@ -21,7 +21,9 @@ import type { ReplicaLog, SimBatch, SimPartition, SimRecord } from './state.ts'
 const MAX_MESSAGE_BYTES = 1_048_588
 /** message.timestamp.after.max.ms of Kafka 4 (KIP-1030). */
 const MAX_TIMESTAMP_AHEAD_MS = 3_600_000
+/** A leader remembers this many batches of each producer, to recognise duplicates. */
 const PRODUCER_BATCHES_KEPT = 5
+/** A producer's sequence numbers wrap around to 0 here. */
 const SEQUENCE_MODULUS = 2 ** 31
 
 const getNumericConfig = (partition: SimPartition, key: string, fallback: number): number =>
@@ -37,6 +39,10 @@ const parseSingleBatch = (bytes: Buffer): BatchView | null => {
   }
 }
 
+/**
+ * Checks a batch's timestamps. Kafka 3.5 (ZooKeeper mode) refuses a batch that claims log append time. Kafka 4 (KRaft)
+ * refuses a timestamp that is too far in the future.
+ */
 const hasValidTimestamps = (cluster: SimCluster, partition: SimPartition, batch: BatchView): boolean => {
   if (cluster.mode === 'zookeeper') return !batch.logAppendTime
   return (
@@ -60,6 +66,7 @@ const validateBatch = (
   return partition.isr.length < getSimMinIsr(partition) ? 'NOT_ENOUGH_REPLICAS' : null
 }
 
+/** Decodes a batch's records. Returns null if they are malformed, or if one lacks a key in a compacted topic. */
 const decodeValidRecords = (partition: SimPartition, batch: BatchView): readonly DecodedRecord[] | null => {
   try {
     const records = decodeRecords(batch)
@@ -75,23 +82,25 @@ const decodeValidRecords = (partition: SimPartition, batch: BatchView): readonly
  * a duplicate, and otherwise Kafka's error name. An unknown producer may begin with any sequence.
  */
 const validateSequence = (log: ReplicaLog, batch: SimBatch): SimBatch | string | null => {
+  // A producer that is not idempotent has the id -1.
   if (batch.producerId < 0n) return null
-  const before = log.producers.get(batch.producerId) ?? []
-  const last = before.at(-1)
+  const earlierBatches = log.producers.get(batch.producerId) ?? []
+  const last = earlierBatches.at(-1)
   if (last === undefined) return null
   if (batch.epoch < last.epoch) return 'INVALID_PRODUCER_EPOCH'
   if (batch.epoch > last.epoch) return batch.sequence === 0 ? null : 'OUT_OF_ORDER_SEQUENCE_NUMBER'
-  const repeated = before.find(({ sequence, count }) => sequence === batch.sequence && count === batch.count)
+  const repeated = earlierBatches.find(({ sequence, count }) => sequence === batch.sequence && count === batch.count)
   if (repeated !== undefined) return repeated
   return batch.sequence === (last.sequence + last.count) % SEQUENCE_MODULUS ? null : 'OUT_OF_ORDER_SEQUENCE_NUMBER'
 }
 
 const updateProducerState = (log: ReplicaLog, batch: SimBatch): void => {
   if (batch.producerId < 0n) return
-  const before = (log.producers.get(batch.producerId) ?? []).filter(({ epoch }) => epoch === batch.epoch)
-  log.producers.set(batch.producerId, [...before, batch].slice(-PRODUCER_BATCHES_KEPT))
+  const earlierBatches = (log.producers.get(batch.producerId) ?? []).filter(({ epoch }) => epoch === batch.epoch)
+  log.producers.set(batch.producerId, [...earlierBatches, batch].slice(-PRODUCER_BATCHES_KEPT))
 }
 
+/** The result of an append. `base` is the batch's first offset. `fresh` is false if the batch was a duplicate. */
 type SimAppendResult =
   | { readonly error: string }
   | { readonly base: number; readonly records: readonly SimRecord[]; readonly fresh: boolean }
@@ -104,6 +113,7 @@ const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer)
   if (view === null) return { error: 'INVALID_RECORD' }
   const error = validateBatch(cluster, partition, bytes, view)
   if (error !== null) return { error }
+
   const log = cluster.getLog(partition.leader, partition)
   const batch: SimBatch = {
     bytes,
@@ -113,10 +123,15 @@ const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer)
     epoch: bytes.readInt16BE(BATCH_FIELD_OFFSET.producerEpoch),
     sequence: bytes.readInt32BE(BATCH_FIELD_OFFSET.baseSequence),
   }
-  const verdict = validateSequence(log, batch)
-  if (typeof verdict === 'string') return { error: verdict }
-  if (verdict !== null)
-    return { base: verdict.base, records: log.records.slice(verdict.base, verdict.base + verdict.count), fresh: false }
+  const duplicateOrError = validateSequence(log, batch)
+  if (typeof duplicateOrError === 'string') return { error: duplicateOrError }
+  if (duplicateOrError !== null)
+    return {
+      base: duplicateOrError.base,
+      records: log.records.slice(duplicateOrError.base, duplicateOrError.base + duplicateOrError.count),
+      fresh: false,
+    }
+
   const records = decodeValidRecords(partition, view)
   if (records === null) return { error: 'INVALID_RECORD' }
   const { epoch } = partition
@@ -135,7 +150,7 @@ const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer)
 
 const UNCOMPRESSED_BATCH = { codec: 0, maxBytes: 64 * 1024 }
 
-/** The batch as a leader stores it, with its base offset and epoch. The checksum covers neither. */
+/** Returns the batch as a leader stores it, with its base offset and leader epoch. The checksum covers neither. */
 const toStoredBatch = (bytes: Buffer, base: number, epoch: number): Buffer => {
   const copy = Buffer.from(bytes)
   copy.writeBigInt64BE(BigInt(base), BATCH_FIELD_OFFSET.baseOffset)
@@ -143,22 +158,26 @@ const toStoredBatch = (bytes: Buffer, base: number, epoch: number): Buffer => {
   return copy
 }
 
-/** The record at `from`, with all later records of the same batch. */
+/**
+ * Lists the record at offset `from` and the following records of the same batch. Records that were appended without a
+ * batch are grouped by their leader epoch.
+ */
 const listBatchRecords = (records: readonly SimRecord[], from: number, end: number): readonly SimRecord[] => {
   const first = records[from] as SimRecord
-  const run = [first]
-  for (let at = from + 1; at < end; at += 1) {
-    const record = records[at] as SimRecord
+  const batchRecords = [first]
+  for (let offset = from + 1; offset < end; offset += 1) {
+    const record = records[offset] as SimRecord
     if (record.batch !== first.batch || record.epoch !== first.epoch) break
-    run.push(record)
+    batchRecords.push(record)
   }
-  return run
+  return batchRecords
 }
 
-const toBatches = (run: readonly SimRecord[]): readonly Buffer[] => {
-  const first = run[0] as SimRecord
+/** Returns the original batch of these records, or packs them into new batches if they have none. */
+const toBatches = (batchRecords: readonly SimRecord[]): readonly Buffer[] => {
+  const first = batchRecords[0] as SimRecord
   if (first.batch !== undefined) return [toStoredBatch(first.batch.bytes, first.batch.base, first.epoch)]
-  const records = run.map(({ offset, timestamp, key, value }) => ({
+  const records = batchRecords.map(({ offset, timestamp, key, value }) => ({
     offset: BigInt(offset),
     // Virtual time has fractions of a millisecond.
     timestamp: Math.floor(timestamp),
@@ -177,14 +196,15 @@ const readBatches = (cluster: SimCluster, partition: SimPartition, from: number,
   const end = getSimLastStable(cluster, partition)
   const batches: Buffer[] = []
   let bytes = 0
-  for (let at = records[from]?.batch?.base ?? from; at < end; ) {
-    const run = listBatchRecords(records, at, end)
-    for (const batch of toBatches(run)) {
+  // Begin at the start of the batch that contains `from`, because Kafka returns only whole batches.
+  for (let offset = records[from]?.batch?.base ?? from; offset < end; ) {
+    const batchRecords = listBatchRecords(records, offset, end)
+    for (const batch of toBatches(batchRecords)) {
       bytes += batch.length
       if (bytes > maxBytes && batches.length > 0) return Buffer.concat(batches)
       batches.push(batch)
     }
-    at += run.length
+    offset += batchRecords.length
   }
   return Buffer.concat(batches)
 }
@@ -212,24 +232,27 @@ export const fetchSimBatches = async (
   signal: AbortSignal,
 ): Promise<RawFetchResult> => {
   const hasLeader = () => cluster.isUp(cluster.partition(at.topic, at.partition)?.leader ?? -1)
-  const found = await waitForSimState(cluster, LEADER_WAIT_MS, signal, hasLeader)
+  const isLeaderUp = await waitForSimState(cluster, LEADER_WAIT_MS, signal, hasLeader)
   const partition = cluster.partition(at.topic, at.partition)
   if (partition === undefined) return { ...EMPTY_FETCH, error: 'UNKNOWN_TOPIC_OR_PARTITION' }
-  if (!found) {
+  if (!isLeaderUp) {
     const why = partition.leader < 0 ? 'the partition has no leader' : `broker ${partition.leader} does not answer`
     throw new KdrError(`${formatPartition(at)}: ${why}`, { code: 'no-leader' })
   }
+
   const log = cluster.getLog(partition.leader, partition)
-  const inside = offset >= BigInt(log.start) && offset <= BigInt(log.end)
-  if (inside && offset === BigInt(log.corruptAt ?? -1)) return { ...EMPTY_FETCH, error: 'CORRUPT_MESSAGE' }
+  const isInRange = offset >= BigInt(log.start) && offset <= BigInt(log.end)
+  if (isInRange && offset === BigInt(log.corruptAt ?? -1)) return { ...EMPTY_FETCH, error: 'CORRUPT_MESSAGE' }
+
+  // The real adapter reuses a fetch's memory after `release`. The simulation only checks that it is not released twice.
   let isInUse = true
   return {
-    error: inside ? null : 'OFFSET_OUT_OF_RANGE',
+    error: isInRange ? null : 'OFFSET_OUT_OF_RANGE',
     logStart: BigInt(log.start),
     lastStable: BigInt(getSimLastStable(cluster, partition)),
     highWatermark: BigInt(getSimHighWatermark(cluster, partition)),
     aborted: [],
-    batches: inside ? readBatches(cluster, partition, Number(offset), maxBytes) : Buffer.alloc(0),
+    batches: isInRange ? readBatches(cluster, partition, Number(offset), maxBytes) : Buffer.alloc(0),
     release: () => {
       if (!isInUse) throw new Error('a fetch was released twice')
       isInUse = false
@@ -238,9 +261,9 @@ export const fetchSimBatches = async (
 }
 
 /** Turns a code such as `kafka-not-controller` back into Kafka's error name. Any other error is thrown. */
-const toKafkaErrorName = (verdict: KdrError): string => {
-  if (!verdict.code.startsWith('kafka-')) throw verdict
-  return verdict.code.slice('kafka-'.length).toUpperCase().replaceAll('-', '_')
+const toKafkaErrorName = (error: KdrError): string => {
+  if (!error.code.startsWith('kafka-')) throw error
+  return error.code.slice('kafka-'.length).toUpperCase().replaceAll('-', '_')
 }
 
 const produceBatch = async (
@@ -254,17 +277,20 @@ const produceBatch = async (
   // Without a leader, nothing is sent.
   if (partition === undefined || partition.leader < 0) return toFailure('LEADER_NOT_AVAILABLE')
   await connectToBroker(cluster, partition.leader, `cannot produce to ${formatPartition(at)}`, signal)
+
   const appended = appendBatch(cluster, partition, row.batch)
   if ('error' in appended) return toFailure(appended.error)
   replicateToIsr(cluster, partition)
   cluster.notifyWatchers()
-  const verdict = await waitForAppend(
+
+  const status = await waitForAppend(
     cluster,
     { partition, leader: partition.leader, records: appended.records },
     signal,
   )
-  if (verdict === 'waiting') return toFailure('REQUEST_TIMED_OUT')
-  if (verdict !== 'acknowledged') return toFailure(toKafkaErrorName(verdict))
+  if (status === 'waiting') return toFailure('REQUEST_TIMED_OUT')
+  if (status !== 'acknowledged') return toFailure(toKafkaErrorName(status))
+  // The records of a duplicate are not added to the acknowledged ones a second time.
   cluster.acknowledge(partition, appended.fresh ? appended.records : [])
   return { ...at, error: null, message: null, baseOffset: BigInt(appended.base) }
 }

@@ -1,5 +1,8 @@
 // Answers kdr's Schema Registry requests from the simulated instances, by Confluent's rules for versions and ids, soft
 // deletion, references and modes. Compatibility is checked only as far as drills and tests need it.
+//
+// A numeric error, such as 40401, is the `error_code` of Confluent's REST API. A subject's context is a prefix such as
+// `:.ctx:`, and each context counts its own schema ids.
 import { KdrError } from '../../errors.ts'
 import {
   CANARY_SUBJECT_PREFIX,
@@ -40,8 +43,8 @@ const listSubjectVersions = ({ versions }: SchemaSet, subject: string): readonly
   versions.filter((version) => version.subject === subject)
 const excludeDeleted = (versions: readonly SchemaVersion[]): readonly SchemaVersion[] =>
   versions.filter(({ deleted }) => !deleted)
-const listVisible = ({ versions }: SchemaSet, deleted: boolean): readonly SchemaVersion[] =>
-  deleted ? versions : excludeDeleted(versions)
+const listVisible = ({ versions }: SchemaSet, includeDeleted: boolean): readonly SchemaVersion[] =>
+  includeDeleted ? versions : excludeDeleted(versions)
 const omitDeletedFlag = ({ deleted: _, ...rest }: SchemaVersion): Omit<SchemaVersion, 'deleted'> => rest
 
 const findVersion = ({ versions }: SchemaSet, subject: string, version: number): SchemaVersion | undefined =>
@@ -61,6 +64,7 @@ interface SimAvroField {
   readonly default?: unknown
 }
 
+/** Returns the fields of an Avro record schema, or null for any other schema. */
 const parseAvroFields = (schema: string): readonly SimAvroField[] | null => {
   const parsed: unknown = JSON.parse(schema)
   if (typeof parsed !== 'object' || parsed === null || !('fields' in parsed) || !Array.isArray(parsed.fields))
@@ -69,13 +73,15 @@ const parseAvroFields = (schema: string): readonly SimAvroField[] | null => {
 }
 
 /** Checks BACKWARD compatibility of two Avro records: each field keeps its type, and each new field has a default. */
-const isBackwardCompatible = (reader: string, written: string): boolean => {
-  const [readerFields, writerFields] = [parseAvroFields(reader), parseAvroFields(written)]
+const isBackwardCompatible = (reader: string, writer: string): boolean => {
+  const [readerFields, writerFields] = [parseAvroFields(reader), parseAvroFields(writer)]
   if (readerFields === null || writerFields === null)
-    return JSON.stringify(JSON.parse(reader)) === JSON.stringify(JSON.parse(written))
+    return JSON.stringify(JSON.parse(reader)) === JSON.stringify(JSON.parse(writer))
   return readerFields.every((field) => {
-    const same = writerFields.find(({ name }) => name === field.name)
-    return same === undefined ? field.default !== undefined : JSON.stringify(same.type) === JSON.stringify(field.type)
+    const writerField = writerFields.find(({ name }) => name === field.name)
+    return writerField === undefined
+      ? field.default !== undefined
+      : JSON.stringify(writerField.type) === JSON.stringify(field.type)
   })
 }
 
@@ -121,6 +127,7 @@ class SimRegistryWrite {
   }
 
   setMode(subject: string | null, mode: string): void {
+    // A mode applies to all subjects (null), to one subject, or to one context.
     const isAffected = (each: SchemaVersion) => [null, each.subject, getSubjectContext(each.subject)].includes(subject)
     if (
       mode === 'IMPORT' &&
@@ -133,8 +140,8 @@ class SimRegistryWrite {
 
   setConfig(subject: string | null, config: SubjectConfig): void {
     this.#assertWritable(subject ?? GLOBAL_SUBJECT)
-    const before = refreshRegistryCache(this.#cluster, this.#leader).configs.get(subject ?? GLOBAL_SUBJECT)
-    this.#write(encodeSubjectRecord('CONFIG', subject, { ...before, ...config }))
+    const oldConfig = refreshRegistryCache(this.#cluster, this.#leader).configs.get(subject ?? GLOBAL_SUBJECT)
+    this.#write(encodeSubjectRecord('CONFIG', subject, { ...oldConfig, ...config }))
   }
 
   #assertReferencesExist(references: readonly SchemaReference[]): void {
@@ -150,33 +157,43 @@ class SimRegistryWrite {
     this.#write(encodeSchemaRecord({ ...version, deleted: false }))
   }
 
+  /**
+   * Registers a schema as the subject's next version, and returns its id. A schema that the subject has is not added
+   * again.
+   */
   register(subject: string, text: SchemaText): number {
     if (this.#getMode(subject) !== 'READWRITE')
       throw simRegistryError(42205, `Subject ${subject} is in ${this.#getMode(subject)} mode`)
     this.#assertReferencesExist(text.references)
-    const all = listSubjectVersions(this.schemas, subject)
-    const same = excludeDeleted(all).find(({ schema }) => schema === text.schema)
-    if (same !== undefined) return same.id
-    const latest = excludeDeleted(all).at(-1)
+    const subjectVersions = listSubjectVersions(this.schemas, subject)
+    const existing = excludeDeleted(subjectVersions).find(({ schema }) => schema === text.schema)
+    if (existing !== undefined) return existing.id
+
+    const latest = excludeDeleted(subjectVersions).at(-1)
     if (latest !== undefined && !isCompatible(this.schemas, subject, text))
       throw simRegistryError(409, 'Schema being registered is incompatible with an earlier schema')
+
+    // A schema that is already registered in this context keeps its id.
     const context = getSubjectContext(subject)
-    const known = this.schemas.versions.find(
+    const sameSchema = this.schemas.versions.find(
       (each) => each.schema === text.schema && getSubjectContext(each.subject) === context,
     )
-    const id = known?.id ?? refreshRegistryCache(this.#cluster, this.#leader).findHighestId(context) + 1
-    this.#write(encodeSchemaRecord({ ...text, subject, version: (all.at(-1)?.version ?? 0) + 1, id, deleted: false }))
+    const id = sameSchema?.id ?? refreshRegistryCache(this.#cluster, this.#leader).findHighestId(context) + 1
+    this.#write(
+      encodeSchemaRecord({ ...text, subject, version: (subjectVersions.at(-1)?.version ?? 0) + 1, id, deleted: false }),
+    )
     return id
   }
 
   #assertUnreferenced(subject: string, version: number): void {
-    const refers = excludeDeleted(this.schemas.versions).find(({ references }) =>
+    const referrer = excludeDeleted(this.schemas.versions).find(({ references }) =>
       references.some((each) => each.subject === subject && each.version === version),
     )
-    if (refers !== undefined)
+    if (referrer !== undefined)
       throw simRegistryError(42206, `One or more references exist to the schema ${subject} ${version}`)
   }
 
+  /** Soft-deletes one version. */
   deleteVersion(subject: string, version: number): void {
     this.#assertUnreferenced(subject, version)
     const found = findVersion(this.schemas, subject, version)
@@ -189,11 +206,13 @@ class SimRegistryWrite {
   remove(subject: string): void {
     const { configs } = this.schemas
     if (configs[subject] !== undefined) this.#write(encodeSubjectRecord('CONFIG', subject, null))
-    const all = listSubjectVersions(this.schemas, subject)
-    if (all.length === 0) return
-    for (const { version } of all) this.#assertUnreferenced(subject, version)
-    this.#write(encodeSubjectRecord('DELETE_SUBJECT', subject, { subject, version: all.at(-1)?.version ?? 0 }))
-    for (const version of all) this.#write(encodeSchemaTombstone(version))
+    const subjectVersions = listSubjectVersions(this.schemas, subject)
+    if (subjectVersions.length === 0) return
+    for (const { version } of subjectVersions) this.#assertUnreferenced(subject, version)
+    this.#write(
+      encodeSubjectRecord('DELETE_SUBJECT', subject, { subject, version: subjectVersions.at(-1)?.version ?? 0 }),
+    )
+    for (const version of subjectVersions) this.#write(encodeSchemaTombstone(version))
   }
 }
 
@@ -241,8 +260,8 @@ export const createSimRegistryReader = ({ cluster, call }: SimPortContext): Sche
       }),
     config: (url, subject, signal) =>
       read('config', url, signal, (_, configs) => {
-        const own = configs.get(subject ?? GLOBAL_SUBJECT)
-        return own === undefined && subject !== null ? null : { compatibilityLevel: 'BACKWARD', ...own }
+        const config = configs.get(subject ?? GLOBAL_SUBJECT)
+        return config === undefined && subject !== null ? null : { compatibilityLevel: 'BACKWARD', ...config }
       }),
     mode: (url, subject, signal) =>
       read(
@@ -256,6 +275,7 @@ export const createSimRegistryReader = ({ cluster, call }: SimPortContext): Sche
   }
 }
 
+/** Returns the subject if it is one that kdr creates to test writes (a canary). Throws `not-a-canary` otherwise. */
 const requireCanarySubject = (subject: string): string => {
   if (!subject.startsWith(CANARY_SUBJECT_PREFIX))
     throw new KdrError(`subject ${subject} is not kdr's own`, { code: 'not-a-canary' })
@@ -267,6 +287,7 @@ export const createSimRegistryWriter = ({
   call,
   record,
 }: SimPortContext): SchemaRegistryWriter & SchemaRegistryProbe => {
+  /** Runs one write on the leading registry. `what` describes it in the list of changes that tests check. */
   const write = <T>(
     name: string,
     url: string,

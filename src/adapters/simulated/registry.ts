@@ -23,6 +23,7 @@ const POLL_INTERVAL_MS: Millis = 500
 
 export const listSimRegistries = (cluster: SimCluster): readonly SimNode[] => cluster.nodesWithRole('schema-registry')
 
+/** Lists the registries that are members of the group. One that died a moment ago is still among them. */
 const listJoined = (cluster: SimCluster): readonly SimNode[] =>
   listSimRegistries(cluster).filter(({ name }) => cluster.registries.joined.has(name))
 
@@ -77,9 +78,10 @@ export const refreshRegistryCache = (cluster: SimCluster, node: SimNode): Schema
   return cache.state
 }
 
+/** The functions with which a starting registry controls its own simulated process. */
 interface RegistryProcessHooks {
-  /** Runs `then` after `length` ms, unless the registry's process has ended by then. */
-  readonly later: (length: Millis, then: () => void) => void
+  /** Runs `then` after `delayMs`, unless the registry's process has ended by then. */
+  readonly later: (delayMs: Millis, then: () => void) => void
   readonly exit: (lines: readonly string[]) => void
   readonly serve: () => void
 }
@@ -88,19 +90,20 @@ interface RegistryProcessHooks {
  * Starts a registry. It serves once `_schemas` has a leader and its group has a coordinator, or exits at the timeout.
  * If the topic is missing, it silently creates an empty one.
  */
-export const bootRegistry = (cluster: SimCluster, node: SimNode, process: RegistryProcessHooks, waited = 0): void => {
+export const bootRegistry = (cluster: SimCluster, node: SimNode, process: RegistryProcessHooks, waitedMs = 0): void => {
   if (findSchemasPartition(cluster) === undefined && cluster.hasActiveController && cluster.registrations.size > 0)
     createSimSchemasTopic(cluster)
   if (!cluster.topics.has(OFFSETS_TOPIC) && cluster.hasActiveController && cluster.registrations.size > 0)
     createSimOffsetsTopic(cluster)
+
   const partition = findSchemasPartition(cluster)
   if (hasServingLeader(cluster, partition) && findGroupPartition(cluster) !== null) {
     cluster.registries.caches.set(node.name, { state: new SchemasTopicState(), topic: partition.topic.id, next: 0 })
     refreshRegistryCache(cluster, node)
     cluster.registries.joined.add(node.name)
     process.serve()
-  } else if (waited >= INIT_TIMEOUT_MS) process.exit(formatRegistryTimeoutLog())
-  else process.later(POLL_INTERVAL_MS, () => bootRegistry(cluster, node, process, waited + POLL_INTERVAL_MS))
+  } else if (waitedMs >= INIT_TIMEOUT_MS) process.exit(formatRegistryTimeoutLog())
+  else process.later(POLL_INTERVAL_MS, () => bootRegistry(cluster, node, process, waitedMs + POLL_INTERVAL_MS))
 }
 
 /**
@@ -133,6 +136,7 @@ export const onRegistryExit = (cluster: SimCluster, node: SimNode, graceful: boo
   if (graceful) joined.delete(node.name)
   else
     cluster.time.after(GROUP_SESSION_TIMEOUT_MS, () => {
+      // The group rebalances only if the registry has not come back, and is still listed as a member.
       if (isNodeUp(node) || !joined.delete(node.name)) return
       cluster.registries.rebalancing = true
       cluster.time.after(REJOIN_DELAY_MS, () => {
@@ -144,16 +148,19 @@ export const onRegistryExit = (cluster: SimCluster, node: SimNode, graceful: boo
 export const simRegistryError = (code: number, text: string): KdrError =>
   new KdrError(text, { code: `registry-${code}` })
 
-/** Writes as the leader does: the whole ISR acknowledges the record, then the leader reads it. */
+/**
+ * Writes a record to `_schemas` as the leading registry does: it waits for the whole ISR, and then reads the record
+ * back.
+ */
 export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, record: SchemaRecord): void => {
   const partition = findSchemasPartition(cluster)
   if (!hasServingLeader(cluster, partition))
     throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
   try {
-    const made = appendToLeader(cluster, partition, [record])
-    const verdict = getAppendStatus(cluster, made)
-    if (verdict !== 'acknowledged') throw verdict
-    cluster.acknowledge(partition, made.records)
+    const pending = appendToLeader(cluster, partition, [record])
+    const status = getAppendStatus(cluster, pending)
+    if (status !== 'acknowledged') throw status
+    cluster.acknowledge(partition, pending.records)
   } catch {
     throw simRegistryError(50001, 'Error in the backend data store: Kafka did not confirm the record')
   }
@@ -172,6 +179,7 @@ export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescr
     : { state: 'Dead', protocolType: '', members: [] }
 }
 
+/** Describes the registries' group. Each member's assignment names the leader, which Confluent calls the master. */
 const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
   const joined = listJoined(cluster)
   const identity = (node: SimNode) => {
@@ -183,6 +191,7 @@ const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
   const leader = electRegistryLeader(cluster)
   const assignment = {
     version: 1,
+    // Error 1 means that several members advertise the same URL.
     error: cluster.options.sameUrl && joined.length > 1 ? 1 : 0,
     master: leader === null ? null : `${leader.name}-1`,
     master_identity: leader === null ? null : identity(leader),

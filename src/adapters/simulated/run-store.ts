@@ -13,14 +13,17 @@ import type { ProcessLife } from './clock.ts'
 import { SIM_SNAPSHOT_FILE } from './zookeeper.ts'
 
 export interface SimStoredRun {
+  /** The complete lines of the run's journal. */
   readonly lines: string[]
   /** Whether a crash has left an incomplete line after `lines`. */
   torn: boolean
+  /** The files that the run has saved for later, such as logs and copies of disks, by name. */
   readonly evidence: Map<string, string>
 }
 
 const openJournal = (run: SimStoredRun, life: ProcessLife): JournalFile => {
   life.throwIfKilled()
+  // Opening a journal removes its incomplete last line.
   run.torn = false
   let closed = false
   return {
@@ -42,10 +45,10 @@ const openJournal = (run: SimStoredRun, life: ProcessLife): JournalFile => {
 const storeEvidence = (run: SimStoredRun, life: ProcessLife, name: string, content: string): string => {
   life.throwIfKilled()
   const [, stem = name, extension = ''] = /^(.*?)(\.[^./]+)?$/.exec(name) ?? []
-  let free = name
-  for (let count = 2; run.evidence.has(free); count += 1) free = `${stem}-${count}${extension}`
-  run.evidence.set(free, content)
-  return `evidence/${free}`
+  let freeName = name
+  for (let count = 2; run.evidence.has(freeName); count += 1) freeName = `${stem}-${count}${extension}`
+  run.evidence.set(freeName, content)
+  return `evidence/${freeName}`
 }
 
 const createRunFolder = (id: string, run: SimStoredRun, life: ProcessLife): RunFolder => ({
@@ -57,6 +60,7 @@ const createRunFolder = (id: string, run: SimStoredRun, life: ProcessLife): RunF
   },
   open: () => openJournal(run, life),
   evidence: (name, content) => storeEvidence(run, life, name, content),
+  // `keep` is the form of `evidence` for a stream of bytes. In latin1, each byte is one character, so none is lost.
   keep: async (name, source) => {
     const chunks: Uint8Array[] = []
     for await (const chunk of source) chunks.push(chunk)
@@ -86,7 +90,7 @@ export const createSimRunStore = (runs: Map<string, SimStoredRun>, life: Process
   },
 })
 
-/** The operator's files, which no crash changes. */
+/** Returns the reader of the operator's files, which no crash changes. */
 export const createSimFileReader = (files: ReadonlyMap<string, string>, life: ProcessLife): InputFileReader => {
   const read = async (path: string): Promise<string> => {
     life.throwIfKilled()
@@ -111,6 +115,7 @@ export const createSimFileReader = (files: ReadonlyMap<string, string>, life: Pr
 
 export class SimLockTable {
   readonly locks = new Map<string, { readonly holder: LockHolder; readonly life: ProcessLife }>()
+  /** A number that rises with each new holder of a lock. A holder stores it as `fence`. */
   lastFencingToken = 0
 }
 
@@ -132,8 +137,12 @@ export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () =>
   acquire: async (target: TargetIdentity, run, takeOver): Promise<AcquiredLock> => {
     life.throwIfKilled()
     const current = table.locks.get(target.identity)
+
+    // A taken lock can be acquired in two ways: `takeOver` names the holder's run, or a run resumes after its own
+    // process was killed.
     if (current !== undefined && takeOver !== current.holder.run && (current.life.alive || current.holder.run !== run))
       throw lockedError(current.holder, current.life.alive)
+
     table.lastFencingToken += 1
     const holder: LockHolder = {
       run,
@@ -145,6 +154,7 @@ export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () =>
       fence: table.lastFencingToken,
     }
     table.locks.set(target.identity, { holder, life })
+
     const holds = () => table.locks.get(target.identity)?.holder.fence === holder.fence
     return {
       holder,

@@ -58,15 +58,18 @@ export interface SimClusterOptions {
 /** A record batch as a producer sent it; all its records refer to it. */
 export interface SimBatch {
   readonly bytes: Buffer
+  /** The offset of the batch's first record. */
   readonly base: number
   readonly count: number
   readonly producerId: bigint
+  /** The producer's epoch. */
   readonly epoch: number
   readonly sequence: number
 }
 
 export interface SimRecord {
   readonly offset: number
+  /** The leader epoch in which the record was appended. */
   readonly epoch: number
   readonly timestamp: Instant
   readonly key: Buffer | null
@@ -87,9 +90,11 @@ export interface SimPartition {
   replicas: readonly number[]
   /** During a reassignment: the old and the new replicas. */
   moving: { readonly from: readonly number[]; readonly to: readonly number[] } | null
+  /** The id of the leading broker, or -1 if the partition has no leader. */
   leader: number
   epoch: number
   isr: readonly number[]
+  /** The eligible leader replicas (KIP-966), which are outside the ISR but may still be elected. */
   elr: readonly number[]
   lastKnownElr: readonly number[]
   /** ZooKeeper's version of the state znode. */
@@ -104,6 +109,7 @@ export interface SimTopic {
   /** Whether min ISR is capped at the number of replicas, as from Kafka 3.7 on (KAFKA-15583). */
   readonly capped: boolean
   readonly partitions: SimPartition[]
+  /** The id of the ZooKeeper transaction that created the topic. */
   readonly czxid: bigint
 }
 
@@ -129,7 +135,7 @@ export interface SimNode {
   /** A counter that rises with every start and exit. Timers that were set under an earlier value are ignored. */
   boot: number
   lastExit: NodeExitStatus | null
-  /** How often it has exited by itself since its pod was created: each exit doubles the platform's pause. */
+  /** How often the node has exited by itself since its pod was created. Each exit doubles the wait until a restart. */
   exits: number
   log: string[]
   previousLog: string[]
@@ -145,7 +151,7 @@ export interface SimNode {
    * replication, still work.
    */
   refusing?: { readonly cause: 'certificate' | 'open-files'; readonly since: Instant } | undefined
-  /** When its machine started, if that was later than the others. */
+  /** When the node's machine was last booted. If it is omitted, the cluster's `poweredSince` holds. */
   poweredSince?: Instant
   /** Whether the broker's id is lost, so that neither its settings nor its disk show it. */
   idLost?: boolean
@@ -158,7 +164,7 @@ export interface SimNode {
   unmounted: boolean
   /** Whether the node's volume claim was deleted. Its volume still has all data, and can be bound again. */
   released: boolean
-  /** Whether its disk exists, empty or not. With a StatefulSet, the claim may be gone until the pod is recreated. */
+  /** Whether the node's disk exists, empty or not. With a StatefulSet, that is whether it has its volume claim. */
   claimed: boolean
   /** Whether the broker has left a clean shutdown file. Only then does it stay an eligible leader (KIP-966). */
   cleanShutdown: boolean
@@ -171,6 +177,7 @@ export interface SimStatefulSet {
   /** The StatefulSet's generation, which rises with every write. */
   version: number
   replicas: number
+  /** The ordinal of its first pod. */
   first: number
   /** Whether its pod management policy is OrderedReady instead of Parallel. */
   ordered: boolean
@@ -178,7 +185,7 @@ export interface SimStatefulSet {
   isPaused: boolean
 }
 
-/** Whether the node has no pod: none was created since the last was deleted. */
+/** Returns whether the node has no pod. A stopped node with exits still has one, whose container waits to restart. */
 export const hasNoPod = ({ state, exits }: SimNode): boolean => state === 'stopped' && exits === 0
 
 export const isInOrdinalRange = ({ first, replicas }: SimStatefulSet, { name }: Pick<SimNode, 'name'>): boolean => {
@@ -196,6 +203,7 @@ export const getProcessUid = (node: SimNode): string | null =>
 /** Whether a broker with two log directories keeps this partition in the second one. */
 export const isInSecondLogDir = ({ index }: SimPartition): boolean => index % 2 === 1
 
+/** Returns the address that a broker advertises. A misadvertised broker names port 9, where nothing listens. */
 export const getAdvertisedAddress = ({ address, misadvertised }: SimNode): string =>
   misadvertised ? address.replace(/\d+$/, '9') : address
 
@@ -213,13 +221,16 @@ export type SimApplicationOptions = Pick<SimApplication, 'name'> & { readonly to
     Pick<SimApplication, 'replicas' | 'neverReady'>
   >
 
+/** A client program of the cluster, which kdr can stop and start. */
 export interface SimApplication {
   readonly name: string
   readonly role: KafkaApplication['role']
   /** The topic that it writes to. */
   readonly topic: string | null
+  /** Whether the application starts, but never becomes ready. */
   neverReady: boolean
   replicas: number
+  /** The number of instances before kdr stopped the application, or null if kdr has not stopped it. */
   savedReplicas: number | null
   /** A counter that rises whenever the application is stopped or started. */
   version: number
@@ -233,9 +244,11 @@ interface RegistryCache {
   readonly state: SchemasTopicState
   /** The id of the topic that the instance reads. It does not notice when the topic is recreated. */
   readonly topic: string | null
+  /** The offset of the next record to read. */
   next: number
 }
 
+/** The Schema Registry instances and the group in which they elect a leader. Each is known by its node's name. */
 export interface SimRegistryGroup {
   readonly caches: Map<string, RegistryCache>
   /** The members that the coordinator lists, which still include an instance that died a moment ago. */
@@ -259,7 +272,10 @@ export class ReplicaLog {
   readonly records: SimRecord[] = []
   /** The log start offset. Records before it stay in `records` for the checks of tests, but no client can read them. */
   #start = 0
-  /** The log start offset in log-start-offset-checkpoint, and the time at which the broker next rewrites that file. */
+  /**
+   * The log start offset in log-start-offset-checkpoint. `until` is the time at which the broker next rewrites that
+   * file, or infinity if the file is up to date.
+   */
   #checkpoint = { start: 0, until: Number.POSITIVE_INFINITY }
   /** The last batches of each idempotent producer, oldest first, as a leader keeps them (ProducerStateEntry). */
   readonly producers = new Map<bigint, readonly SimBatch[]>()
@@ -291,9 +307,13 @@ export class ReplicaLog {
     return this.records.length
   }
 
-  /** Moves the log start offset: clients can no longer read earlier records. */
+  /**
+   * Moves the log start offset, so that clients can no longer read earlier records. The checkpoint file keeps the old
+   * offset until the broker next rewrites it.
+   */
   startAt(start: number, now: number): void {
     if (start === this.#start) return
+    // If a rewrite was due, the file has had the current offset since then.
     if (now >= this.#checkpoint.until) this.#checkpoint = { start: this.#start, until: Number.POSITIVE_INFINITY }
     this.#start = start
     this.#checkpoint = {
@@ -381,17 +401,23 @@ export interface SimEffect {
  * the injected fault.
  */
 export const createSimHooks = () => ({
+  /** Returns whether the call of this name, such as `kafka.metadata`, never gets an answer. */
   hangs: (_call: string): boolean => false,
+  /** Returns the extra time that a node needs to start. */
   startDelay: (): Millis => 0,
+  /** Returns the extra time that a replica needs to rejoin the ISR. */
   catchUpDelay: (): Millis => 0,
   /** Returns after how many ms a starting broker exits again, or null if it keeps running. */
   exitAfter: (_broker: number): Millis | null => null,
   pingIsLost: (): boolean => false,
+  /** Whether the platform lets kdr read the nodes' configuration files. */
   showsFiles: true,
-  /** Settings in every broker's own file. */
+  /** The settings in every broker's configuration file. */
   files: {} as Readonly<Record<string, string>>,
   hasFailedDir: (_broker: number): boolean => false,
+  /** Returns whether kdr is unable to read this broker's disk. */
   hidesDisk: (_broker: number): boolean => false,
+  /** The topics that Metadata leaves out, as if kdr had no permission to describe them. */
   hiddenTopics: [] as readonly string[],
   /**
    * Returns by how many leader epochs a partition's state in ZooKeeper is behind, after ZooKeeper's data was lost and

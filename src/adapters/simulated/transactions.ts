@@ -7,18 +7,21 @@ import type { SimPartition, SimRecord } from './state.ts'
 /** The log of the simulation's only transaction coordinator. */
 export const SIM_COORDINATOR_LOG: TopicPartition = { topic: '__transaction_state', partition: 0 }
 
-/** The open and the aborted records of a log. A marker ends all open records of its producer. */
+/**
+ * Returns the records of a log that are in open or in aborted transactions. A marker ends all open records of its
+ * producer.
+ */
 export const classifyTransactions = (records: readonly SimRecord[]) => {
   const aborted = new Set<SimRecord>()
   let open: SimRecord[] = []
   for (const record of records) {
     if (record.transaction === undefined) continue
     const { producerId, marker } = record.transaction
-    const isEnded = (each: SimRecord) => each.transaction?.producerId === producerId
+    const isOfThisProducer = (each: SimRecord) => each.transaction?.producerId === producerId
 
-    if (marker === 'abort') for (const each of open.filter(isEnded)) aborted.add(each)
+    if (marker === 'abort') for (const each of open.filter(isOfThisProducer)) aborted.add(each)
     if (marker === undefined) open.push(record)
-    else open = open.filter((each) => !isEnded(each))
+    else open = open.filter((each) => !isOfThisProducer(each))
   }
   return { aborted, open }
 }
@@ -27,6 +30,7 @@ export const classifyTransactions = (records: readonly SimRecord[]) => {
 export const listOpenProducers = (cluster: SimCluster, partition: SimPartition): readonly ProducerState[] => {
   const hanging = cluster.hanging.get(partition)
   const producers = new Map(hanging && [[hanging.producerId, hanging]])
+  // Without the coordinator's topic, no producer has begun a transaction, so the log need not be searched.
   if (partition.leader < 0 || !cluster.topics.has(SIM_COORDINATOR_LOG.topic)) return [...producers.values()]
 
   const { open } = classifyTransactions(cluster.getLog(partition.leader, partition).records)

@@ -1,5 +1,8 @@
 // ZooKeeper in the simulated cluster: the znodes that Kafka writes, four-letter words, sessions that read znodes while
 // a majority serves, and snapshot files.
+//
+// No znode is stored: each is built from the cluster's state when it is read. `cluster.ensemble` is the ZooKeeper
+// servers. It is `emptied` if they have come back with empty disks, and have lost Kafka's znodes.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
@@ -77,8 +80,12 @@ const buildControllerZnode = (cluster: SimCluster): SimZnode | null =>
         czxid: BigInt(cluster.controllerEpoch),
       }
 
-const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode | null => {
-  const [name, folder, index, leaf] = rest
+/**
+ * Builds a znode below /brokers/topics. `pathParts` is the rest of its path: `NAME/partitions/0/state`, or a prefix of
+ * that.
+ */
+const buildTopicZnode = (cluster: SimCluster, pathParts: readonly string[]): SimZnode | null => {
+  const [name, folder, index, leaf] = pathParts
   const topic = cluster.topics.get(name ?? '')
   if (topic === undefined) return null
   if (folder === undefined) {
@@ -88,14 +95,18 @@ const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode
       czxid: topic.czxid,
     }
   }
+
   if (folder !== 'partitions') return null
   if (index === undefined) return { children: topic.partitions.map((partition) => String(partition.index)) }
   const partition = topic.partitions[Number(index)]
   if (partition === undefined) return null
   if (leaf === undefined) return { children: ['state'] }
   if (leaf !== 'state') return null
-  const old = cluster.ensemble.epoch > 1 ? cluster.hooks.getStaleEpochs(topic.name, partition.index) : 0
-  const leaderEpoch = Math.max(0, partition.epoch - old)
+
+  // A test can make the state outdated, as after a restore. That applies only once the servers have elected a new
+  // leader.
+  const staleEpochs = cluster.ensemble.epoch > 1 ? cluster.hooks.getStaleEpochs(topic.name, partition.index) : 0
+  const leaderEpoch = Math.max(0, partition.epoch - staleEpochs)
   const state = {
     controller_epoch: cluster.controllerEpoch,
     leader: partition.leader,
@@ -106,6 +117,7 @@ const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode
   return { data: JSON.stringify(state), czxid: topic.czxid, version: partition.version }
 }
 
+/** Returns the name of a broker's znode below /config/brokers, or nothing if that broker has no dynamic settings. */
 const listConfigZnode = (cluster: SimCluster, name: string): readonly string[] =>
   (cluster.getBrokerConfigs(name)?.size ?? 0) === 0 ? [] : [name === '' ? '<default>' : name]
 
@@ -124,13 +136,17 @@ const buildConfigZnode = (
   return { data: JSON.stringify({ version: 1, config: Object.fromEntries(configs) }), czxid: 0x100000020n }
 }
 
+/** Finds one of Kafka's znodes by its path below the chroot. Returns null if it does not exist. */
 const findKafkaZnode = (cluster: SimCluster, path: string): SimZnode | null => {
   const [first, second, ...rest] = path.split('/').filter((part) => part !== '')
-  const folder = STATIC_ZNODES[path]
+  const staticChildren = STATIC_ZNODES[path]
   const { emptied, keepsId } = cluster.ensemble
+
+  // Emptied servers have none of Kafka's znodes, except /cluster if they were given the old cluster id (`keepsId`).
   if (emptied && !(keepsId && path.startsWith('/cluster')))
     return path === '/' ? { children: compact([keepsId && 'cluster', 'zookeeper']) } : null
-  if (folder !== undefined) return { children: folder }
+
+  if (staticChildren !== undefined) return { children: staticChildren }
   if (path === '/cluster/id')
     return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
   if (path === '/controller') return buildControllerZnode(cluster)
@@ -140,15 +156,19 @@ const findKafkaZnode = (cluster: SimCluster, path: string): SimZnode | null => {
       czxid: 0x100000019n,
       version: cluster.controllerEpoch,
       modified: {
+        // The epoch also serves as the czxid of /controller. A higher zxid here shows that this znode was written after
+        // the election, which is why ZooKeeper refuses the controller's writes (`fenced`).
         zxid: BigInt(cluster.controllerEpoch + Number(cluster.controllerStall === 'fenced')),
         at: cluster.now,
       },
     }
+
   if (path === '/config/brokers')
     return {
       children: ['', ...cluster.brokers.map(({ id }) => `${id}`)].flatMap((name) => listConfigZnode(cluster, name)),
     }
   if (first === 'config') return buildConfigZnode(cluster, second, rest)
+
   if (first !== 'brokers') return null
   if (second === 'ids')
     return rest.length === 0
@@ -278,12 +298,12 @@ export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): Zoo
     'children' in node
       ? node.children
       : compact([path.startsWith(`${cluster.options.chroot}/brokers/topics/`) && 'partitions'])
-  const all: ZNodeReader = {
+  const znodeReader: ZNodeReader = {
     get: (path, signal) => read('get', path, signal, toZNode),
     children: (path, signal) => read('children', path, signal, (node) => listChildren(path, node)),
   }
   return {
-    ...applyChroot(all, null),
+    ...applyChroot(znodeReader, null),
     fourLetterWord: (word, servers, signal) =>
       call(`coordination.${word}`, signal, () =>
         requestEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal)),
@@ -292,6 +312,7 @@ export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): Zoo
   }
 }
 
+/** Returns the function that deletes /controller, so that the brokers elect a controller again. */
 export const createSimZooKeeperWriter = ({ cluster, call, record }: SimPortContext): ZooKeeperWriter => ({
   deleteController: (signal) =>
     call('coordination.deleteController', signal, async () => {
@@ -315,10 +336,10 @@ export const SIM_SNAPSHOT_FILE = `snapshot.${SIM_LAST_ZXID.slice(2)}`
 const encodeSnapshot = (nodes: readonly (readonly [path: string, data: Buffer])[]): Buffer => {
   const tree = Buffer.concat([
     Buffer.from('ZKSN'),
-    encodeJuteInt(2),
-    Buffer.alloc(8),
-    encodeJuteInt(0),
-    encodeJuteInt(0),
+    encodeJuteInt(2), // format version
+    Buffer.alloc(8), // database id
+    encodeJuteInt(0), // number of sessions
+    encodeJuteInt(0), // number of ACLs
     ...nodes.flatMap(([path, data]) => [encodeJuteBytes(path), encodeJuteBytes(data), Buffer.alloc(68)]),
     encodeJuteBytes('/'),
   ])
@@ -339,6 +360,7 @@ const listSnapshotPaths = (cluster: SimCluster): readonly string[] => [
 
 export const buildSimSnapshot = (cluster: SimCluster): Buffer =>
   encodeSnapshot([
+    // In a snapshot, the root znode has the empty path.
     ['', Buffer.alloc(0)],
     ...listSnapshotPaths(cluster).flatMap((path): [string, Buffer][] => {
       const node = findKafkaZnode(cluster, path)

@@ -53,12 +53,14 @@ const TMPFS_SOURCE = 'kdr-lab'
  */
 export const unmountLabDisks = async (folder: string): Promise<void> => {
   if (!existsSync('/proc/self/mounts') || !existsSync(folder)) return
-  const real = realpathSync(folder)
-  const own = readFileSync('/proc/self/mounts', 'utf8').match(new RegExp(`^${TMPFS_SOURCE} .*`, 'gm')) ?? []
-  const mounted = parseMountPoints(own.join('\n')).filter((path) => isInsideFolder(path, real))
+  const realFolder = realpathSync(folder)
+  const labMountLines = readFileSync('/proc/self/mounts', 'utf8').match(new RegExp(`^${TMPFS_SOURCE} .*`, 'gm')) ?? []
+  const mounted = parseMountPoints(labMountLines.join('\n')).filter((path) => isInsideFolder(path, realFolder))
+  // The latest mount goes first, because it may lie inside an earlier one.
   for (const path of mounted.reverse()) await runProgramOrThrow('umount', ['--lazy', path])
 }
 
+/** Returns the bytes that a folder really takes on its disk. A sparse file counts only with its allocated blocks. */
 const measureFolder = async (folder: string): Promise<number> => {
   const entries = await readdir(folder, { recursive: true, withFileTypes: true })
   const sizes = await Promise.all(entries.map((entry) => stat(join(entry.parentPath, entry.name))))
@@ -70,26 +72,27 @@ const measureFolder = async (folder: string): Promise<number> => {
  * plus 64 MiB.
  */
 const moveToTmpfs = async (folder: string): Promise<void> => {
-  const size = Math.ceil((await measureFolder(folder)) / MIB) * 2 + 64
+  const sizeMib = Math.ceil((await measureFolder(folder)) / MIB) * 2 + 64
   const { uid, gid, mode } = await stat(folder)
-  const aside = join(dirname(folder), `before-${Date.now()}`)
-  await rename(folder, aside)
+  const oldFolder = join(dirname(folder), `before-${Date.now()}`)
+  await rename(folder, oldFolder)
   await mkdir(folder)
   await runProgramOrThrow('mount', [
     '-t',
     'tmpfs',
     '-o',
-    `size=${size}m,uid=${uid},gid=${gid},mode=${(mode & 0o7777).toString(8)}`,
+    `size=${sizeMib}m,uid=${uid},gid=${gid},mode=${(mode & 0o7777).toString(8)}`,
     TMPFS_SOURCE,
     folder,
   ])
   // Kafka's indexes are sparse files, so a plain copy would fill the file system.
-  await runProgramOrThrow('cp', ['-a', '--sparse=always', `${aside}/.`, folder])
-  await rm(aside, { recursive: true })
+  await runProgramOrThrow('cp', ['-a', '--sparse=always', `${oldFolder}/.`, folder])
+  await rm(oldFolder, { recursive: true })
 }
 
 /**
- * Gives each folder a file system of its own, unless it has one. Nothing may use them meanwhile. Throws `not-broken`.
+ * Gives each folder of the node `name` a file system of its own, unless it has one. The node must be stopped. Throws
+ * `not-broken`, which is the code for a fault that could not be caused.
  */
 export const mountLabDisks = async (name: string, folders: readonly string[]): Promise<void> => {
   try {
@@ -100,8 +103,8 @@ export const mountLabDisks = async (name: string, folders: readonly string[]): P
 }
 
 /**
- * Chooses the file that fills the disk. It has a name that Kafka deletes at its next start, in the folder of a
- * partition or, if there is none, in that of a deleted partition.
+ * Returns the path of the file that fills the disk. It looks like a deleted segment, so that Kafka removes it at its
+ * next start. If the broker has no partition, this creates a folder that looks like a deleted partition.
  */
 const chooseFillerFile = (folder: string): string => {
   const partition = readdirSync(folder).find((name) => parsePartitionDirName(name) !== null)
@@ -111,7 +114,7 @@ const chooseFillerFile = (folder: string): string => {
   return join(deleted, '00000000000000000000.log')
 }
 
-/** Writes until the file system has no byte left. */
+/** Writes until the file system has no byte left. After each ENOSPC, it tries again with half the size. */
 const fillFileSystem = (folder: string): void => {
   const file = openSync(chooseFillerFile(folder), 'a')
   try {
@@ -160,6 +163,7 @@ export const damageLabFiles = async (run: DiskShell, paths: readonly string[]): 
   if (code !== 0) throw new KdrError(`cannot damage ${paths.join(', ')}: ${stderr.trim()}`, { code: 'not-broken' })
 }
 
+/** Deletes everything in a folder, except the entries named in `kept`. */
 export const emptyLabFolder = (path: string, kept: readonly string[] = []): void => {
   for (const name of readdirSync(path))
     if (!kept.includes(name)) rmSync(join(path, name), { recursive: true, force: true })
@@ -212,7 +216,9 @@ export const damageLabSegment = (dirs: readonly string[], partition: string, dam
   return () => writeFileSync(file, intact, { flag: 'r+' })
 }
 
-/** Gives the cleaner a checkpoint with an offset that is no number. Returns a function that repairs it again. */
+/**
+ * Writes an offset that is not a number into the log cleaner's checkpoint. Returns a function that repairs the file.
+ */
 export const damageCleanerCheckpoint = ([dir = '']: readonly string[]): (() => void) => {
   const file = join(dir, 'cleaner-offset-checkpoint')
   const intact = readFileSync(file)

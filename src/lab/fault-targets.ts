@@ -13,6 +13,7 @@ import { ALL_FAULTS, type Fault, impossibleFaultError, type NodeFaultAction } fr
 import type { PlatformReader } from '../ports/platform.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../units.ts'
 
+/** A broker that a fault may hit. `target` is its process, container or pod. */
 export interface FaultCandidate<Target> {
   readonly id: number
   readonly state: NodeState | 'unknown'
@@ -21,6 +22,9 @@ export interface FaultCandidate<Target> {
   readonly target: Target
 }
 
+/**
+ * How to reach a lab's brokers. `dial` opens a connection, for example through Kubernetes. The default is plain TCP.
+ */
 export type LabKafkaAccess = { readonly bootstrap: readonly string[]; readonly dial?: PlatformReader['dial'] }
 
 export const dialDirectly = (host: string, port: number) => connect({ host, port })
@@ -43,7 +47,9 @@ export interface FaultPlatform<Target> {
   readonly signal: AbortSignal
   /** The actions on one node. `address` is the address of a broker, and empty for other nodes. */
   readonly actions: Partial<Record<LabNodeAction, (target: Target, address: string) => Promise<unknown>>>
-  /** Whether the action is impossible here in a state that the fault table allows. */
+  /**
+   * Returns whether this platform cannot apply the action to a node in this state, although the fault would allow it.
+   */
   readonly refuses?: (action: NodeFaultAction, state: NodeState) => boolean
   readonly listBrokers: () => Promise<readonly FaultCandidate<Target>[]>
   /**
@@ -55,14 +61,15 @@ export interface FaultPlatform<Target> {
   readonly killQuorum: (role: NodeRole) => Promise<readonly Target[]>
   /** Stops every Schema Registry so that it stays down, and returns them. */
   readonly stopRegistries: () => Promise<readonly Target[]>
+  /** Empties the disks of nodes that are already stopped. */
   readonly wipeStopped: (targets: readonly Target[]) => Promise<unknown>
   /** Formats the wiped disks of these controllers with the cluster id, and starts them. */
   readonly startFormatted: (targets: readonly Target[]) => Promise<unknown>
   readonly startRegistries: (targets: readonly Target[]) => Promise<unknown>
   readonly getKafkaAccess: () => LabKafkaAccess | Promise<LabKafkaAccess>
-  /** The log directories of a broker, as folders of this machine. Omitted: they are elsewhere. */
+  /** Lists a broker's log directories as folders of this machine. It is omitted if they are elsewhere. */
   readonly listDataDirs?: (target: Target) => Promise<readonly string[]>
-  /** Faults that this platform composes in a way of its own. */
+  /** The faults that this platform causes with steps of its own, in place of those in inject-fault.ts. */
   readonly own: Partial<Record<Fault, (broker: number | undefined) => Promise<readonly Target[]>>>
 }
 
@@ -107,6 +114,7 @@ export const chooseFaultTargets = <Target>(
     )
   if (requested !== undefined && !from.includes(requested.state))
     throw nothingToBreakError(`broker ${requested.id} of ${cluster} is ${requested.state}`)
+
   const others = brokers.filter((broker) => broker.state === 'running' && broker !== requested)
   const chosen = compact([requested, ...others]).slice(0, count)
   if (chosen.length < count)
@@ -119,13 +127,13 @@ export const requireRoleNodes = <Nodes extends readonly unknown[]>(
   nodes: Nodes,
   cluster: string,
   role: NodeRole,
-  zookeeper: boolean,
+  usesZooKeeper: boolean,
 ): Nodes => {
   if (nodes.length > 0) return nodes
   const why =
     role === 'schema-registry'
       ? advise`start the lab with one (${kdr('lab', 'up', '--with', 'schema-registry')})`
-      : `it runs with ${zookeeper ? 'ZooKeeper' : 'KRaft'}`
+      : `it runs with ${usesZooKeeper ? 'ZooKeeper' : 'KRaft'}`
   throw impossibleFaultError(advise`${cluster} has no separate ${role}: ${why}`, 'no-such-role')
 }
 
@@ -159,6 +167,7 @@ export const requireFaultEffect = async (
   if (!happened) throw new KdrError(message, { code: 'not-broken' })
 }
 
+/** Works like `requireFaultEffect`, but builds the message from `what`, such as `the exit of kafka1`. */
 export const waitForFaultEffect = (
   what: string,
   condition: () => Promise<boolean>,

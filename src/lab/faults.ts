@@ -48,6 +48,7 @@ import { readLabPair } from './standby/pair-file.ts'
 
 const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
   const running = await readNodeProcess(node)
+  // `shell` means that only the node's start script runs, and not the server itself.
   if (running === null || running.shell) throw nothingToBreakError(`${node.name} does not run`)
   process.kill(running.pid, 'SIGSTOP')
   // The kernel accepts the signal before every thread has stopped: until then, the broker may still answer.
@@ -65,6 +66,7 @@ const thawNode = async (node: ProcessNode): Promise<void> => {
   process.kill(running.pid, 'SIGCONT')
 }
 
+/** Returns whether a node is both broker and controller. */
 const isCombined = ({ roles }: ProcessNode): boolean => roles.length > 1
 
 /**
@@ -91,11 +93,14 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
       LAB_STOP_GRACE_MS,
       signal,
     )
+
   const wipe = async (node: ProcessNode) => {
     await kill(node)
     // Keeps a ZooKeeper server's id: containers write it again at every start, but nothing does so here.
     for (const path of node.dataDirs) emptyLabFolder(path, ['myid'])
   }
+
+  /** Restarts the broker on a small tmpfs, fills that, and waits until the broker has exited. */
   const fill = async (node: ProcessNode, address: string) => {
     const folders = await listNodeDataDirs(node)
     await stop(node)
@@ -104,18 +109,22 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     await waitForBrokerReturn(node.name, address, signal)
     await fillLabDisks(node.name, folders, async () => (await readNodeProcess(node)) === null, signal)
   }
+
+  /** Damages the node's files, starts it, and waits until it exits. */
   const damage = async (node: ProcessNode) => {
     await kill(node)
     await damageLabFiles(openLocalShell(signal), await listNodeDataDirs(node))
     await start(node)
     await waitForFaultEffect(`the exit of ${node.name}`, async () => (await readNodeProcess(node)) === null, signal)
   }
+
   const listRole = (role: NodeRole) => {
     const nodes = state.nodes.filter(({ roles }) => roles.some((each) => each === role))
     return requireRoleNodes(nodes, state.cluster, role, state.mode === 'zookeeper')
   }
   const applyToAll = (nodes: readonly ProcessNode[], act: (node: ProcessNode) => Promise<void>) =>
     Promise.all(nodes.map(act)).then(() => nodes)
+
   /**
    * Destroys the whole cluster. All nodes are killed before any disk is removed, because a node that still ran would
    * write again. Applications keep running, and fail.
@@ -133,15 +142,17 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     }
     return nodes
   }
+
   const platform: FaultPlatform<ProcessNode> = {
     cluster: state.cluster,
     signal,
     actions: { kill, start, stop, wipe, damage, fill, freeze: (node) => freezeNode(node, signal), thaw: thawNode },
     listBrokers: async () => {
-      const views = await listProcessNodes(state)
+      const observedNodes = await listProcessNodes(state)
+      // A broker's last listener is the one without TLS.
       return state.nodes.flatMap((node, at) =>
-        views[at]?.roles.includes('broker')
-          ? [toFaultCandidate({ ...views[at], addresses: node.listeners.slice(-1) }, node)]
+        observedNodes[at]?.roles.includes('broker')
+          ? [toFaultCandidate({ ...observedNodes[at], addresses: node.listeners.slice(-1) }, node)]
           : [],
       )
     },
@@ -163,6 +174,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
       ),
     startRegistries: (nodes) => applyToAll(nodes, start),
     getKafkaAccess: () => ({ bootstrap: listPlainBrokerAddresses(state) }),
+    // These faults need steps that are special to this platform.
     own: { 'lose-everything': loseEverything, ...listProcessFaults(state, () => platform) },
     listDataDirs: listNodeDataDirs,
   }
@@ -193,11 +205,12 @@ export const openLabFaults = (stateFile: string): FaultInjector => {
   const pair = readLabPair(dirname(stateFile))
   const open = (file: string) =>
     isDockerLab(file) ? openDockerFaults(file, pair) : openProcessFaults(readProcessState(file), pair)
-  const own = open(stateFile)
+  const labFaults = open(stateFile)
   const inject: FaultInjector['inject'] = (fault, victim, signal) => {
-    const side = pair !== null && isPairFault(fault) ? getPairFaultLab(pair, fault) : null
-    const injector = side === null ? own : open(getLabStateFile(join(dirname(stateFile), '..', side)))
+    // In a lab with a standby, a fault such as `kill-primary` hits a fixed side, whichever lab the user has named.
+    const sideName = pair !== null && isPairFault(fault) ? getPairFaultLab(pair, fault) : null
+    const injector = sideName === null ? labFaults : open(getLabStateFile(join(dirname(stateFile), '..', sideName)))
     return injector.inject(fault, victim, signal)
   }
-  return { ...own, inject }
+  return { ...labFaults, inject }
 }

@@ -56,7 +56,7 @@ const ISR_SETTLE_MS: Millis = seconds(2)
 /**
  * Stops brokers in an order that leaves only an outdated replica running. Returns the brokers that stay stopped.
  *
- * - `lose-isr` kills all brokers but `last`, waits until `last` is alone in the ISRs, and wipes its disk.
+ * - `lose-isr` kills all brokers but `lastInIsr`, waits until that one is alone in the ISRs, and wipes its disk.
  * - `isr-apart` kills `survivor` first, so that it drops out of the ISRs, and then all others at once.
  *
  * In both cases, only `survivor` is started again.
@@ -68,10 +68,11 @@ const injectIsrFault = async <Target>(
 ) => {
   const { cluster, signal } = platform
   const running = (await platform.listBrokers()).filter(({ state }) => state === 'running').sort((a, b) => a.id - b.id)
-  const last = requestedId ?? running.at(-1)?.id ?? -1
-  const [survivor, ...others] = running.map(({ id }) => id).filter((id) => id !== last)
+  const lastInIsr = requestedId ?? running.at(-1)?.id ?? -1
+  const [survivor, ...others] = running.map(({ id }) => id).filter((id) => id !== lastInIsr)
   if (survivor === undefined || others.length === 0)
     throw nothingToBreakError(`only ${running.length} brokers run; 3 are needed`)
+
   const getBroker = (id: number): FaultCandidate<Target> => {
     const found = running.find((broker) => broker.id === id)
     if (found === undefined) throw nothingToBreakError(`broker ${id} of ${cluster} does not run`)
@@ -79,6 +80,7 @@ const injectIsrFault = async <Target>(
   }
   const apply = (action: 'kill' | 'wipe' | 'start', ...ids: readonly number[]) =>
     Promise.all(ids.map((id) => applyFaultAction(platform, action, getBroker(id).target)))
+  /** Waits until the Metadata of broker `id` lists exactly the expected brokers, and the ISRs have followed. */
   const waitForBrokerList = async (id: number, expected: readonly number[]) => {
     const isListed = async () =>
       (await probeBrokerIds(getBroker(id).address))?.toSorted().join() === expected.toSorted().join()
@@ -89,17 +91,20 @@ const injectIsrFault = async <Target>(
     )
     await systemClock.sleep(ISR_SETTLE_MS, signal)
   }
-  const stopped = [last, ...others]
+
+  const stopped = [lastInIsr, ...others]
   if (fault === 'lose-isr') {
     await apply('kill', survivor, ...others)
-    await waitForBrokerList(last, [last])
-    await apply('wipe', last)
+    await waitForBrokerList(lastInIsr, [lastInIsr])
+    await apply('wipe', lastInIsr)
   } else {
     await apply('kill', survivor)
-    await waitForBrokerList(last, stopped)
+    await waitForBrokerList(lastInIsr, stopped)
     await apply('kill', ...stopped)
-    await systemClock.sleep(seconds(8), signal) // their sessions end; no broker runs that could list them
+    // Wait until their sessions of 6 s have ended. No broker runs that kdr could ask about that.
+    await systemClock.sleep(seconds(8), signal)
   }
+
   await apply('start', survivor)
   await waitForBrokerList(survivor, [survivor])
   return stopped.map((id) => getBroker(id).target)
@@ -155,13 +160,16 @@ export const shrinkSchemasToOneReplica = (
       { 'min.insync.replicas': '1' },
       signal,
     )
-    const [why] = (
+    const [refusal] = (
       await alterReassignments(cluster, [{ topic: SCHEMAS_TOPIC_NAME, partition: 0, replicas: [chosen] }], signal)
     ).values()
-    if (why !== undefined)
-      throw nothingToBreakError(`cannot move ${SCHEMAS_TOPIC_NAME} to broker ${chosen} alone: ${why}`)
+    if (refusal !== undefined)
+      throw nothingToBreakError(`cannot move ${SCHEMAS_TOPIC_NAME} to broker ${chosen} alone: ${refusal}`)
+
     const isAlone = () =>
-      readSchemasReplicas(cluster, signal).then((now) => now.replicas.length === 1 && now.isr.includes(chosen))
+      readSchemasReplicas(cluster, signal).then(
+        (current) => current.replicas.length === 1 && current.isr.includes(chosen),
+      )
     if (await pollUntilTrue(isAlone, { every: 200, timeout: REASSIGN_TIMEOUT_MS, signal })) return chosen
     throw new KdrError(`${SCHEMAS_TOPIC_NAME} is not on broker ${chosen} alone after ${REASSIGN_TIMEOUT_MS / 1000} s`, {
       code: 'not-reassigned',
@@ -171,12 +179,14 @@ export const shrinkSchemasToOneReplica = (
 /** Kafka 3.6 and later ask the coordinator before they take the records of a transaction (KIP-890). */
 const VERIFY_TRANSACTIONS_KEY = 'transaction.partition.verification.enable'
 
-/** Writes the first batch of a transaction that no coordinator has heard of. */
+/** Writes the first batch of a transaction that no coordinator has heard of, so that it stays open forever. */
 const writeOrphanTransaction = async (cluster: ClusterClient, at: TopicPartition, signal: AbortSignal) => {
+  // Build an idempotent producer's batch, mark it as transactional, and compute its checksum again.
   const batch = encodePlainBatch([{ key: null, value: Buffer.from('never committed') }], systemClock.now())
   patchForProduce(batch, await initProducerId(cluster, 'unassigned', signal), 0)
   batch.writeInt16BE(BATCH_ATTRIBUTE.transactional, BATCH_FIELD_OFFSET.attributes)
   batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
+
   // kdr's own Produce request begins with a null transactional id, which takes one byte. Replace it with an id.
   const encode: typeof Produce.encode = (writer, request) =>
     writer.string('kdr-lab').raw(encodeRequestBody(Produce, request).subarray(1))
@@ -185,13 +195,14 @@ const writeOrphanTransaction = async (cluster: ClusterClient, at: TopicPartition
     const endpoint = await findLeaderEndpoint(cluster, at, signal)
     return (await cluster.request(endpoint, 'write', { ...Produce, encode }, request, signal)).rows[0]?.error === 0
   }
-  const verify = (value: string | null) =>
+
+  const setVerification = (value: string | null) =>
     alterResourceConfigs(cluster, { type: 'broker', name: '' }, { [VERIFY_TRANSACTIONS_KEY]: value }, signal)
-  await verify('false')
+  await setVerification('false')
   try {
     await waitForFaultEffect('the write of the transaction', isStored, signal)
   } finally {
-    await verify(null)
+    await setVerification(null)
   }
 }
 
@@ -216,63 +227,77 @@ const injectPartitionFault = async <Target>(
     FaultCandidate<Target>,
   ]
   const access = await platform.getKafkaAccess()
+
   const topic = `sample-${fault}-${systemClock.randomHex(2)}`
   const at = { topic, partition: 0 }
   const isAboutCleaner = fault === 'damage-compacted-copy' || fault === 'kill-cleaner'
+  // The victim leads for the faults of the log cleaner, and is a follower for the others.
   const replicas = (isAboutCleaner ? [victim, leader, other] : [leader, other, victim]).map(({ id }) => id)
   // Only partition 0 is broken. Partition 1 stays intact, so that its ISR shows when the follower has fetched.
   // `segment.ms` closes each segment at once, because a cleaner reads only closed segments.
   await withLabCluster(access, (client) =>
     createCanaryTopic(client, topic, [replicas, replicas], isAboutCleaner ? { 'segment.ms': '1' } : {}, signal),
   )
+
   const write = async (batches: number, bytes: number) => {
     for (let count = 0; count < batches; count += 1) {
       await kafka.append(at, [{ key: Buffer.from('key'), value: Buffer.alloc(bytes, 'kdr') }], signal)
+      // Let the timestamps differ by more than `segment.ms`, so that each batch begins a new segment where that is set.
       await systemClock.sleep(5, signal)
     }
   }
   const listDirs = async ({ target }: FaultCandidate<Target>) => (await platform.listDataDirs?.(target)) ?? []
-  const damage = async (of: FaultCandidate<Target>, how: SegmentDamage) =>
-    damageLabSegment(await listDirs(of), formatPartition(at), how)
+  const damage = async (owner: FaultCandidate<Target>, how: SegmentDamage) =>
+    damageLabSegment(await listDirs(owner), formatPartition(at), how)
   const waitForVictim = (isInSync: boolean) => {
     const read = async () =>
       (await kafka.partialMetadata([topic], signal)).rows.find(({ partition }) => partition === 1)
     const what = `the ${isInSync ? 'return' : 'stop'} of broker ${victim.id}`
     return waitForFaultEffect(what, async () => (await read())?.isr.includes(victim.id) === isInSync, signal)
   }
+
   if (fault === 'hang-transaction') {
     await withLabCluster(access, (client) => writeOrphanTransaction(client, at, signal))
     await write(5, 100)
     return [leader.target]
   }
+
   if (isAboutCleaner) {
     await write(5, 100)
     const undo =
       fault === 'kill-cleaner' ? damageCleanerCheckpoint(await listDirs(victim)) : await damage(victim, 'magic')
+    // Turn compaction on only now, so that the cleaner first runs after the damage.
     await kafka.alterConfigs({ type: 'topic', name: topic }, { 'cleanup.policy': 'compact' }, signal)
     await systemClock.sleep(CLEANER_WAKE_MS, signal)
     // Repair the checkpoint again. The cleaner's thread stays dead all the same.
     if (fault === 'kill-cleaner') undo()
     return [victim.target]
   }
+
+  // The remaining faults keep a follower from catching up. The victim misses some records while it is stopped, and then
+  // cannot fetch them, because of a throttle or because the leader's segment is damaged.
   if (fault === 'leave-throttle') {
-    const [list, rate] = ['follower.replication.throttled.replicas', 'follower.replication.throttled.rate']
-    await kafka.alterConfigs({ type: 'topic', name: topic }, { [list]: `0:${victim.id}` }, signal)
-    await kafka.alterConfigs({ type: 'broker', name: String(victim.id) }, { [rate]: '2000' }, signal)
+    const [replicasKey, rateKey] = ['follower.replication.throttled.replicas', 'follower.replication.throttled.rate']
+    await kafka.alterConfigs({ type: 'topic', name: topic }, { [replicasKey]: `0:${victim.id}` }, signal)
+    await kafka.alterConfigs({ type: 'broker', name: String(victim.id) }, { [rateKey]: '2000' }, signal)
   }
   await applyFaultAction(platform, 'stop', victim.target)
   await waitForVictim(false)
+  // At 2,000 bytes a second, the 12 MB for the throttle take more than an hour to copy.
   await (fault === 'leave-throttle' ? write(20, 600_000) : write(5, 100))
   const undo = fault === 'leave-throttle' ? null : await damage(leader, fault === 'fail-follower' ? 'offset' : 'value')
+
   await applyFaultAction(platform, 'start', victim.target)
   await waitForVictim(true)
   await systemClock.sleep(ISR_SETTLE_MS, signal)
+
   // Repair the leader's segment again, as if the bytes had changed only on their way. The fetcher has given up and does
   // not retry.
   if (fault === 'fail-follower') undo?.()
   return fault === 'damage-leader-copy' ? [leader.target, victim.target] : [victim.target]
 }
 
+/** Causes a fault that takes several steps, and returns the nodes that it has hit. */
 const injectSequence = async <Target>(
   platform: FaultPlatform<Target>,
   fault: Fault,
@@ -296,7 +321,8 @@ const injectSequence = async <Target>(
       return registries
     }
     case 'schemas-leaderless':
-      await platform.listRunning('schema-registry') // refuses a lab without one
+      // This call only serves to throw if the lab has no Schema Registry.
+      await platform.listRunning('schema-registry')
       return injectLabFault(
         platform,
         'kill-broker',
@@ -316,11 +342,14 @@ export const injectLabFault = async <Target>(
   fault: Fault,
   broker: number | undefined,
 ): Promise<readonly Target[]> => {
-  const own = platform.own[fault]
-  if (own !== undefined) return own(broker)
+  const platformFault = platform.own[fault]
+  if (platformFault !== undefined) return platformFault(broker)
+
+  // The recipe says which nodes the fault hits: some `brokers`, `one` node of a role, or a whole `quorum`.
   const recipe = getFaultRecipe(fault)
   switch (recipe.hits) {
     case 'brokers': {
+      // These are the states that a broker may be in if the user has named it.
       const from = recipe.from.filter((state) => !platform.refuses?.(recipe.action, state))
       const chosen = chooseFaultTargets(platform.cluster, await platform.listBrokers(), {
         count: recipe.count,
@@ -337,6 +366,7 @@ export const injectLabFault = async <Target>(
     }
     case 'quorum': {
       const all = await platform.killQuorum(recipe.role)
+      // The first `keptDisks` nodes keep their disks. Infinity means that all do.
       if (Number.isFinite(recipe.keptDisks)) await platform.wipeStopped(all.slice(recipe.keptDisks))
       if (recipe.restarts === true) await platform.startFormatted(all)
       return all
@@ -346,22 +376,25 @@ export const injectLabFault = async <Target>(
   }
 }
 
+/** Moves the offsets of the named group, or else of any stopped group, to the end of its topics. Returns its name. */
 const resetGroupOffsets = async (kafka: LabKafka, name: string | undefined, signal: AbortSignal): Promise<string> => {
   const groups = await kafka.groupOffsets(name === undefined ? null : [name], signal)
-  const found = groups.find((group) => group.offsets.length > 0 && !isGroupRunning(group))
-  if (found === undefined)
+  const stoppedGroup = groups.find((group) => group.offsets.length > 0 && !isGroupRunning(group))
+  if (stoppedGroup === undefined)
     throw nothingToBreakError(
       `the lab has no stopped group ${name === undefined ? '' : `${name} `}with committed offsets`,
     )
-  const ends = await kafka.offsets({ kind: 'high-watermark' }, found.offsets, signal)
-  const offsets = found.offsets.map((row, at) => {
-    const end = ends[at]?.offset
+
+  const highWatermarks = await kafka.offsets({ kind: 'high-watermark' }, stoppedGroup.offsets, signal)
+  const offsets = stoppedGroup.offsets.map((row, at) => {
+    const end = highWatermarks[at]?.offset
     return { ...row, offset: end?.known === true ? end.value : row.offset, leaderEpoch: -1 }
   })
-  await kafka.commitOffsets(found.group, offsets, signal)
-  return found.group
+  await kafka.commitOffsets(stoppedGroup.group, offsets, signal)
+  return stoppedGroup.group
 }
 
+/** Deletes a topic, and returns its name. With `recreate`, it creates the topic again with one partition. */
 const deleteLabTopic = async (
   kafka: LabKafka,
   name: string,
@@ -372,6 +405,8 @@ const deleteLabTopic = async (
   if (replicationFactor === undefined) throw nothingToBreakError(`the lab has no topic ${name}`)
   await kafka.deleteTopics([name], signal)
   if (!recreate) return name
+
+  // Kafka refuses the name while it is still deleting the old topic, so try until that is over.
   const create = async () =>
     (await kafka.createTopics([{ name, partitions: 1, replicationFactor, configs: {} }], signal)).get(name)
   const refused = await poll(systemClock, create, {

@@ -27,13 +27,13 @@ import type { KafkaRelease } from './versions.ts'
 /** Brokers of Kafka 4 need Java 17. */
 export const MIN_JAVA_VERSION = 17
 
-const findOnPath = (program: string, first: readonly string[]): string | null =>
+const findOnPath = (program: string, preferredFolders: readonly string[]): string | null =>
   findProgram(program, [
-    ...first,
+    ...preferredFolders,
     ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/')),
   ])
 
-/** `17` from `openjdk version "17.0.15"`, `8` from `"1.8.0_392"`; null for other texts. */
+/** Returns Java's major version: 17 for `openjdk version "17.0.15"`, 8 for `"1.8.0_392"`, and null for other texts. */
 export const parseJavaVersion = (text: string): number | null => {
   const [, major, minor] = /version "(\d+)(?:\.(\d+))?/.exec(text) ?? []
   if (major === undefined) return null
@@ -81,6 +81,7 @@ export const requireMaven = (): string => {
 // Kafka's jars: from KAFKA_HOME, from the cache, or fetched once by Maven. The cache counts only while
 // every fetched file still exists, so that an interrupted download never counts as complete.
 
+/** The file that kdr writes last into a download. It lists the size of each jar. */
 const COMPLETE_MARKER_FILE = 'complete.json'
 const STALE_DOWNLOAD_MS = days(1)
 const PROGRESS_INTERVAL_MS = 3000
@@ -100,6 +101,7 @@ interface JarSet {
   readonly version: string
   /** As `group:artifact:version`. */
   readonly dependencies: readonly string[]
+  /** Whether Maven also fetches the dependencies of these jars. */
   readonly transitive: boolean
   /**
    * The start of the name of the jar that was most recently added to this set. A cached folder without that jar is from
@@ -155,6 +157,7 @@ const runMaven = async (folder: string, title: string, { progress, signal }: Lab
     cwd: folder,
     signal,
   })
+
   const errors: string[] = []
   let fetched = 0
   const elapsed = () => `${Math.round((performance.now() - started) / 1000)} s`
@@ -168,6 +171,7 @@ const runMaven = async (folder: string, title: string, { progress, signal }: Lab
   createInterface({ input: child.stderr }).on('line', (line) => {
     if (errors.length < 3) errors.push(line)
   })
+
   const { code, error } = await exit
   clearInterval(timer)
   signal.throwIfAborted()
@@ -213,6 +217,7 @@ const ensureJars = async (jars: JarSet, task: LabTask): Promise<string> => {
   requireMaven()
   mkdirSync(root, { recursive: true })
   removeStaleDownloads(root)
+
   const temporary = join(root, `.${basename(folder)}-${process.pid}-${Date.now()}`)
   mkdirSync(temporary)
   try {
@@ -232,12 +237,17 @@ const ensureJars = async (jars: JarSet, task: LabTask): Promise<string> => {
 /** Returns the folder of the jars in KAFKA_HOME. Throws `kafka-home-unfit` if that has another version of Kafka. */
 export const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string => {
   const folder = join(kafkaHome, 'libs')
-  const found = listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
-  const expected = release.version.split('.').slice(0, release.version.startsWith('4') ? 1 : 2)
-  if (found?.startsWith(`${expected.join('.')}.`)) return folder
-  const holds = found === undefined ? 'no Kafka (libs/kafka-clients-*.jar)' : `Kafka ${found}`
+  const foundVersion = listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
+  // Any Kafka 4 will do. Before 4, the minor version must match too.
+  const requiredParts = release.version.split('.').slice(0, release.version.startsWith('4') ? 1 : 2)
+  if (foundVersion?.startsWith(`${requiredParts.join('.')}.`)) return folder
+  const contents = foundVersion === undefined ? 'no Kafka (libs/kafka-clients-*.jar)' : `Kafka ${foundVersion}`
   const hint = 'Set KAFKA_HOME to an unpacked Kafka of that version, or unset it: then Maven fetches one'
-  throw usageError(`KAFKA_HOME (${kafkaHome}) holds ${holds}, not ${expected.join('.')}`, hint, 'kafka-home-unfit')
+  throw usageError(
+    `KAFKA_HOME (${kafkaHome}) holds ${contents}, not ${requiredParts.join('.')}`,
+    hint,
+    'kafka-home-unfit',
+  )
 }
 
 /**
@@ -279,7 +289,7 @@ interface ClassArchiveInput {
 }
 
 /** How long the broker that records the archive may take to start, answer and stop. */
-const TRAINING_TIMEOUT_MS = 120_000
+const RECORDING_TIMEOUT_MS = 120_000
 
 /**
  * Computes the archive's file name from the Java and the jars, because the JVM silently ignores an archive that was
@@ -304,20 +314,21 @@ const recordClassArchive = async (
   folder: string,
   signal: AbortSignal,
 ): Promise<string> => {
-  const [client, quorum] = [await probeLoopbackPort(0), await probeLoopbackPort(0)]
+  const [clientPort, controllerPort] = [await probeLoopbackPort(0), await probeLoopbackPort(0)]
   const [properties, archive] = [join(folder, 'node.properties'), join(folder, 'classes.jsa')]
   const settings = {
     'node.id': 1,
     'process.roles': 'broker,controller',
-    listeners: `PLAINTEXT://${LAB_LOOPBACK}:${client},CONTROLLER://${LAB_LOOPBACK}:${quorum}`,
+    listeners: `PLAINTEXT://${LAB_LOOPBACK}:${clientPort},CONTROLLER://${LAB_LOOPBACK}:${controllerPort}`,
     'controller.listener.names': 'CONTROLLER',
-    'controller.quorum.voters': `1@${LAB_LOOPBACK}:${quorum}`,
+    'controller.quorum.voters': `1@${LAB_LOOPBACK}:${controllerPort}`,
     'log.dirs': join(folder, 'data'),
     'log.cleaner.dedupe.buffer.size': 4 * MIB,
   }
   writeFileSync(properties, renderLabProperties(settings))
-  const jvm = ['-Xmx320m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1']
-  const kafka = ['-cp', `${jars}/*`]
+
+  const jvmOptions = ['-Xmx320m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1']
+  const classPath = ['-cp', `${jars}/*`]
   const options = {
     signal,
     killSignal: 'SIGKILL',
@@ -326,8 +337,8 @@ const recordClassArchive = async (
   await runProgram(
     java,
     [
-      ...jvm,
-      ...kafka,
+      ...jvmOptions,
+      ...classPath,
       'kafka.tools.StorageTool',
       'format',
       '--cluster-id',
@@ -338,14 +349,16 @@ const recordClassArchive = async (
     options,
   )
   signal.throwIfAborted()
+
+  // Run the broker until it answers, and then stop it. The JVM writes the archive as it exits.
   const { child, exit } = await startProgram(
     java,
-    [...jvm, `-XX:ArchiveClassesAtExit=${archive}`, ...kafka, 'kafka.Kafka', properties],
+    [...jvmOptions, `-XX:ArchiveClassesAtExit=${archive}`, ...classPath, 'kafka.Kafka', properties],
     options,
   )
   child.stdout.resume()
   await pollUntilTrue(
-    async () => child.exitCode !== null || (await probeBrokerIds(`${LAB_LOOPBACK}:${client}`))?.length === 1,
+    async () => child.exitCode !== null || (await probeBrokerIds(`${LAB_LOOPBACK}:${clientPort}`))?.length === 1,
     { every: 200, signal },
   )
   child.kill('SIGTERM')
@@ -374,7 +387,7 @@ export const ensureClassArchive = async (
     mkdirSync(root, { recursive: true })
     folder = mkdtempSync(join(root, `.${version}-`))
     renameSync(
-      await recordClassArchive(input, folder, AbortSignal.any([signal, AbortSignal.timeout(TRAINING_TIMEOUT_MS)])),
+      await recordClassArchive(input, folder, AbortSignal.any([signal, AbortSignal.timeout(RECORDING_TIMEOUT_MS)])),
       file,
     )
     return file

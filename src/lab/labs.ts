@@ -20,7 +20,7 @@ export interface LabInfo {
   readonly platform: 'process' | 'docker'
   /** Kafka's full version, `3.5.2`. */
   readonly kafka: string
-  /** For `openLabFaults`; for a lab of processes also for `openProcess`. */
+  /** The path of the lab's `lab.json`. */
   readonly stateFile: string
   /** How to open its platform, in the form of a cluster's settings. */
   readonly settings:
@@ -67,7 +67,10 @@ export const getLabStateFile = (folder: string): string => join(folder, 'lab.jso
 
 export const getLabCertificatesFile = (folder: string): string => join(folder, 'certificates.pem')
 
-/** The listeners without TLS, which the lab itself uses. */
+/**
+ * Lists each broker's listener without TLS, which the lab itself uses. It is the last one, because TLS is added in
+ * front.
+ */
 export const listPlainBrokerAddresses = ({ nodes }: ProcessState): readonly string[] =>
   nodes.flatMap(({ roles, listeners }) => (roles.includes('broker') ? listeners.slice(-1) : []))
 
@@ -165,6 +168,7 @@ const toLabNode = (
   name,
   role: roles[0] ?? 'broker',
   id: valueOr(id, null),
+  // The uid of a process is `PID@START`.
   pid: platform === 'process' && uid.known && uid.value !== null ? Number.parseInt(uid.value, 10) : null,
   state: state.known && state.value !== 'pending' ? state.value : 'unknown',
   address: addresses[0] ?? '',
@@ -174,11 +178,13 @@ const toLabNode = (
 export const readLabStatus = async (name: string, home: string): Promise<LabStatus> => {
   const lab = findLab(name, home)
   if (lab === null) throw labNotFoundError(name)
+
   const nodes =
     lab.platform === 'docker'
       ? await (await import('./docker/project.ts')).listDockerLabNodes(lab.stateFile)
       : await listProcessNodes(readProcessState(lab.stateFile))
   const { platform, kafka, complete, bootstrap } = lab
+
   const pair = readLabPair(dirname(lab.stateFile))
   const standby =
     pair?.primary === name && findLab(pair.standby, home) !== null

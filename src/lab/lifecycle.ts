@@ -61,6 +61,9 @@ import {
 export const isLabProcess = (row: ProcessTableRow, folder: string): boolean => {
   const args = row.args ?? row.command.split(' ')
   const program = basename(args[0] ?? '')
+  /**
+   * Returns whether an argument is the path `FOLDER/NODE/FILE`, with exactly one folder between the lab's and the file.
+   */
   const hasLabFile = (file: string) =>
     args
       .slice(1)
@@ -70,12 +73,16 @@ export const isLabProcess = (row: ProcessTableRow, folder: string): boolean => {
           /^[^/]+$/.test(arg.slice(folder.length + 1, -file.length - 1)) &&
           arg.endsWith(`/${file}`),
       )
+  // A server must also have the marker `-Dkdr.lab=`, which kdr puts on the command line of every node.
   if (program === 'java' || program === 'node')
     return hasLabFile('node.properties') && args.some((arg) => arg.startsWith('-Dkdr.lab='))
   return program.endsWith('sh') && hasLabFile('start.sh')
 }
 
-/** Kills all processes and checks again until there are none: a start script may be about to start its node. */
+/**
+ * Kills the lab's processes, and returns how many there were. It checks again until none is left, because a start
+ * script may be about to start its node.
+ */
 const killLabProcesses = async (folder: string): Promise<number> => {
   const killed = new Set<number>()
   const killAll = async () => {
@@ -90,23 +97,24 @@ const killLabProcesses = async (folder: string): Promise<number> => {
     }
     return pids
   }
-  const left = await poll(systemClock, killAll, {
+  const remaining = await poll(systemClock, killAll, {
     until: ({ length }) => length === 0,
     every: 50,
     timeout: SIGKILL_TIMEOUT_MS,
   })
-  if (left.length > 0)
-    throw new KdrError(`processes ${left.join(', ')} of ${folder} do not end`, { code: 'not-stopped' })
+  if (remaining.length > 0)
+    throw new KdrError(`processes ${remaining.join(', ')} of ${folder} do not end`, { code: 'not-stopped' })
   return killed.size
 }
 
 /**
- * Removes processes, folder and ports of a lab and of the other lab of its pair, even if it is half-started or has lost
- * its state file. It uses SIGKILL: a graceful stop is slow without the other nodes, and the data is thrown away.
+ * Removes the processes, folder and port claims of a lab, even if it is half-started or has lost its state file. A
+ * primary and its standby are removed together. It uses SIGKILL, because a graceful stop is slow without the other
+ * nodes, and the data is thrown away.
  */
-const removeProcessLab = async (named: string): Promise<{ readonly killed: number }> => {
+const removeProcessLab = async (labFolder: string): Promise<{ readonly killed: number }> => {
   let killed = 0
-  for (const folder of listPairFolders(named)) {
+  for (const folder of listPairFolders(labFolder)) {
     killed += await killLabProcesses(folder)
     await unmountLabDisks(folder)
     rmSync(folder, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 })
@@ -129,6 +137,10 @@ export const takeLabDown = async (name: string, home: string): Promise<void> => 
 
 // Writes the files of a new lab and starts its nodes: the quorum first, then the brokers, then the services.
 
+/**
+ * Writes the planned files into a temporary folder, which then becomes the lab's folder. The tools' scripts are
+ * executable.
+ */
 const writeLabFiles = (folder: string, plan: ProcessLabPlan): void =>
   claimLabFolder(folder, plan.state.cluster, (temporary) => {
     const toTemporaryPath = (path: string) => join(temporary, path.slice(folder.length))
@@ -152,10 +164,12 @@ const startLabNodes = async (
   const elapsed = () => formatDuration(performance.now() - started)
   const startOne = async (node: ProcessNode, taskSignal: AbortSignal) => {
     const argv = plan.formats.find((each) => each.node === node.name)?.argv
+    // `guarded` makes the start script format the disk only when kdr runs it, and never when an operator does.
     const format = argv === undefined ? undefined : { argv, dirs: node.dataDirs, guarded: true }
     await startNodeProcess(node, { name: node.name, uid: null }, taskSignal, format)
   }
   const withRole = (role: ProcessNode['roles'][number]) => nodes.filter(({ roles }) => roles.includes(role))
+
   /**
    * Starts a group of nodes, and waits until they serve. `getLabel` gives the name for a node's progress line, or null
    * for none.
@@ -174,6 +188,7 @@ const startLabNodes = async (
       if (label !== null) progress(`${label} serves after ${elapsed()}`)
     })
   }
+
   const [brokers, zookeepers, registries] = [withRole('broker'), withRole('zookeeper'), withRole('schema-registry')]
   const kafkaNodes = nodes.filter(({ roles }) => hasKafkaRole(roles))
   const listsAllBrokers = async (address: string, node: ProcessNode) =>
@@ -193,11 +208,14 @@ const toServiceFlags = ({ with: requested = [] }: LabUpOptions) => ({
 const requireSameLab = (state: ProcessState, options: LabUpOptions): void => {
   const requested = options.profile ?? 'tidy'
   const { version } = getKafkaRelease(options.kafka, requested)
+  // The state file does not name the profile, so tell it by the number of brokers. `tidy` is the plain lab, and `messy`
+  // imitates an old production cluster.
   const actual =
     state.nodes.filter((node) => node.roles.includes('broker')).length === LAB_PROFILE_SPECS.messy.ids.length
       ? 'messy'
       : 'tidy'
   if (actual !== requested) throw labExistsError(options.name, `a ${actual} cluster`, `a ${requested} one`)
+
   const { registries, application } = toServiceFlags(options)
   const roles = state.nodes.flatMap((node) => node.roles)
   const missing = compact([
@@ -225,6 +243,7 @@ export const startLab = async (options: LabUpOptions): Promise<LabStatus> => {
     throw labExistsError(name, actual, requested)
   }
   if (options.standby !== undefined) {
+    // This call only serves to throw if the standby's name is invalid, for example too long.
     resolveLabFolder(toStandbyName(name), home)
     requireFreeStandbyName(dirname(stateFile), name)
   }
@@ -243,16 +262,19 @@ const prepareProcessLab = async (name: string, options: LabUpOptions): Promise<P
   const { home, signal, standby } = options
   const profile = chooseProfile(options)
   const release = getKafkaRelease(options.kafka, profile.name)
+  // Combined means that the brokers are also the KRaft controllers.
   const isCombined =
     standby !== undefined || ((options.isSingleBroker || profile.name === 'messy') && release.mode === 'kraft')
   const topology = { release, profile, controllers: options.controllers ?? (isCombined ? 'combined' : 'own') }
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)
+
   const java = await requireJava()
   const jars = await ensureKafkaJars(release, options.cache, options.kafkaHome, options)
   const classArchive =
     options.kafkaHome === null ? await ensureClassArchive({ release, java, jars }, options.cache, options) : null
   signal.throwIfAborted()
+
   const base = await claimLabPorts(folder, listLabPortOffsets(topology, services))
   const [id, clusterId, settingUp] = [randomUUID(), generateClusterId(), await getOwnSetupOwner()]
   return { ...topology, name, id, folder, services, java, jars, classArchive, base, clusterId, settingUp }
@@ -260,42 +282,49 @@ const prepareProcessLab = async (name: string, options: LabUpOptions): Promise<P
 
 const isMirror = ({ name }: ProcessNode): boolean => Object.values(LAB_MIRROR).some(({ service }) => service === name)
 
-/** Starts these nodes of the lab, and fills it if the options say so. */
+/**
+ * Writes the start scripts of all nodes, starts those that `shouldStart` selects, and writes the sample data if
+ * requested.
+ */
 const setUpProcessLab = async (
   { profile, release }: ProcessLabInput,
   plan: ProcessLabPlan,
-  starts: (node: ProcessNode) => boolean,
+  shouldStart: (node: ProcessNode) => boolean,
   options: LabUpOptions,
 ): Promise<void> => {
   for (const node of plan.state.nodes) writeStartScript(node)
-  await startLabNodes(plan, plan.state.nodes.filter(starts), options)
+  await startLabNodes(plan, plan.state.nodes.filter(shouldStart), options)
   if (options.sample)
     await writeLabSampleData(listRoleAddresses(plan.state, 'broker'), { profile: profile.name, release }, options)
 }
 
+/** Marks the lab as complete, by removing the name of the kdr process that sets it up from its state file. */
 const markComplete = (folder: string, { state }: ProcessLabPlan): void =>
   writeProcessState(getLabStateFile(folder), { ...state, settingUp: null })
 
 /**
- * Starts a primary, its standby and the mirror. The standby has the same services as the primary, but they stay
- * stopped, because only the mirror may write there.
+ * Starts a primary (`a`), its standby (`b`) and MirrorMaker, the mirror between them. The standby has the same services
+ * as the primary, but they stay stopped, because only the mirror may write there.
  */
 const startProcessPair = async (options: LabUpOptions, standby: LabStandbyOptions): Promise<void> => {
   const { name, signal } = options
   const jars = await ensureMirrorJars(KAFKA_RELEASES[options.kafka], options.cache, options.kafkaHome, options)
   const [a, b] = [await prepareProcessLab(name, options), await prepareProcessLab(toStandbyName(name), options)]
   const mirror = { ...standby, jars, servers: { a: listBrokerAddresses(a), b: listBrokerAddresses(b) } }
+
   const listLogins = ({ base, profile }: ProcessLabInput) =>
     profile.ids.map((id) => `${LAB_LOOPBACK}:${getLabPorts(base).login(id)}`)
   const connect = standby.mirror === 'connect' ? `http://${LAB_LOOPBACK}:${getLabPorts(b.base).connect}` : null
   const logins = { a: listLogins(a), b: listLogins(b) }
   const pair: LabPair = { ...standby, primary: a.name, standby: b.name, connect, logins }
+
   const writeSide = (input: ProcessLabInput, side: 'a' | 'b') => {
     const plan = planProcessLab({ ...input, mirror: { ...mirror, side } })
     const files = new Map([...plan.files, [getLabPairFile(input.folder), JSON.stringify(pair, null, 2)]])
     writeLabFiles(input.folder, { ...plan, files })
     return plan
   }
+
   const primaryPlan = writeSide(a, 'a')
   await setUpOrRollBack(a.folder, name, removeProcessLab, async () => {
     const standbyPlan = writeSide(b, 'b')
@@ -308,6 +337,7 @@ const startProcessPair = async (options: LabUpOptions, standby: LabStandbyOption
     // removed.
     for (const result of await Promise.allSettled(sides.map((setUp) => setUp())))
       if (result.status === 'rejected') throw result.reason
+
     await grantLabLogin({ bootstrap: mirror.servers.a.split(',') }, signal)
     for (const node of standbyPlan.state.nodes.filter(isMirror)) {
       options.progress(`starting ${node.name}`)
@@ -315,6 +345,7 @@ const startProcessPair = async (options: LabUpOptions, standby: LabStandbyOption
       const waitFor = (serves: () => Promise<boolean>) => waitForNodeServing(node, serves, signal)
       await completeLabMirror({ ...mirror, connect }, { bootstrap: mirror.servers.b.split(',') }, waitFor, options)
     }
+
     markComplete(b.folder, standbyPlan)
     markComplete(a.folder, primaryPlan)
   })

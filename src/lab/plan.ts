@@ -33,6 +33,7 @@ import { getToolClasses } from './versions.ts'
 
 export interface ProcessLabInput extends LabTopology {
   readonly name: string
+  /** A random id, which marks the lab's processes on their command lines. */
   readonly id: string
   readonly folder: string
   /** Whether there are two Schema Registries, and an application. */
@@ -43,13 +44,15 @@ export interface ProcessLabInput extends LabTopology {
   readonly classArchive: string | null
   /** 22 characters of base64url; KRaft only. */
   readonly clusterId: string
+  /** The kdr process that sets the lab up. */
   readonly settingUp: ProcessState['settingUp']
-  /** Set for both sides of a lab with a standby. `jars`: the folder of MirrorMaker's own. */
+  /** Set for both labs of a primary (`a`) and its standby (`b`). `jars` is the folder with MirrorMaker's jars. */
   readonly mirror?: LabMirrorInput & { readonly side: 'a' | 'b'; readonly jars: string }
 }
 
 interface PlannedLabNode {
   readonly node: ProcessNode
+  /** The node's files, each as its path and its content. */
   readonly files: readonly (readonly [string, string])[]
 }
 
@@ -126,7 +129,7 @@ const planRegistry = (input: ProcessLabInput, id: number): PlannedLabNode => {
   })
 }
 
-/** The application has a topic and a consumer group of its own. */
+/** Plans the sample application, which has a topic and a consumer group of its own. */
 const planApplication = (input: ProcessLabInput, name: string): PlannedLabNode => {
   const port = getLabPorts(input.base).application
   const properties = () => ({
@@ -227,6 +230,7 @@ const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode =>
     format: input.release.mode === 'kraft' && input.controllers !== 'combined',
   })
 
+/** Plans the MirrorMaker process that writes to this lab, or returns null if the lab has none. */
 const planMirror = (input: ProcessLabInput): PlannedLabNode | null => {
   const { mirror, jars } = input
   const flow = mirror && findMirrorFlow(mirror, mirror.side)
@@ -271,7 +275,7 @@ const renderToolScript = (input: ProcessLabInput, main: string): string =>
   `#!/bin/sh\nexec ${buildJvmArgs(input, '256m', 'WARN').map(quoteArg).join(' ')} ${main} ` +
   `${main.endsWith('ZooKeeperMain') ? '-server ' : ''}"$@"\n`
 
-/** The lab's state file, its other files, and what to format before the first start. */
+/** Plans the lab's state file, its other files, and the controllers to format before the first start. */
 export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
   const zookeepers = input.release.mode === 'zookeeper' ? LAB_NODE_NUMBERS.map((id) => planZooKeeper(input, id)) : []
   const controllers =
@@ -281,6 +285,7 @@ export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
   const brokers = listLabBrokerNumbers(input.profile).map((number) => planBroker(input, number))
   const all = compact([...zookeepers, ...controllers, ...brokers, ...planPrograms(input), planMirror(input)])
   const nodes = all.map((each) => each.node)
+
   const tools = join(input.folder, 'bin')
   const voters = input.release.mode === 'kraft' ? nodes.filter(({ roles }) => roles.includes('controller')) : []
   return {

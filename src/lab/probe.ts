@@ -24,20 +24,21 @@ const encodeMetadataRequest = (): Buffer => {
 
 /** Decodes the broker ids of a Metadata v1 response. `response` begins with the correlation id. */
 const decodeBrokerIds = (response: Buffer): readonly number[] => {
-  let at = 4
+  let position = 4
   const int32 = () => {
-    at += 4
-    return response.readInt32BE(at - 4)
+    position += 4
+    return response.readInt32BE(position - 4)
   }
   const skipString = () => {
-    const length = response.readInt16BE(at)
-    at += 2 + Math.max(0, length)
+    const length = response.readInt16BE(position)
+    // A null string has the length -1.
+    position += 2 + Math.max(0, length)
   }
   return Array.from({ length: int32() }, () => {
     const id = int32()
-    skipString()
-    int32()
-    skipString()
+    skipString() // host
+    int32() // port
+    skipString() // rack
     return id
   })
 }
@@ -94,7 +95,10 @@ export const probeCertificateExpiry = (address: string): Promise<number | null> 
     socket.on('error', () => resolve(null)).once('close', () => resolve(null))
   })
 
-/** Asks `srvr` for a mode: `ruok` would prove only that the process runs, not that it is in a quorum. */
+/**
+ * Tells whether a ZooKeeper server is in a quorum. It asks `srvr`, because `ruok` proves only that the process runs.
+ * The response has no length, so it is read until the server closes the connection.
+ */
 export const isZooKeeperServing = async (address: string): Promise<boolean> =>
   /^Mode: (leader|follower|standalone)$/m.test(String(await exchange(address, Buffer.from('srvr'), () => false)))
 

@@ -22,6 +22,7 @@ type ProcessFault = (state: ProcessState, lab: ProcessLab, victim: ProcessNode) 
 const addProperties = ({ file }: ProcessNode, properties: LabProperties): void =>
   writeFileSync(file, `${readFileSync(file, 'utf8')}${renderLabProperties(properties)}`)
 
+/** Returns a broker's listener without TLS. It is the last one, because `addTlsListener` adds its own in front. */
 const getPlainAddress = ({ listeners }: ProcessNode): string => listeners.at(-1) ?? ''
 
 const waitForBrokerCount = (lab: ProcessLab, node: ProcessNode, count: number): Promise<void> =>
@@ -34,15 +35,17 @@ const waitForBrokerCount = (lab: ProcessLab, node: ProcessNode, count: number): 
 const listRunningBrokers = async (lab: ProcessLab): Promise<readonly ProcessNode[]> =>
   (await lab.listBrokers()).flatMap(({ state, target }) => (state === 'running' ? [target] : []))
 
+/** Restarts a broker, and waits until it lists as many brokers as ran before. */
 const restartBroker = async (lab: ProcessLab, node: ProcessNode): Promise<void> => {
-  const { length } = await listRunningBrokers(lab)
+  const { length: brokerCount } = await listRunningBrokers(lab)
   await lab.actions.stop?.(node, '')
   await lab.actions.start?.(node, '')
-  await waitForBrokerCount(lab, node, length)
+  await waitForBrokerCount(lab, node, brokerCount)
 }
 
 const getProcessId = async (node: ProcessNode): Promise<number> => {
   const running = await readNodeProcess(node)
+  // `shell` means that only the node's start script runs, and not the server itself.
   if (running === null || running.shell) throw nothingToBreakError(`${node.name} does not run`)
   return running.pid
 }
@@ -92,8 +95,9 @@ const waitForCertificate = (lab: ProcessLab, node: ProcessNode, isExpired: boole
  */
 const addTlsListener = async (node: ProcessNode): Promise<ProcessNode> => {
   const address = getTlsAddress(node)
-  const old = await readNodeProperties(node)
-  const extend = (key: string, more: string) => (old.has(key) ? { [key]: `${old.get(key)},${more}` } : {})
+  const oldProperties = await readNodeProperties(node)
+  const extend = (key: string, more: string) =>
+    oldProperties.has(key) ? { [key]: `${oldProperties.get(key)},${more}` } : {}
   addProperties(node, {
     ...extend('listeners', `SSL://${address}`),
     ...extend('advertised.listeners', `SSL://${address}`),
@@ -111,31 +115,34 @@ const addTlsListener = async (node: ProcessNode): Promise<ProcessNode> => {
  */
 const expireCertificate: ProcessFault = async (state, lab, victim) => {
   const folder = dirname(victim.home)
-  const [valid, expired] = [join(folder, 'valid.p12'), join(folder, 'expired.p12')]
+  const [validStore, expiredStore] = [join(folder, 'valid.p12'), join(folder, 'expired.p12')]
   const certificates = getLabCertificatesFile(folder)
-  const isFirst = !existsSync(certificates)
-  if (isFirst) {
+
+  // The first time, create both key stores and give every broker a TLS listener. All brokers then need a restart.
+  const needsTlsSetup = !existsSync(certificates)
+  if (needsTlsSetup) {
     const java = victim.argv[0] ?? ''
     const pems = await Promise.all([
-      createKeyStore(java, valid, 'valid', ['-startdate', '-1d', '-validity', '365']),
-      createKeyStore(java, expired, 'expired', ['-startdate', '-2d', '-validity', '1']),
+      createKeyStore(java, validStore, 'valid', ['-startdate', '-1d', '-validity', '365']),
+      createKeyStore(java, expiredStore, 'expired', ['-startdate', '-2d', '-validity', '1']),
     ])
     const addTls = async (node: ProcessNode) => {
       if (!node.roles.includes('broker')) return node
-      copyFileSync(valid, getKeyStoreFile(node))
+      copyFileSync(validStore, getKeyStoreFile(node))
       return addTlsListener(node)
     }
     writeProcessState(getLabStateFile(folder), { ...state, nodes: await Promise.all(state.nodes.map(addTls)) })
     writeFileSync(certificates, pems.join(''))
   }
-  copyFileSync(expired, getKeyStoreFile(victim))
+
+  copyFileSync(expiredStore, getKeyStoreFile(victim))
   try {
-    for (const node of isFirst ? await listRunningBrokers(lab) : [victim]) {
+    for (const node of needsTlsSetup ? await listRunningBrokers(lab) : [victim]) {
       await restartBroker(lab, node)
       await waitForCertificate(lab, node, node.name === victim.name)
     }
   } finally {
-    copyFileSync(valid, getKeyStoreFile(victim))
+    copyFileSync(validStore, getKeyStoreFile(victim))
   }
 }
 
@@ -150,13 +157,16 @@ const NO_CHECKPOINTS: LabProperties = {
   'log.cleaner.backoff.ms': hours(24),
 }
 
+/** Leaves the victim without free file descriptors. Its open connections still work, but it accepts no new one. */
 const exhaustFiles: ProcessFault = async (_, lab, victim) => {
   await runProgramOrThrow('prlimit', ['--version']).catch(() => {
     throw impossibleFaultError('this fault needs prlimit, which Linux has in util-linux', 'not-on-this-platform')
   })
-  const settings = readFileSync(victim.file, 'utf8')
+
+  const originalProperties = readFileSync(victim.file, 'utf8')
   addProperties(victim, NO_CHECKPOINTS)
-  await restartBroker(lab, victim).finally(() => writeFileSync(victim.file, settings))
+  await restartBroker(lab, victim).finally(() => writeFileSync(victim.file, originalProperties))
+
   // Wait before lowering the limit, because the broker still opens files while it rejoins its ISRs.
   await systemClock.sleep(seconds(5), lab.signal)
   await runProgramOrThrow('prlimit', ['--pid', `${await getProcessId(victim)}`, '--nofile=3:'])
@@ -164,6 +174,7 @@ const exhaustFiles: ProcessFault = async (_, lab, victim) => {
 
 const FLAPS = 3
 
+/** Pauses the victim until its session ends, and lets it register again, `FLAPS` times. */
 const flapBroker: ProcessFault = async (_, lab, victim) => {
   const running = await listRunningBrokers(lab)
   const other = running.find(({ name }) => name !== victim.name)
@@ -186,6 +197,7 @@ const stallController = async (state: ProcessState, lab: ProcessLab): Promise<re
   const servers = brokers[0] && (await readNodeProperties(brokers[0].target)).get('zookeeper.connect')
   const shell = (...words: readonly string[]) =>
     runProgramOrThrow(join(state.tools, 'zookeeper-shell'), [servers ?? '', ...words], { signal: lab.signal })
+
   const [epoch, controller] = await Promise.all([shell('get', '/controller_epoch'), shell('get', '/controller')])
   const [value] = /^\d+$/m.exec(epoch) ?? []
   if (value === undefined) throw nothingToBreakError(`${state.cluster} has no controller`)
@@ -193,12 +205,16 @@ const stallController = async (state: ProcessState, lab: ProcessLab): Promise<re
   return brokers.flatMap(({ id, target }) => (new RegExp(`"brokerid":${id}\\b`).test(controller) ? [target] : []))
 }
 
+/** Wipes the victim's disk and removes `broker.id` from its properties, so that nothing shows its old id. */
 const loseBrokerId: ProcessFault = async (state, lab, victim) => {
   requireZooKeeper(state)
   await lab.actions.wipe?.(victim, '')
   writeFileSync(victim.file, readFileSync(victim.file, 'utf8').replace(/^broker\.id=.*\n/gm, ''))
 }
 
+/**
+ * Returns the faults of this file by name. `getLab` is a function, because the lab's object is built from this result.
+ */
 export const listProcessFaults = (
   state: ProcessState,
   getLab: () => ProcessLab,

@@ -1,6 +1,9 @@
 // Builds the properties of a lab's brokers, controllers and ZooKeeper servers. A lab is a disposable Kafka cluster that
 // kdr starts for drills and tests. Its nodes behave like real ones, except that they listen only on loopback, their
 // sessions last 6 s, and no topic is created automatically.
+//
+// A node's number is the one in its name, such as 1 for kafka1. Its Kafka id may differ: controller ctl1 has the id
+// 101.
 import { compact, omitUndefined } from '../collections.ts'
 import { LAB_LOGIN } from '../model/lab.ts'
 import { capsMinIsrAtReplicas, type KafkaRelease, type LabProfileSpec } from './versions.ts'
@@ -21,15 +24,18 @@ export const LAB_NODE_NUMBERS = [1, 2, 3] as const
 export const LAB_LOOPBACK = '127.0.0.1'
 export type LabProperties = Readonly<Record<string, string | number | boolean>>
 
-/** Ports by a node's number, which is 1 for kafka1, zk1 and ctl1. */
+/**
+ * Returns the ports of a lab, by a node's number. `peer` and `election` are the ports between ZooKeeper servers.
+ * `login` is a broker's listener at which applications log in.
+ */
 export const getLabPorts = (base: number) => ({
-  broker: (id: number) => base + id,
-  zookeeper: (id: number) => base + 10 + id,
-  login: (id: number) => base + 15 + id,
-  peer: (id: number) => base + 20 + id,
-  election: (id: number) => base + 30 + id,
-  controller: (id: number) => base + 40 + id,
-  registry: (id: number) => base + 45 + id,
+  broker: (number: number) => base + number,
+  zookeeper: (number: number) => base + 10 + number,
+  login: (number: number) => base + 15 + number,
+  peer: (number: number) => base + 20 + number,
+  election: (number: number) => base + 30 + number,
+  controller: (number: number) => base + 40 + number,
+  registry: (number: number) => base + 45 + number,
   connect: base + 48,
   application: base + 49,
 })
@@ -60,17 +66,21 @@ export const listLabPortOffsets = (
   topology: Omit<LabTopology, 'base'>,
   { registries = false, application = false }: LabServiceFlags,
 ): readonly number[] => {
-  const at = getLabPorts(0)
+  const offsets = getLabPorts(0)
   const quorum =
     topology.release.mode === 'zookeeper'
-      ? LAB_NODE_NUMBERS.flatMap((id) => [at.zookeeper(id), at.peer(id), at.election(id)])
-      : listVoters(topology).map(([id]) => at.controller(id))
+      ? LAB_NODE_NUMBERS.flatMap((number) => [
+          offsets.zookeeper(number),
+          offsets.peer(number),
+          offsets.election(number),
+        ])
+      : listVoters(topology).map(([number]) => offsets.controller(number))
   return compact([
-    ...listLabBrokerNumbers(topology.profile).map(at.broker),
-    ...(topology.profile.logins ? [...listLabBrokerNumbers(topology.profile).map(at.login), at.connect] : []),
+    ...listLabBrokerNumbers(topology.profile).map(offsets.broker),
+    ...(topology.profile.logins ? [...listLabBrokerNumbers(topology.profile).map(offsets.login), offsets.connect] : []),
     ...quorum,
-    ...(registries ? LAB_REGISTRY_NUMBERS.map(at.registry) : []),
-    application && at.application,
+    ...(registries ? LAB_REGISTRY_NUMBERS.map(offsets.registry) : []),
+    application && offsets.application,
   ])
 }
 
@@ -79,9 +89,9 @@ export const renderLabProperties = (properties: LabProperties): string =>
     .map(([key, value]) => `${key}=${value}\n`)
     .join('')
 
-export const buildZooKeeperProperties = (topology: LabTopology, id: number, data: string): LabProperties => ({
-  dataDir: data,
-  clientPort: getLabPorts(topology.base).zookeeper(id),
+export const buildZooKeeperProperties = (topology: LabTopology, number: number, dataDir: string): LabProperties => ({
+  dataDir,
+  clientPort: getLabPorts(topology.base).zookeeper(number),
   clientPortAddress: LAB_LOOPBACK,
   tickTime: 1000,
   initLimit: 10,
@@ -122,13 +132,13 @@ const buildTopicDefaults = ({ profile: { replicas, ids }, release }: LabTopology
   'share.coordinator.state.topic.num.partitions': 5,
 })
 
-export const buildControllerProperties = (topology: LabTopology, id: number, data: string): LabProperties => ({
-  'node.id': 100 + id,
+export const buildControllerProperties = (topology: LabTopology, number: number, dataDir: string): LabProperties => ({
+  'node.id': 100 + number,
   'process.roles': 'controller',
-  listeners: `CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(id)}`,
+  listeners: `CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}`,
   ...buildQuorumProperties(topology),
   ...buildTopicDefaults(topology),
-  'log.dirs': data,
+  'log.dirs': dataDir,
 })
 
 /** Adds the listener at which applications log in. Clients of every other listener are super users. */
@@ -154,14 +164,15 @@ export const buildBrokerProperties = (
   const { ids, racks, chroot } = topology.profile
   const id = ids[number - 1] ?? number
   const rack = racks[number - 1]
-  const client = `PLAINTEXT://${LAB_LOOPBACK}:${getLabPorts(topology.base).broker(number)}`
+  const clientListener = `PLAINTEXT://${LAB_LOOPBACK}:${getLabPorts(topology.base).broker(number)}`
   const combined = topology.controllers === 'combined'
   const zookeepers = LAB_NODE_NUMBERS.map((each) => `${LAB_LOOPBACK}:${getLabPorts(topology.base).zookeeper(each)}`)
+
   const coordination: LabProperties =
     topology.release.mode === 'zookeeper'
       ? {
           'broker.id': id,
-          listeners: client,
+          listeners: clientListener,
           'zookeeper.connect': `${zookeepers.join(',')}${chroot}`,
           'zookeeper.session.timeout.ms': 6000,
         }
@@ -169,16 +180,17 @@ export const buildBrokerProperties = (
           'node.id': id,
           'process.roles': combined ? 'broker,controller' : 'broker',
           listeners: combined
-            ? `${client},CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}`
-            : client,
-          'advertised.listeners': client,
+            ? `${clientListener},CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}`
+            : clientListener,
+          'advertised.listeners': clientListener,
           'broker.session.timeout.ms': 6000,
           'broker.heartbeat.interval.ms': 1000,
           ...buildQuorumProperties(topology),
         }
-  const login = `${LAB_LOOPBACK}:${getLabPorts(topology.base).login(number)}`
+
+  const loginAddress = `${LAB_LOOPBACK}:${getLabPorts(topology.base).login(number)}`
   return {
-    ...(topology.profile.logins ? addLoginListener(coordination, login) : coordination),
+    ...(topology.profile.logins ? addLoginListener(coordination, loginAddress) : coordination),
     ...omitUndefined({ 'broker.rack': rack }),
     ...buildTopicDefaults(topology),
     'log.dirs': logDirs.join(','),

@@ -14,7 +14,7 @@ interface SampleTopic {
 }
 
 const ORDERS_TOPIC: SampleTopic = { name: LAB_SAMPLE_TOPIC, partitions: 3, replicas: 3 }
-/** One replica but min ISR 2, which was set later: old topics in production often look so. */
+/** A topic with one replica but min ISR 2, as old topics in production often have. */
 const CLICKS_TOPIC: SampleTopic = { name: 'sample-clicks', partitions: 5, replicas: 1 }
 const TOPICS_BY_PROFILE: Readonly<Record<LabProfile, readonly SampleTopic[]>> = {
   tidy: [ORDERS_TOPIC],
@@ -50,7 +50,10 @@ export const writeLabSampleData = async (
     const [refused] = await kafka.createTopics(newTopics, signal)
     if (refused !== undefined)
       throw new KdrError(`topic ${refused[0]} was not created: ${refused[1]}`, { code: 'lab-not-filled' })
+
     for (const at of partitions) await kafka.append(at, buildRecords(at.topic, at.partition), signal)
+
+    // The group has read half of each partition.
     const offsets = partitions.map((at) => ({
       ...at,
       offset: BigInt(RECORDS_PER_PARTITION / 2),
@@ -58,6 +61,7 @@ export const writeLabSampleData = async (
       metadata: '',
     }))
     if (profile === 'messy' || standby !== undefined) await kafka.commitOffsets(SAMPLE_GROUP, offsets, signal)
+
     for (const { name, replicas } of topics) {
       // Min ISR may exceed the number of replicas only if this Kafka caps it. Otherwise no producer could write.
       if (bootstrap.length < MIN_ISR || (replicas < MIN_ISR && !capsMinIsrAtReplicas(release))) continue

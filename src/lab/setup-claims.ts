@@ -31,13 +31,15 @@ export interface LabUpOptions extends LabTask {
   readonly cache: string
   /** `KAFKA_HOME`: an unpacked Kafka with the jars; null: Maven fetches them. */
   readonly kafkaHome: string | null
-  /** How the cluster is built; in Docker always `tidy`, the default. */
+  /**
+   * How the cluster is built: `tidy`, the default, or `messy`, like an old production cluster. Docker has only `tidy`.
+   */
   readonly profile?: LabProfile
   /** `combined`: KRaft brokers are also the voters. Default: by the profile. */
   readonly controllers?: LabControllerMode
-  /** One broker for the records of a real backup, instead of the profile. Only with processes. */
+  /** Starts one broker in place of the profile's, to try out a real backup. It works only with processes. */
   readonly isSingleBroker?: true
-  /** Services in addition to brokers and their quorum; Connect only in Docker. */
+  /** The services in addition to the brokers and their quorum. Connect is available only in Docker. */
   readonly with?: readonly LabService[]
   /** A second cluster, and a mirror to it. Not with ZooKeeper, and only for the tidy profile. */
   readonly standby?: LabStandbyOptions
@@ -92,6 +94,8 @@ export const reuseOrRemoveLab = async <State extends { readonly settingUp: LabSe
   } catch {
     progress(`${name}: its state file is damaged; removing the rest of the lab`)
   }
+
+  // `settingUp` names the kdr process that sets the lab up, and is null once the lab is complete.
   if (state?.settingUp === null) return state
   if (state?.settingUp && (await isSetupOwnerAlive(state.settingUp))) throw labBusyError(name, state.settingUp)
   if (state !== null) progress(`${name}: its setup was interrupted; removing the rest of the lab`)
@@ -163,6 +167,7 @@ const isPidAlive = (pid: number): boolean => {
   }
 }
 
+/** Reads a port claim, which is a file that is named after the first port of its block. `lab` is the lab's folder. */
 const readClaim = (claim: string): { lab: string; pid: number } | null => {
   try {
     return JSON.parse(readFileSync(claim, 'utf8')) as { lab: string; pid: number }
@@ -171,12 +176,13 @@ const readClaim = (claim: string): { lab: string; pid: number } | null => {
   }
 }
 
-/** A claim is valid while its lab's folder exists, or while the kdr that wrote it runs. */
+/** Returns whether a claim is stale, because its lab's folder is gone and the kdr that wrote it has ended. */
 const isClaimStale = (claim: string): boolean => {
   const content = readClaim(claim)
   return content !== null && !existsSync(content.lab) && !isPidAlive(content.pid)
 }
 
+/** Creates a claim's file, and returns false if it exists. Of two processes that try at once, only one succeeds. */
 const tryClaim = (file: string, lab: string): boolean => {
   if (existsSync(file) && isClaimStale(file)) rmSync(file, { force: true })
   try {

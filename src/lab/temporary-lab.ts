@@ -48,6 +48,7 @@ const removeTemporaryFolder = async (folder: string): Promise<void> => {
 export const removeAbandonedLabs = async (home: string): Promise<readonly string[]> => {
   const abandoned = (existsSync(home) ? readdirSync(home) : []).filter((name) => {
     const pid = FOLDER_PATTERN.exec(name)?.[1]
+    // If the name for this process id differs now, the process has ended, or the id belongs to another one.
     return pid !== undefined && name !== formatFolderName(Number(pid))
   })
 
@@ -65,7 +66,7 @@ read -r _ && exit
 "$1" "$2" lab down --name ${LAB_NAME} > /dev/null 2>&1
 rm -rf -- "$KDR_LABS"`
 
-/** Returns a function that dismisses the watchdog. */
+/** Starts the watchdog for this folder, and returns a function that dismisses it. */
 const startWatchdog = async (folder: string): Promise<() => Promise<unknown>> => {
   const { PATH = '/usr/bin:/bin', HOME, TMPDIR } = process.env
   const args = ['-c', WATCHDOG_SCRIPT, 'kdr-watchdog', process.execPath, join(INSTALL_PATHS.root, 'bin', 'kdr.js')]

@@ -20,32 +20,37 @@ export const KAFKA_RELEASES: Readonly<Record<LabVersion, KafkaRelease>> = {
 
 /** Main class of each tool for which a lab has a script; ZooKeeper's shell only in ZooKeeper mode. */
 export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, string>> => {
-  const old = release.version.startsWith('3.5')
-  const moved = old ? 'kafka.admin' : 'org.apache.kafka.tools'
+  // After 3.5, most tools moved from `kafka.admin` to `org.apache.kafka.tools`. A few moved only in Kafka 4.
+  const isKafka35 = release.version.startsWith('3.5')
+  const toolPackage = isKafka35 ? 'kafka.admin' : 'org.apache.kafka.tools'
   return {
-    'kafka-topics': `${moved}.TopicCommand`,
-    'kafka-leader-election': `${moved}.LeaderElectionCommand`,
-    'kafka-reassign-partitions': old
-      ? `${moved}.ReassignPartitionsCommand`
-      : `${moved}.reassign.ReassignPartitionsCommand`,
-    'kafka-log-dirs': `${moved}.LogDirsCommand`,
-    'kafka-consumer-groups': old ? `${moved}.ConsumerGroupCommand` : `${moved}.consumer.group.ConsumerGroupCommand`,
-    'kafka-acls': release.version.startsWith('4') ? `${moved}.AclCommand` : 'kafka.admin.AclCommand',
-    'kafka-delete-records': `${moved}.DeleteRecordsCommand`,
-    'kafka-get-offsets': old ? 'kafka.tools.GetOffsetShell' : 'org.apache.kafka.tools.GetOffsetShell',
+    'kafka-topics': `${toolPackage}.TopicCommand`,
+    'kafka-leader-election': `${toolPackage}.LeaderElectionCommand`,
+    'kafka-reassign-partitions': isKafka35
+      ? `${toolPackage}.ReassignPartitionsCommand`
+      : `${toolPackage}.reassign.ReassignPartitionsCommand`,
+    'kafka-log-dirs': `${toolPackage}.LogDirsCommand`,
+    'kafka-consumer-groups': isKafka35
+      ? `${toolPackage}.ConsumerGroupCommand`
+      : `${toolPackage}.consumer.group.ConsumerGroupCommand`,
+    'kafka-acls': release.version.startsWith('4') ? `${toolPackage}.AclCommand` : 'kafka.admin.AclCommand',
+    'kafka-delete-records': `${toolPackage}.DeleteRecordsCommand`,
+    'kafka-get-offsets': isKafka35 ? 'kafka.tools.GetOffsetShell' : 'org.apache.kafka.tools.GetOffsetShell',
     'kafka-transactions': 'org.apache.kafka.tools.TransactionsCommand',
     'kafka-producer-perf-test': 'org.apache.kafka.tools.ProducerPerformance',
     'kafka-metadata-quorum': 'org.apache.kafka.tools.MetadataQuorumCommand',
     ...(release.mode === 'kraft' ? { 'kafka-features': 'org.apache.kafka.tools.FeatureCommand' } : {}),
     'kafka-configs': 'kafka.admin.ConfigCommand',
     'kafka-broker-api-versions': release.version.startsWith('4')
-      ? `${moved}.BrokerApiVersionsCommand`
+      ? `${toolPackage}.BrokerApiVersionsCommand`
       : 'kafka.admin.BrokerApiVersionsCommand',
     'kafka-storage': 'kafka.tools.StorageTool',
     'kafka-console-producer': release.version.startsWith('4')
-      ? `${moved}.ConsoleProducer`
+      ? `${toolPackage}.ConsoleProducer`
       : 'kafka.tools.ConsoleProducer',
-    'kafka-console-consumer': old ? 'kafka.tools.ConsoleConsumer' : 'org.apache.kafka.tools.consumer.ConsoleConsumer',
+    'kafka-console-consumer': isKafka35
+      ? 'kafka.tools.ConsoleConsumer'
+      : 'org.apache.kafka.tools.consumer.ConsoleConsumer',
     ...(release.mode === 'zookeeper' ? { 'zookeeper-shell': 'org.apache.zookeeper.ZooKeeperMain' } : {}),
   }
 }
@@ -89,7 +94,7 @@ export const LAB_PROFILE_SPECS: Readonly<Record<LabProfile, LabProfileSpec>> = {
   },
 }
 
-/** Each side of a lab with a standby. */
+/** Builds the profile of the two clusters of a failover drill, the primary and its standby. */
 export const buildPairProfile = (brokers: number): LabProfileSpec => ({
   ...LAB_PROFILE_SPECS.tidy,
   ids: LAB_PROFILE_SPECS.tidy.ids.slice(0, brokers),

@@ -48,20 +48,23 @@ export const runCompose = async (
   args: readonly string[],
   variables: ProgramEnv = {},
 ) => {
-  const [program = '', ...first] = compose
+  const [program = '', ...composeArgs] = compose
   signal.throwIfAborted()
   const env = { ...buildComposeEnv(process.env, engine.endpoint), ...variables }
-  const delayed = new AbortController()
-  const abortLater = () => setTimeout(() => delayed.abort(), INTERRUPT_GRACE_MS).unref()
+
+  const delayedAbort = new AbortController()
+  const abortLater = () => setTimeout(() => delayedAbort.abort(), INTERRUPT_GRACE_MS).unref()
   signal.addEventListener('abort', abortLater)
-  const { code, error, stdout, stderr } = await runProgram(program, [...first, '-p', lab.project, ...args], {
+  const { code, error, stdout, stderr } = await runProgram(program, [...composeArgs, '-p', lab.project, ...args], {
     env,
-    signal: delayed.signal,
+    signal: delayedAbort.signal,
     // ssh may need the terminal for a passphrase.
     detached: engine.endpoint.kind !== 'ssh',
   }).finally(() => signal.removeEventListener('abort', abortLater))
   signal.throwIfAborted()
+
   if (code === 0) return stdout.toString('utf8')
+  // Leave out progress lines such as `Container kafka-1 Started`, so that the last lines give the reason.
   const lines = stderr.split('\n').map((line) => line.trim())
   const reasons = lines.filter((line) => line !== '' && !/^(?:Container|Network|Volume) \S+ +\w+$/.test(line))
   throw new KdrError(`docker compose failed: ${reasons.slice(-3).join('; ') || (error?.message ?? code)}`, {
@@ -69,6 +72,7 @@ export const runCompose = async (
   })
 }
 
+/** Throws `docker-missing` unless the engine answers. */
 export const requireEngine = async (engine: DockerEngine, signal: AbortSignal): Promise<void> => {
   await engine.info(signal).catch((cause: unknown) => {
     signal.throwIfAborted()

@@ -7,8 +7,8 @@ import { KdrError } from '../../errors.ts'
 import { MIB } from '../../units.ts'
 
 /**
- * Empties the volumes of a stopped container from another container of the same image: outside of containers, only the
- * engine's host can reach volumes. Throws `not-wiped`.
+ * Empties the volumes of a stopped container. It does so from a second container of the same image, because the engine
+ * may be on another machine. Throws `not-wiped`.
  */
 export const wipeContainerVolumes = async (
   { docker, call }: DockerEngine,
@@ -70,10 +70,11 @@ const readAnonymousMemory = async (
  * Returns the limits to restore after the kill. The engine cannot remove a memory limit again, so "no limit" becomes
  * all memory of the machine.
  */
-const getLimitsToRestore = ({ inspected }: DockerContainer, total: number) => {
+const getLimitsToRestore = ({ inspected }: DockerContainer, machineMemory: number) => {
   const { Memory = 0, MemorySwap = 0, RestartPolicy } = inspected.HostConfig
   return {
-    Memory: Memory || total,
+    Memory: Memory || machineMemory,
+    // -1 means that swap is unlimited.
     MemorySwap: Memory === 0 ? -1 : MemorySwap,
     RestartPolicy: { Name: RestartPolicy?.Name || 'no', MaximumRetryCount: RestartPolicy?.MaximumRetryCount ?? 0 },
   }
@@ -105,15 +106,18 @@ export const triggerOomKill = async (
   const handle = docker.getContainer(id)
   const update = (limits: object, callSignal: AbortSignal) =>
     call(`set the limits of ${name}`, callSignal, (abortSignal) => handle.update({ ...limits, abortSignal }))
-  const { MemTotal: total } = (await call('ask the engine for its memory', signal, () => docker.info())) as {
+  const { MemTotal: machineMemory } = (await call('ask the engine for its memory', signal, () => docker.info())) as {
     MemTotal: number
   }
-  const before = getLimitsToRestore(container, total)
+  const originalLimits = getLimitsToRestore(container, machineMemory)
+
+  /** Returns false while the container runs, and true after an OOM kill. Throws if it has exited for another reason. */
   const wasOomKilled = async (): Promise<boolean> => {
     const { State } = await call(`look at ${name}`, signal, (abortSignal) => handle.inspect({ abortSignal }))
     if (State.Running || State.OOMKilled) return !State.Running
     throw new KdrError(`${name} exited with ${State.ExitCode}, and not for its memory`, { code: 'not-killed' })
   }
+
   try {
     for (let attempt = 0; attempt < MAX_OOM_ATTEMPTS; attempt += 1) {
       const limit = (await readAnonymousMemory(engine, container, signal)) + OOM_HEADROOM_BYTES
@@ -125,6 +129,7 @@ export const triggerOomKill = async (
       code: 'not-killed',
     })
   } finally {
-    await update(before, AbortSignal.timeout(10_000))
+    // This has a timeout of its own, so that the limits are also restored after Ctrl-C.
+    await update(originalLimits, AbortSignal.timeout(10_000))
   }
 }

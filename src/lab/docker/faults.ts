@@ -75,15 +75,19 @@ const createDockerPlatform = (
     const work = async (run: DiskShell, resolve: ShellPathResolver = (path) => path) =>
       damageLabFiles(run, await Promise.all(paths.map(resolve)))
     await kill(container)
+    // `container` was read before the kill, so its status is corrected here.
     await withContainerShell(engine, { ...container, status: 'exited' }, 'rw', work, signal)
     await start(container)
     const hasExited = async () => {
-      const now = await inspectContainer(engine, container.id, signal)
-      return now?.status !== 'running' || now.inspected.RestartCount > 0
+      const current = await inspectContainer(engine, container.id, signal)
+      return current?.status !== 'running' || current.inspected.RestartCount > 0
     }
     await waitForFaultEffect(`the exit of ${container.name}`, hasExited, signal)
   }
 
+  /**
+   * Sends SIGSTOP to the container's main process. Unlike after `pause`, Docker still reports the container as running.
+   */
   const freeze = async (container: DockerContainer) => {
     await request('freeze', container, (handle, abortSignal) => handle.kill({ signal: 'SIGSTOP', abortSignal }))
     // The container may answer until every thread has stopped. On a remote engine, kdr cannot see when that is.
@@ -98,6 +102,7 @@ const createDockerPlatform = (
   const thaw = (container: DockerContainer) =>
     request('thaw', container, (handle, abortSignal) => handle.kill({ signal: 'SIGCONT', abortSignal }))
 
+  /** Pauses the container, as `docker pause` does, and waits until the engine answers for it again. */
   const pause = async (container: DockerContainer) => {
     await request('pause', container, (handle, abortSignal) => handle.pause({ abortSignal }))
     // A health check that was just starting freezes, too. Then `docker inspect` of the container hangs until the
@@ -184,6 +189,7 @@ const createDockerPlatform = (
         const container = containers.find(({ name }) => name === node.name)
         return container !== undefined && node.roles.includes('broker') ? [toFaultCandidate(node, container)] : []
       })
+      // The lab lists the published addresses in the order of the broker ids, which begin at 1.
       return brokers.map((broker) => ({ ...broker, address: lab.bootstrap[broker.id - 1] ?? '' }))
     },
     listRunning: async (role) => (await listRole(role)).filter(isRunning),
@@ -200,12 +206,14 @@ const createDockerPlatform = (
       return all
     },
     wipeStopped,
+    // A container formats its empty disk by itself when it starts.
     startFormatted: (containers) => Promise.all(containers.map(start)),
     startRegistries: async (registries) => {
       for (const registry of registries) await start(registry)
     },
     getKafkaAccess: () => lab,
     listDataDirs: (container) => resolveDataHostPaths(engine, container, signal),
+    // These faults need steps that are special to this platform.
     own: { 'lose-everything': loseEverything },
   }
 }

@@ -35,11 +35,12 @@ const readImageLabels = async (
   return inspecting.then(({ Config }) => Config?.Labels ?? {}, onEngineStatus(404))
 }
 
+/** Imports a folder as the file system of a new image. `stamp` is the recipe's checksum, which becomes a label. */
 const importRootFolder = async (
   { docker, call }: DockerEngine,
   root: string,
   image: string,
-  recipe: string,
+  stamp: string,
   signal: AbortSignal,
 ): Promise<void> => {
   const [repo, tag] = image.split(':')
@@ -48,7 +49,7 @@ const importRootFolder = async (
     'USER 1000:1000',
     'WORKDIR /home/appuser',
     'ENTRYPOINT ["/usr/bin/run"]',
-    `LABEL ${RECIPE_LABEL}=${recipe}`,
+    `LABEL ${RECIPE_LABEL}=${stamp}`,
   ]
   const { child, exit } = await startProgram(
     'tar',
@@ -58,6 +59,7 @@ const importRootFolder = async (
   const response = await call(`import ${image}`, signal, (abortSignal) =>
     docker.importImage(child.stdout, { repo, tag, changes, abortSignal } as object),
   )
+  // The import is finished only when the engine's response has ended.
   await new Promise<void>((resolve, reject) => response.resume().once('end', resolve).once('error', reject))
   if ((await exit).code !== 0) throw new KdrError(`cannot pack the files of ${image}`, { code: 'image-not-built' })
 }
@@ -133,6 +135,7 @@ export const isOwnLabImage = (image: string): boolean => image.startsWith(`${OWN
 
 const imageMissingError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'image-missing', hint })
 
+/** Builds kdr's own image of Kafka, unless the engine has a current one, and returns its name. */
 export const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { release, signal } = request
   const stamp = computeRecipeChecksum(release)
@@ -154,6 +157,7 @@ export const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRe
   return recipe.image
 }
 
+/** Builds the image of kdr's own Schema Registry and application, unless it is current, and returns its name. */
 export const ensureProgramsImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { signal } = request
   // The recipe's own script computes a checksum of all files that it uses.
@@ -182,14 +186,16 @@ export const resolveLabImages = async (
   request: LabImageRequest,
 ): Promise<Readonly<Record<string, string>>> => {
   const { release, signal } = request
-  const has = async (image: string) => (await readImageLabels(engine, image, signal)) !== null
+  const hasImage = async (image: string) => (await readImageLabels(engine, image, signal)) !== null
   const confluentImage = (name: string) => `confluentinc/cp-${name}:${CONFLUENT_VERSIONS[request.kafka]}`
-  /** Built at most once, and only when needed. */
+
+  /** The build of kdr's Kafka image, which ZooKeeper and Connect share. It is null until one of them needs it. */
   let building: Promise<string> | null = null
   const buildKafkaOnce = (): Promise<string> => {
     building ??= ensureKafkaImage(engine, request)
     return building
   }
+
   const chooseImage = async (
     variable: string,
     name: string,
@@ -197,31 +203,34 @@ export const resolveLabImages = async (
   ): Promise<readonly [string, string]> => {
     const override = process.env[variable]
     if (override) return [variable, override]
-    return [variable, (await has(confluentImage(name))) ? confluentImage(name) : await fallback()]
+    return [variable, (await hasImage(confluentImage(name))) ? confluentImage(name) : await fallback()]
   }
-  const ownProgram = (what: string, hint: string): Promise<string> => {
+
+  const buildOwnProgram = (what: string, hint: string): Promise<string> => {
     if (process.platform !== 'linux')
       throw imageMissingError(`there is no image of ${what}, and kdr can build one only on Linux`, hint)
     return ensureProgramsImage(engine, request)
   }
-  const ownRegistry = () =>
-    ownProgram(
+  const buildOwnRegistry = () =>
+    buildOwnProgram(
       'Schema Registry',
       `docker pull ${confluentImage('schema-registry')}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`,
     )
-  const picked = [await chooseImage('KDR_KAFKA_IMAGE', 'kafka', buildKafkaOnce)]
-  if (release.mode === 'zookeeper') picked.push(await chooseImage('KDR_ZOOKEEPER_IMAGE', 'zookeeper', buildKafkaOnce))
+
+  const imageByVariable = [await chooseImage('KDR_KAFKA_IMAGE', 'kafka', buildKafkaOnce)]
+  if (release.mode === 'zookeeper')
+    imageByVariable.push(await chooseImage('KDR_ZOOKEEPER_IMAGE', 'zookeeper', buildKafkaOnce))
   if (request.with.includes('kafka-connect'))
-    picked.push(await chooseImage('KDR_CONNECT_IMAGE', 'kafka-connect', buildKafkaOnce))
+    imageByVariable.push(await chooseImage('KDR_CONNECT_IMAGE', 'kafka-connect', buildKafkaOnce))
   if (request.with.includes('schema-registry'))
-    picked.push(await chooseImage('KDR_SCHEMA_REGISTRY_IMAGE', 'schema-registry', ownRegistry))
+    imageByVariable.push(await chooseImage('KDR_SCHEMA_REGISTRY_IMAGE', 'schema-registry', buildOwnRegistry))
   if (request.with.includes('application')) {
     const variable = 'KDR_APPLICATION_IMAGE'
-    picked.push([
+    imageByVariable.push([
       variable,
       process.env[variable] ||
-        (await ownProgram('the application', `Start the lab without it, or name an image in ${variable}`)),
+        (await buildOwnProgram('the application', `Start the lab without it, or name an image in ${variable}`)),
     ])
   }
-  return Object.fromEntries(picked)
+  return Object.fromEntries(imageByVariable)
 }

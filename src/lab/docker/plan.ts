@@ -9,7 +9,6 @@ import { DOCKER_APP_SERVICE } from './lab-file.ts'
 export interface DockerLabPlan {
   /** Name of the compose file that kdr ships. */
   readonly shipped: string
-  /** In the order of their start. */
   /**
    * The services of the ZooKeeper servers or the controllers. They start first, then the brokers, then the other
    * services.
@@ -133,7 +132,7 @@ const REGISTRY_OVERRIDE = {
   mem_limit: '512m',
 }
 
-/** The fields of a service that the override adds. */
+/** Builds the common fields of a service that the shipped compose file lacks, and that the override adds. */
 const buildAddedService = (
   { base, bind }: DockerLabInput,
   prefix: string,
@@ -178,41 +177,50 @@ const buildApplicationService = (input: DockerLabInput, prefix: string) => ({
 export const planDockerLab = (input: DockerLabInput): DockerLabPlan => {
   const { name, release, base, host } = input
   const ports = getPublishedPorts(base)
-  const zookeeper = release.mode === 'zookeeper'
+  const usesZooKeeper = release.mode === 'zookeeper'
   const prefix = name === DEFAULT_LAB_NAME ? '' : `${name}-`
   const services = listComposeServices(input.with)
-  const [registries, application] = [services.includes('schema-registry-2'), services.includes(DOCKER_APP_SERVICE)]
-  const quorum = zookeeper ? 'zookeeper' : 'controller'
-  const each = <Value>(what: (id: number) => readonly [string, Value]) => Object.fromEntries(LAB_NODE_NUMBERS.map(what))
+  const [hasRegistries, hasApplication] = [
+    services.includes('schema-registry-2'),
+    services.includes(DOCKER_APP_SERVICE),
+  ]
+  const quorumRole = usesZooKeeper ? 'zookeeper' : 'controller'
+  /** Builds an object with one entry for each of the nodes 1 to 3. */
+  const mapNodes = <Value>(toEntry: (id: number) => readonly [string, Value]) =>
+    Object.fromEntries(LAB_NODE_NUMBERS.map(toEntry))
+
   return {
-    shipped: zookeeper ? 'docker-compose.yml' : 'docker-compose-kraft.yml',
-    quorum: LAB_NODE_NUMBERS.map((id) => `${quorum}-${id}`),
+    shipped: usesZooKeeper ? 'docker-compose.yml' : 'docker-compose-kraft.yml',
+    quorum: LAB_NODE_NUMBERS.map((id) => `${quorumRole}-${id}`),
     brokers: LAB_NODE_NUMBERS.map((id) => `kafka-${id}`),
     services,
     variables: {
       ...input.images,
-      ...each((id) => [`KAFKA_${id}_PORT`, String(ports.broker(id))]),
-      ...each((id) => [`ZOOKEEPER_${id}_PORT`, String(ports.zookeeper(id))]),
+      ...mapNodes((id) => [`KAFKA_${id}_PORT`, String(ports.broker(id))]),
+      ...mapNodes((id) => [`ZOOKEEPER_${id}_PORT`, String(ports.zookeeper(id))]),
       SCHEMA_REGISTRY_PORT: String(ports['schema-registry']),
       CONNECT_PORT: String(ports['kafka-connect']),
       KAFKA_HOST: host,
       KAFKA_BIND: input.bind,
       KDR_PREFIX: prefix,
-      ...(zookeeper ? {} : { CLUSTER_ID: input.clusterId }),
+      ...(usesZooKeeper ? {} : { CLUSTER_ID: input.clusterId }),
     },
     override: {
       services: {
-        ...each((id) => [`${quorum}-${id}`, zookeeper ? buildZooKeeperOverride() : buildControllerOverride()]),
-        ...each((id) => [`kafka-${id}`, buildBrokerOverride(release)]),
-        ...(registries
+        ...mapNodes((id) => [
+          `${quorumRole}-${id}`,
+          usesZooKeeper ? buildZooKeeperOverride() : buildControllerOverride(),
+        ]),
+        ...mapNodes((id) => [`kafka-${id}`, buildBrokerOverride(release)]),
+        ...(hasRegistries
           ? { 'schema-registry': REGISTRY_OVERRIDE, 'schema-registry-2': buildSecondRegistry(input, prefix) }
           : {}),
-        ...(application ? { [DOCKER_APP_SERVICE]: buildApplicationService(input, prefix) } : {}),
+        ...(hasApplication ? { [DOCKER_APP_SERVICE]: buildApplicationService(input, prefix) } : {}),
       },
     },
     bootstrap: LAB_NODE_NUMBERS.map((id) => `${host}:${ports.broker(id)}`),
-    zookeeper: zookeeper ? LAB_NODE_NUMBERS.map((id) => `${host}:${ports.zookeeper(id)}`) : [],
-    registries: registries ? [`${host}:${ports['schema-registry']}`, `${host}:${ports['schema-registry-2']}`] : [],
-    application: application ? `${host}:${ports[DOCKER_APP_SERVICE]}` : null,
+    zookeeper: usesZooKeeper ? LAB_NODE_NUMBERS.map((id) => `${host}:${ports.zookeeper(id)}`) : [],
+    registries: hasRegistries ? [`${host}:${ports['schema-registry']}`, `${host}:${ports['schema-registry-2']}`] : [],
+    application: hasApplication ? `${host}:${ports[DOCKER_APP_SERVICE]}` : null,
   }
 }

@@ -74,7 +74,8 @@ export const unmountLabVolume = async (engine: DockerEngine, volume: string, sig
 }
 
 /**
- * Removes the containers first, because they use the networks and volumes. They are killed, as the data is thrown away.
+ * Removes the resources of a project. The containers go first, because they use the networks and volumes. They are
+ * killed and not stopped, because their data is thrown away.
  */
 const removeResources = async (
   engine: DockerEngine,
@@ -82,7 +83,7 @@ const removeResources = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const { docker, call } = engine
-  const all = (
+  const removeAll = (
     ids: readonly string[],
     what: string,
     remove: (id: string, abortSignal: AbortSignal) => Promise<unknown>,
@@ -92,11 +93,12 @@ const removeResources = async (
         retryRemove(() => call(`remove ${what} ${id}`, signal, (abortSignal) => remove(id, abortSignal))),
       ),
     )
-  await all(containers, 'container', (id, abortSignal) =>
+
+  await removeAll(containers, 'container', (id, abortSignal) =>
     docker.getContainer(id).remove({ force: true, v: true, abortSignal }),
   )
-  await all(networks, 'network', (id, abortSignal) => docker.getNetwork(id).remove({ abortSignal }))
-  await all(volumes, 'volume', async (id, abortSignal) => {
+  await removeAll(networks, 'network', (id, abortSignal) => docker.getNetwork(id).remove({ abortSignal }))
+  await removeAll(volumes, 'volume', async (id, abortSignal) => {
     await unmountLabVolume(engine, id, abortSignal)
     await docker.getVolume(id).remove({ abortSignal })
   })
@@ -108,6 +110,7 @@ const removeResources = async (
  */
 const QUIET_PERIOD = { polls: 6, every: 500 } as const
 
+/** Removes the project's resources again and again, until the project has stayed empty for the quiet period. */
 const removeProject = async (location: DockerLabLocation): Promise<void> => {
   const engine = openLabEngine(location)
   const signal = AbortSignal.timeout(REMOVE_TIMEOUT_MS)
@@ -149,9 +152,9 @@ const removeOneLab = async (folder: string): Promise<void> => {
 }
 
 /**
- * Removes containers, networks, volumes, folder and ports of a lab, and of the other lab of its pair. Throws
- * `docker-unreachable` and then keeps the folder.
+ * Removes the containers, networks, volumes, folder and port claims of a lab. A primary and its standby are removed
+ * together. Throws `docker-unreachable`, and then keeps the folder.
  */
-export const removeDockerLab = async (named: string): Promise<void> => {
-  for (const folder of listPairFolders(named)) await removeOneLab(folder)
+export const removeDockerLab = async (labFolder: string): Promise<void> => {
+  for (const folder of listPairFolders(labFolder)) await removeOneLab(folder)
 }

@@ -36,6 +36,10 @@ interface DockerPairInput extends Pick<ComposeRunner, 'compose' | 'engine'> {
   readonly image: string
 }
 
+/**
+ * Claims the ports of one side, and builds its `lab.json`. In the result, `hosts` are the brokers' names within
+ * Docker's network, and `logins` the published addresses at which applications log in.
+ */
 const prepareSide = async ({ options, standby, engine }: DockerPairInput, name: string, alias: 'a' | 'b') => {
   const [folder, project] = [resolveLabFolder(name, options.home), toLabProjectName(name)]
   const { ids } = buildPairProfile(standby.brokers)
@@ -86,6 +90,8 @@ const renderComposeFile = (
     }
   }
   const services: Record<string, object> = Object.fromEntries(brokers.map((name, at) => [name, buildBroker(name, at)]))
+
+  // A flow is one direction of the mirror. A side runs the flow that writes to it, if it has one.
   const flow = findMirrorFlow(mirror, alias)
   if (flow !== null) {
     const properties = buildMirrorProperties(mirror, flow, `0.0.0.0:${CONTAINER_PORTS.connect}`)
@@ -99,13 +105,17 @@ const renderComposeFile = (
       volumes: compact([mirror.jars !== null && `${mirror.jars}:${MIRROR_JARS_PATH}:ro`]),
     }
   }
+
+  // The primary's project creates the network, and the standby's project joins it.
   const networks = { pair: { name: `${toLabProjectName(options.name)}_pair`, external: alias === 'b' } }
   const volumes = Object.fromEntries(brokers.map((name) => [`${name}-data`, {}]))
+  // Compose would replace `$NAME` with a variable, so each `$` is doubled.
   return JSON.stringify({ name: lab.project, services, networks, volumes }, null, 2).replaceAll('$', () => '$$')
 }
 
 /**
- * Marks the reverse mirror as stopped on purpose. Otherwise compose would start it together with the other services.
+ * Marks the mirror from the standby to the primary as stopped on purpose, which kdr calls to hold it. Otherwise compose
+ * would start it together with the other services.
  */
 const holdReverseMirror = async ({ lab }: DockerPairSide, signal: AbortSignal): Promise<void> => {
   const platform = openDocker({ ...lab, cluster: lab.name, env: process.env })
@@ -117,14 +127,17 @@ const holdReverseMirror = async ({ lab }: DockerPairSide, signal: AbortSignal): 
   }
 }
 
+/** Starts both clusters and the mirror from the primary to the standby. After a failure, it removes both. */
 export const startDockerPair = async (input: DockerPairInput): Promise<void> => {
   const { options, standby, engine } = input
   const { name, signal, progress } = options
   const release = KAFKA_RELEASES[options.kafka]
   await requireFreeProject(engine, toLabProjectName(toStandbyName(name)), signal)
+  // kdr's own image lacks MirrorMaker's jars, so they are mounted into it.
   const jars = isOwnLabImage(input.image)
     ? await ensureMirrorJars(release, options.cache, options.kafkaHome, options)
     : null
+
   const [a, b] = [await prepareSide(input, name, 'a'), await prepareSide(input, toStandbyName(name), 'b')]
   const mirror = { ...standby, jars, servers: { a: listInternalAddresses(a.hosts), b: listInternalAddresses(b.hosts) } }
   const { host } = getPublishAddresses(engine.endpoint)
@@ -136,6 +149,7 @@ export const startDockerPair = async (input: DockerPairInput): Promise<void> => 
     connect,
     logins: { a: a.logins, b: b.logins },
   }
+
   const writeSide = (side: DockerPairSide) =>
     claimLabFolder(side.folder, side.lab.name, (temporary) => {
       writeDockerLab(getLabStateFile(temporary), side.lab)
@@ -148,6 +162,7 @@ export const startDockerPair = async (input: DockerPairInput): Promise<void> => 
   }
   const waitFor = ({ lab: { project } }: DockerPairSide, services: readonly string[], serves: () => Promise<boolean>) =>
     waitForComposeServices({ engine, project }, services, serves, signal)
+
   writeSide(a)
   await setUpOrRollBack(a.folder, name, removeDockerLab, async () => {
     writeSide(b)
@@ -155,12 +170,16 @@ export const startDockerPair = async (input: DockerPairInput): Promise<void> => 
     for (const side of [a, b])
       for (const address of side.lab.bootstrap)
         await waitFor(side, side.brokers, async () => (await probeBrokerIds(address))?.length === standby.brokers)
+
     if (options.sample) await writeLabSampleData(a.lab.bootstrap, { profile: 'tidy', release }, options)
     await grantLabLogin(a.lab, signal)
     await holdReverseMirror(a, signal)
+
     const services = [LAB_MIRROR.forward.service]
     await start(b, services)
     await completeLabMirror({ ...mirror, connect }, b.lab, (serves) => waitFor(b, services, serves), options)
+
+    // Mark both labs as complete. The primary is last, so that a complete primary always has a complete standby.
     for (const { folder, lab } of [b, a]) writeDockerLab(getLabStateFile(folder), { ...lab, settingUp: null })
   })
 }

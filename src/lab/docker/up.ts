@@ -81,18 +81,22 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
   }
   const waitFor = (service: string | undefined, serves: () => Promise<boolean>) =>
     waitForComposeServices({ engine, project: lab.project }, service === undefined ? [] : [service], serves, signal)
+
   await start(plan.quorum)
   for (const [at, address] of lab.zookeeper.entries()) await waitFor(plan.quorum[at], () => isZooKeeperServing(address))
   if (lab.zookeeper.length > 0) progress(`ZooKeeper serves after ${elapsed()}`)
+
   await start(plan.brokers)
   for (const [at, address] of lab.bootstrap.entries()) {
     await waitFor(plan.brokers[at], async () => (await probeBrokerIds(address))?.length === lab.bootstrap.length)
     progress(`${plan.brokers[at]} serves after ${elapsed()}`)
   }
+
   if (plan.services.length > 0) await start(plan.services)
   for (const [at, address] of plan.registries.entries())
     await waitFor(plan.services[at], () => isRegistryServing(address))
   if (plan.registries.length > 0) progress(`Schema Registry serves after ${elapsed()}`)
+
   const { application } = plan
   if (application === null) return
   await waitFor(DOCKER_APP_SERVICE, () => isApplicationServing(application))
@@ -108,6 +112,7 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
   const { name, home, signal, kafka } = options
   const folder = resolveLabFolder(name, home)
   const release = KAFKA_RELEASES[kafka]
+  // A complete lab of this name is reused if it matches the options. An incomplete one is removed first.
   const existing = await reuseOrRemoveLab(
     folder,
     options,
@@ -116,6 +121,7 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
   )
   if (existing?.kafka === release.version) return requireSameStandby(folder, options)
   if (existing !== null) throw labExistsError(name, `Kafka ${existing.kafka}`, release.version)
+
   const services = options.with ?? []
   const project = toLabProjectName(name)
   const engine = openLabEngine({ host: null, context: null })
@@ -124,9 +130,11 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     const compose = await requireCompose()
     await requireFreeProject(engine, project, signal)
     const images = await resolveLabImages(engine, { ...options, release, with: services })
+
     const { standby } = options
     if (standby !== undefined)
       return await startDockerPair({ options, standby, engine, compose, image: images['KDR_KAFKA_IMAGE'] ?? '' })
+
     const base = await claimLabPorts(folder, listDockerPortOffsets(release, services))
     const plan = planDockerLab({
       name,
@@ -150,12 +158,14 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
       ...(application === null ? {} : { application }),
       settingUp: await getOwnSetupOwner(),
     }
+
     claimLabFolder(folder, name, (temporary) => writeDockerLab(getLabStateFile(temporary), lab))
     await setUpOrRollBack(folder, name, removeDockerLab, async () => {
       const startup: DockerLabStartup = { lab, plan, compose, engine, task: options }
       await writeComposeFile(startup, folder)
       await startLabContainers(startup)
       if (options.sample) await writeLabSampleData(bootstrap, { profile: 'tidy', release }, options)
+      // `settingUp` named this kdr process so far. Null marks the lab as complete.
       writeDockerLab(getLabStateFile(folder), { ...lab, settingUp: null })
     })
   } finally {

@@ -20,7 +20,10 @@ export interface KubeFaultContext {
   readonly client: KubeClient
   readonly signal: AbortSignal
   readonly listNodes: () => Promise<readonly ClusterNode[]>
-  /** Workloads that faults have scaled down, with their former replicas; empty once disks are deleted. */
+  /**
+   * The workloads that faults have scaled down, with their former replicas, so that kdr can scale them up again. It is
+   * cleared once their disks are deleted.
+   */
   readonly scaled: Map<string, NodeWorkload>
   readonly dial: PlatformReader['dial']
 }
@@ -56,6 +59,7 @@ export const deleteLabClaim = ({ client: { core, call, namespace }, signal }: Ku
     core.deleteNamespacedPersistentVolumeClaim({ name, namespace }, options),
   )
 
+/** Lists the volume claims of these nodes, each with its persistent volume. */
 const listBackings = (nodes: readonly ClusterNode[]) =>
   nodes.flatMap(({ volumes }) => volumes.flatMap(({ backing }) => backing ?? []))
 
@@ -67,6 +71,7 @@ export const requireNodeStatefulSet = ({ name, workload }: ClusterNode): NodeWor
   throw nothingToBreakError(`${name} belongs to no StatefulSet${workload.known ? '' : `: ${workload.why}`}`)
 }
 
+/** Kills a node's pod, and waits until it is gone or replaced. Does nothing if the node has no pod. */
 export const killLabPod = async (cluster: KubeFaultContext, { name }: ClusterNode): Promise<void> => {
   const uid = await readPodUid(cluster, name)
   if (uid === undefined) return
@@ -74,6 +79,7 @@ export const killLabPod = async (cluster: KubeFaultContext, { name }: ClusterNod
   await waitForPodReplaced(cluster, name, uid)
 }
 
+/** Returns whether a pod is not ready because one of its containers has exited. */
 export const hasPodExited = (pod: V1Pod | null): boolean =>
   pod !== null &&
   !isPodReady(pod) &&
@@ -112,6 +118,7 @@ export const wipePodClaims = async (cluster: KubeFaultContext, node: ClusterNode
       )
     ).metadata?.uid
   }
+
   const oldUids = await Promise.all(claims.map(readUid))
   for (const name of claims) await deleteLabClaim(cluster, name)
   await killLabPod(cluster, node)
@@ -168,6 +175,7 @@ export const restoreScaledWorkloads = async (cluster: KubeFaultContext): Promise
     )
 }
 
+/** Deletes a volume claim and then its persistent volume. It repeats each request until the object is not found. */
 const deleteClaimAndVolume = async (cluster: KubeFaultContext, { claim, volume }: VolumeBacking): Promise<void> => {
   const { core, call } = cluster.client
   const deleteUntilGone = (remove: () => Promise<unknown>) =>
@@ -187,17 +195,18 @@ const deleteClaimAndVolume = async (cluster: KubeFaultContext, { claim, volume }
 export const destroyKubeCluster = async (cluster: KubeFaultContext): Promise<readonly ClusterNode[]> => {
   cluster.scaled.clear()
   const all = await cluster.listNodes()
-  const nodes = all.filter(({ volumes }) => volumes.length > 0)
-  const workloads = compact(nodes.map(({ workload }) => valueOr(workload, null)))
+  const nodesWithDisks = all.filter(({ volumes }) => volumes.length > 0)
+  const workloads = compact(nodesWithDisks.map(({ workload }) => valueOr(workload, null)))
   const statefulSets = new Map(workloads.filter(({ kind }) => kind === 'StatefulSet').map((each) => [each.name, each]))
   if (statefulSets.size === 0) throw nothingToBreakError('no StatefulSet runs this cluster')
   for (const statefulSet of statefulSets.values())
     if (statefulSet.replicas > 0) await scaleKubeWorkload(cluster.client, statefulSet, 0, cluster.signal)
-  const hit = [...nodes, ...all.filter(({ roles }) => roles.includes('schema-registry'))]
+
+  const victims = [...nodesWithDisks, ...all.filter(({ roles }) => roles.includes('schema-registry'))]
   await Promise.all(
-    hit.map(({ name }) => deleteLabPod(cluster, name, KILL_POD_OPTIONS).catch(onCode(null, 'not-found'))),
+    victims.map(({ name }) => deleteLabPod(cluster, name, KILL_POD_OPTIONS).catch(onCode(null, 'not-found'))),
   )
-  for (const { name } of nodes) await waitForPodGone(cluster, name)
-  await Promise.all(listBackings(nodes).map((backing) => deleteClaimAndVolume(cluster, backing)))
-  return hit
+  for (const { name } of nodesWithDisks) await waitForPodGone(cluster, name)
+  await Promise.all(listBackings(nodesWithDisks).map((backing) => deleteClaimAndVolume(cluster, backing)))
+  return victims
 }

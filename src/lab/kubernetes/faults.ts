@@ -47,6 +47,7 @@ const getDeploymentReplicas = (registries: readonly ClusterNode[]): ReadonlyMap<
     }),
   )
 
+/** Returns the actions on pods, which ../inject-fault.ts combines into faults. */
 const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNode> => {
   const { client, scaled, signal } = cluster
   const listBrokers = async () =>
@@ -61,13 +62,16 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
     bootstrap: (await listBrokers()).flatMap(({ address }) => address || []),
     dial: cluster.dial,
   })
+
+  /** Deletes the volume claims of stopped nodes, and waits until they are gone. */
   const wipeStopped = async (nodes: readonly ClusterNode[]) => {
+    // `scaled` lists the workloads that kdr scales up again after the drill. That must not happen on empty disks.
     scaled.clear()
     for (const claim of listNodeClaims(nodes)) await deleteLabClaim(cluster, claim)
     // A claim that is still being deleted is no proof of loss, and a new pod would wait for it forever.
-    const hasClaim = ({ name, volumes }: ClusterNode) =>
+    const hasTerminatingClaim = ({ name, volumes }: ClusterNode) =>
       nodes.some((node) => node.name === name) && volumes.some(({ backing }) => backing?.phase === 'Terminating')
-    const areGone = async () => !(await cluster.listNodes()).some(hasClaim)
+    const areGone = async () => !(await cluster.listNodes()).some(hasTerminatingClaim)
     await waitForFaultEffect('the deletion of the claims', areGone, signal)
   }
 
@@ -81,6 +85,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
       damage: (node) => damagePodFiles(cluster, node),
       fill: (node) => fillPodDisk(cluster, node),
     },
+    // A stopped node has no pod to act on.
     refuses: (_, state) => state === 'stopped',
     listBrokers,
     listRunning: async (role) =>
@@ -111,6 +116,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
       return registries
     },
     wipeStopped,
+    // A new pod formats its empty disk by itself, so scaling the StatefulSet up is enough.
     startFormatted: async (nodes) => {
       for (const { kind, name, replicas } of nodes.map(requireNodeStatefulSet))
         await scaleLabWorkload(cluster, { kind, name }, replicas)
@@ -130,12 +136,13 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
         return [node]
       },
       'schemas-leaderless': async (requestedId) => {
+        // This call only serves to throw if the cluster has no Schema Registry.
         await listRegistries()
-        const last = requestedId ?? Math.max(...(await listBrokers()).map(({ id }) => id))
+        const brokerId = requestedId ?? Math.max(...(await listBrokers()).map(({ id }) => id))
         return injectLabFault(
           platform,
           'stop-broker',
-          await shrinkSchemasToOneReplica(await getKafkaAccess(), last, signal),
+          await shrinkSchemasToOneReplica(await getKafkaAccess(), brokerId, signal),
         )
       },
       'scale-to-zero': async (broker) => {

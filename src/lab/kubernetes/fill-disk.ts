@@ -47,6 +47,7 @@ interface MemoryDisk {
   readonly bytes: number
   /** Its folder on the Kubernetes node. */
   readonly path: string
+  /** Runs a shell script in the disk's pod, where the disk is mounted at /disk, and returns its output. */
   run(script: string): Promise<string>
 }
 
@@ -156,7 +157,7 @@ const readHostnameLabel = async ({ core, call }: KubeClient, name: string, signa
 /** Replaces the claim by one of the same name whose volume is the disk. No pod may use it. Throws `not-broken`. */
 const rebindClaimToDisk = async (
   cluster: KubeFaultContext,
-  old: V1PersistentVolumeClaim,
+  oldClaim: V1PersistentVolumeClaim,
   disk: MemoryDisk,
   node: string,
 ): Promise<void> => {
@@ -164,9 +165,10 @@ const rebindClaimToDisk = async (
   const { namespace } = client
   const createIfMissing = (object: KubeManifest & KubeJsonObject) =>
     createKubeObject(client, object, signal).catch(onCode(null, 'conflict'))
-  const { name = '', labels } = old.metadata ?? {}
-  const [storage, accessModes] = [String(disk.bytes), old.spec?.accessModes ?? ['ReadWriteOnce']]
+  const { name = '', labels } = oldClaim.metadata ?? {}
+  const [storage, accessModes] = [String(disk.bytes), oldClaim.spec?.accessModes ?? ['ReadWriteOnce']]
   const [storageClassName, volumeName] = [`kdr-lab-${namespace}`, `kdr-lab-${namespace}-${name}-${Date.now()}`]
+
   // Kubernetes deletes these objects together with the namespace.
   const ownerReferences = [
     {
@@ -176,16 +178,20 @@ const rebindClaimToDisk = async (
       uid: (await readNamespaceMetadata(client, namespace, signal))?.uid ?? '',
     },
   ]
-  const host = await readHostnameLabel(client, node, signal)
-  const meta = (objectName: string) => ({ name: objectName, ownerReferences })
-  const terms = [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: [host] }] }]
+  const hostname = await readHostnameLabel(client, node, signal)
+  const toMetadata = (objectName: string) => ({ name: objectName, ownerReferences })
+  const terms = [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: [hostname] }] }]
+
+  // Create the StorageClass.
   const driver = { provisioner: LAB_PROVISIONER, allowVolumeExpansion: true }
   await createIfMissing({
     apiVersion: 'storage.k8s.io/v1',
     kind: 'StorageClass',
-    metadata: meta(storageClassName),
+    metadata: toMetadata(storageClassName),
     ...driver,
   })
+
+  // Create a persistent volume that points to the disk's folder, and that is reserved for the claim.
   const spec = {
     capacity: { storage },
     accessModes,
@@ -197,8 +203,13 @@ const rebindClaimToDisk = async (
   }
   // Annotate the volume as a driver would. A recovery takes an empty folder for an empty disk only if a driver has made
   // the volume.
-  const volumeMetadata = { ...meta(volumeName), annotations: { 'pv.kubernetes.io/provisioned-by': LAB_PROVISIONER } }
+  const volumeMetadata = {
+    ...toMetadata(volumeName),
+    annotations: { 'pv.kubernetes.io/provisioned-by': LAB_PROVISIONER },
+  }
   await createIfMissing({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volumeMetadata, spec })
+
+  // The volume of a bound claim cannot be changed, so delete the claim and create it again.
   await deleteLabClaim(cluster, name)
   const isGone = () => readVolumeClaim(client, name, signal).then(() => false, onCode(true, 'not-found'))
   await waitForFaultEffect(`the end of volume claim ${name}`, isGone, signal)
@@ -222,7 +233,10 @@ const BACKGROUND_CLOCK = {
   sleep: (duration: Millis, signal?: AbortSignal) => sleep(duration, undefined, { signal, ref: false }),
 }
 
-/** Grows the claim once, as soon as it requests more. `free` frees the disk space. */
+/**
+ * Waits until the claim requests more space, and then acts as a storage driver would: it calls `free` to make room, and
+ * reports the new size on the volume and the claim.
+ */
 const serveOneClaimResize = async (
   { client, signal }: KubeFaultContext,
   name: string,
@@ -235,6 +249,7 @@ const serveOneClaimResize = async (
     every: RESIZE_POLL_MS,
     signal,
   })
+
   await free()
   const volume = claim.spec?.volumeName ?? ''
   const capacity = (path: string) => [{ op: 'replace', path, value: String(getClaimSize(claim).wanted) }]
@@ -274,10 +289,12 @@ export const fillPodDisk = async (cluster: KubeFaultContext, broker: ClusterNode
   if (container === undefined || node === undefined) throw nothingToBreakError(`${name} does not run`)
   if (volume === undefined || others.length > 0)
     throw nothingToBreakError(`${name} has ${volumes.length} volume claims: this fault needs one`)
+
   const { stdout } = await execInPodRaw(client, name, container.name, ['du', '-sk', volume.path], signal)
   const placement = { node, image: container.image ?? '' }
   const claim = await readVolumeClaim(client, volume.claim, signal)
   const statefulSet = requireNodeStatefulSet(broker)
+
   await scaleDownLastPod(cluster, broker)
   // Twice the data and 64 MiB: enough to start and to write for a moment.
   const disk = await createMemoryDisk(
@@ -287,19 +304,24 @@ export const fillPodDisk = async (cluster: KubeFaultContext, broker: ClusterNode
     Math.ceil(Number.parseInt(stdout.toString('utf8'), 10) / KIB) * 2 + 64,
   )
   await copyClaimToDisk(cluster, disk, volume.claim, placement)
+
   await rebindClaimToDisk(cluster, claim, disk, node)
   await scaleLabWorkload(cluster, statefulSet, statefulSet.replicas)
+  // The StatefulSet is back at its size, so kdr need not scale it up after the drill.
   cluster.scaled.delete(statefulSet.name)
   await waitForFaultEffect(
     `the return of ${name} on its own disk`,
     () => readLabPod(cluster, name).then(isReady),
     signal,
   )
+
   await disk.run(FILL_SCRIPT)
   await waitForFaultEffect(
     `the end of ${name} on its full disk`,
     () => readLabPod(cluster, name).then(hasPodExited),
     signal,
   )
+
+  // This is not awaited, because the request comes only during the recovery, if at all.
   serveOneClaimResize(cluster, volume.claim, () => disk.run(`rm ${FILLER_FILE}`)).catch(() => undefined)
 }

@@ -19,6 +19,7 @@ import {
 
 const HOLD_FINALIZER = 'kdr.dev/held'
 
+/** Adds or removes kdr's finalizer. With it, a deleted pod ends but keeps its name, so it cannot be recreated. */
 const setHoldFinalizer = async (
   { client }: KubeFaultContext,
   name: string,
@@ -71,36 +72,39 @@ const waitForMetadata = (
 }
 
 /**
- * Kills the other brokers, waits until `last` leads everything with ISRs of one, then scales the StatefulSet to 0.
+ * Kills the other brokers, waits until `lastInIsr` is alone in its ISRs, and then scales the StatefulSet to 0.
  * Resolves when no pod of it is left.
  */
 export const injectScaleToZero = async (
   cluster: KubeFaultContext,
-  [last, ...others]: readonly FaultCandidate<ClusterNode>[],
+  [lastInIsr, ...others]: readonly FaultCandidate<ClusterNode>[],
 ): Promise<readonly ClusterNode[]> => {
-  if (last === undefined) return []
+  if (lastInIsr === undefined) return []
   const { client, signal } = cluster
-  const statefulSet = requireNodeStatefulSet(last.target)
+  const statefulSet = requireNodeStatefulSet(lastInIsr.target)
   cluster.scaled.set(statefulSet.name, statefulSet)
-  if (last.address === '') throw nothingToBreakError(`${last.target.name} has no known address`)
+  if (lastInIsr.address === '') throw nothingToBreakError(`${lastInIsr.target.name} has no known address`)
   const waitUntilGone = (name: string) =>
     waitUntil(cluster, `${name} is gone`, async () => (await readLabPod(cluster, name)) === null)
-  // First wait until `last` is in sync everywhere. Otherwise another broker would have the only current copy of a
+
+  // First wait until `lastInIsr` is in sync everywhere. Otherwise another broker would have the only current copy of a
   // partition.
-  await waitForMetadata(cluster, last, 'has everything', (isrs) => isrs.every((ids) => ids.includes(last.id)))
-  const names = others.map(({ target }) => target.name)
+  await waitForMetadata(cluster, lastInIsr, 'has everything', (isrs) => isrs.every((ids) => ids.includes(lastInIsr.id)))
+
+  const otherPods = others.map(({ target }) => target.name)
   try {
-    for (const name of names) await setHoldFinalizer(cluster, name, true, signal)
-    for (const name of names) await deleteLabPod(cluster, name, KILL_POD_OPTIONS)
+    for (const name of otherPods) await setHoldFinalizer(cluster, name, true, signal)
+    for (const name of otherPods) await deleteLabPod(cluster, name, KILL_POD_OPTIONS)
     const isAlone: MetadataCondition = (isrs, brokers) =>
-      brokers === 1 && isrs.every((ids) => ids.join() === String(last.id))
-    await waitForMetadata(cluster, last, 'has the last copy of everything', isAlone)
+      brokers === 1 && isrs.every((ids) => ids.join() === String(lastInIsr.id))
+    await waitForMetadata(cluster, lastInIsr, 'has the last copy of everything', isAlone)
     await scaleKubeWorkload(client, statefulSet, 0, signal)
-    await deleteLabPod(cluster, last.target.name, KILL_POD_OPTIONS)
-    await waitUntilGone(last.target.name)
+    await deleteLabPod(cluster, lastInIsr.target.name, KILL_POD_OPTIONS)
+    await waitUntilGone(lastInIsr.target.name)
   } finally {
-    for (const name of names) await setHoldFinalizer(cluster, name, false, AbortSignal.timeout(FAULT_TIMEOUT_MS))
+    // This has a timeout of its own, so that the finalizers are also removed after Ctrl-C.
+    for (const name of otherPods) await setHoldFinalizer(cluster, name, false, AbortSignal.timeout(FAULT_TIMEOUT_MS))
   }
-  for (const name of names) await waitUntilGone(name)
-  return [last, ...others].map(({ target }) => target)
+  for (const name of otherPods) await waitUntilGone(name)
+  return [lastInIsr, ...others].map(({ target }) => target)
 }

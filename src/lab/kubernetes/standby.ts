@@ -1,5 +1,8 @@
 // Deploys a primary cluster and its standby on Kubernetes for one failover drill, in two namespaces. Each has the
 // brokers of deploy/, which also act as controllers, and a dedicated MirrorMaker.
+//
+// The code calls the primary `a` and the standby `b`. The `forward` mirror copies from `a` to `b`, and runs in the
+// standby's namespace. The `reverse` mirror is in the primary's namespace, and is scaled to 0 at first.
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KubernetesObject } from '@kubernetes/client-node'
@@ -49,7 +52,7 @@ const toEnvList = (env: Readonly<Record<string, string>>) =>
 
 /**
  * Builds the patch for the brokers' StatefulSet. All pods share the variables of the first one, so a start script
- * replaces the node id and the advertised name with the pod's own.
+ * replaces the node id and the advertised name with the pod's own. The script first waits until DNS knows all brokers.
  */
 const buildBrokerPatch = ({ kafka }: NamespacePairOptions, hosts: readonly string[]) => {
   const env = buildPairBrokerEnv({ release: KAFKA_RELEASES[kafka], clusterId: generateClusterId(), hosts, id: 1 })
@@ -77,6 +80,7 @@ const readMirrorJars = async (options: NamespacePairOptions): Promise<Readonly<R
   return Object.fromEntries(names.map((name) => [name, readFileSync(join(folder, name), 'base64')]))
 }
 
+/** Builds the Deployment of one mirror, and the ConfigMap with its jars. */
 const buildMirrorObjects = (
   mirror: LabMirrorInput,
   direction: keyof typeof LAB_MIRROR,
@@ -88,6 +92,7 @@ const buildMirrorObjects = (
   const volumeMounts = [{ name: 'jars', mountPath: MIRROR_JARS_PATH }]
   const pod = {
     terminationGracePeriodSeconds: 5,
+    // up.ts completes the image's name with Kafka's version, or replaces it with the user's image.
     containers: [{ name: 'mirror', image: 'apache/kafka:', command, env: toEnvList(env), volumeMounts }],
     volumes: [{ name: 'jars', configMap: { name: flow.service } }],
   }
@@ -117,9 +122,11 @@ export const startNamespacePair = async (options: NamespacePairOptions): Promise
   const hosts = { a: listHosts(primary), b: listHosts(toStandbyName(primary)) }
   const mirror = { ...standby, servers: { a: listInternalAddresses(hosts.a), b: listInternalAddresses(hosts.b) } }
   const jars = await readMirrorJars(options)
+
   const labs: NamespaceLab[] = []
   const startSide = async (namespace: string, direction: keyof typeof LAB_MIRROR) => {
     const patch = buildBrokerPatch(options, listHosts(namespace))
+    // Leave out the separate controllers, patch the brokers, and add the mirror.
     const adapt = (objects: readonly KubernetesObject[]) =>
       [
         ...objects
@@ -131,6 +138,7 @@ export const startNamespacePair = async (options: NamespacePairOptions): Promise
     labs.push(lab)
     return lab
   }
+
   const { context } = await startSide(primary, 'reverse')
   const settings = { cluster: primary, kubeconfig: null, context, namespace: primary, selectors: {}, env }
   const [reader, client] = [openKubernetes(settings), openKubeClient(settings)]
@@ -139,6 +147,7 @@ export const startNamespacePair = async (options: NamespacePairOptions): Promise
     client.close()
     await Promise.all([reader.close(), ...labs.map((lab) => lab.down())])
   }
+
   try {
     await waitForLabLeaders(getAccess('a'), standby.brokers, signal)
     await grantLabLogin(getAccess('a'), signal)
@@ -149,19 +158,21 @@ export const startNamespacePair = async (options: NamespacePairOptions): Promise
     await down().catch((cleanupError: Error) => options.progress(cleanupError.message))
     throw error
   }
-  const inject: FaultInjector['inject'] = async (fault, _, until) => {
+
+  const inject: FaultInjector['inject'] = async (fault, _, faultSignal) => {
     requireSupportedFault(fault, 'Kubernetes', SUPPORTED_FAULTS)
     if (fault === 'fail-mirror-task') {
-      await withLabKafka(getAccess('b'), (kafka) => failMirrorTask(kafka, standby, until))
+      await withLabKafka(getAccess('b'), (kafka) => failMirrorTask(kafka, standby, faultSignal))
       return [LAB_MIRROR.forward.service]
     }
+
     const cluster = {
       name: primary,
       client,
-      signal: until,
+      signal: faultSignal,
       scaled: new Map(),
       dial: reader.dial,
-      listNodes: () => reader.members(until),
+      listNodes: () => reader.members(faultSignal),
     }
     await scaleLabWorkload(cluster, BROKERS, fault === 'kill-primary' ? 0 : pods.length)
     const kill = (pod: string) =>
@@ -170,9 +181,10 @@ export const startNamespacePair = async (options: NamespacePairOptions): Promise
         .then(() => waitForPodGone(cluster, pod))
     await (fault === 'kill-primary'
       ? Promise.all(pods.map(kill))
-      : waitForLabLeaders(getAccess('a'), pods.length, until))
+      : waitForLabLeaders(getAccess('a'), pods.length, faultSignal))
     return pods
   }
+
   const listLogins = (side: 'a' | 'b') => hosts[side].map((host) => `${host}:${CONTAINER_PORTS.login}`)
   const logins = { a: listLogins('a'), b: listLogins('b') }
   const pair = { ...standby, primary, standby: toStandbyName(primary), connect: null, logins }

@@ -82,12 +82,12 @@ const chooseImage = (container: V1Container, { images, kafka }: LabManifestReque
   if (container.name === 'application')
     return images.find((image) => getImageName(image).endsWith('application')) ?? container.image ?? ''
   const server = container.name === 'controller' ? 'kafka' : container.name
-  const any =
+  const generalImage =
     server === 'schema-registry'
       ? undefined
       : images.find((image) => getImageName(image) === 'kafka' || !SERVER_IMAGE_PATTERN.test(getImageName(image)))
-  const given = images.find((image) => getImageName(image).endsWith(server)) ?? any
-  if (given !== undefined) return given
+  const userImage = images.find((image) => getImageName(image).endsWith(server)) ?? generalImage
+  if (userImage !== undefined) return userImage
   // deploy/ names the newest KRaft version.
   const shipped = container.image ?? ''
   return shipped.startsWith('apache/kafka:') ? `apache/kafka:${KAFKA_RELEASES[kafka].version}` : shipped
@@ -113,7 +113,10 @@ const adaptWorkload = (workload: LabWorkloadManifest, request: LabManifestReques
   } as LabWorkloadManifest
 }
 
-/** All manifests except the namespace itself. */
+/**
+ * Builds all manifests of the lab except the namespace itself. Each file of deploy/ is patched with one of
+ * deploy/small/.
+ */
 export const buildLabManifests = (request: LabManifestRequest): readonly KubernetesObject[] => {
   const { kafka, namespace, services, adapt = (same) => same } = request
   const zookeeper = KAFKA_RELEASES[kafka].mode === 'zookeeper'
@@ -173,19 +176,23 @@ const waitForWorkloads = async (
 ): Promise<void> => {
   const { apps, core, call, namespace } = client
   const listPending = async (): Promise<readonly string[]> => {
-    const sets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
+    const statefulSets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
       apps.listNamespacedStatefulSet({ namespace }, options),
     )
     const deployments = await call(signal, { verb: 'list', resource: 'deployments.apps' }, (options) =>
       apps.listNamespacedDeployment({ namespace }, options),
     )
-    const pending = [...sets.items, ...deployments.items].flatMap(({ metadata: { name = '' } = {}, spec, status }) => {
-      if ((status?.readyReplicas ?? 0) < (spec?.replicas ?? 1)) return [name]
-      if (!reported.has(name)) progress(`${name} is ready`)
-      reported.add(name)
-      return []
-    })
+    const pending = [...statefulSets.items, ...deployments.items].flatMap(
+      ({ metadata: { name = '' } = {}, spec, status }) => {
+        if ((status?.readyReplicas ?? 0) < (spec?.replicas ?? 1)) return [name]
+        if (!reported.has(name)) progress(`${name} is ready`)
+        reported.add(name)
+        return []
+      },
+    )
     if (pending.length === 0) return pending
+
+    // Fail at once if a pod can never start, instead of waiting for the timeout.
     const pods = await call(signal, { verb: 'list', resource: 'pods' }, (options) =>
       core.listNamespacedPod({ namespace }, options),
     )
@@ -197,6 +204,7 @@ const waitForWorkloads = async (
     }
     return pending
   }
+
   const pending = await poll(systemClock, listPending, {
     until: ({ length }) => length === 0,
     every: POLL_INTERVAL_MS,
@@ -222,6 +230,7 @@ const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace
     call(signal, { verb: 'deletecollection', resource: 'pods' }, (options) =>
       core.deleteCollectionNamespacedPod({ namespace, body: { gracePeriodSeconds: 1 } }, options),
     ).catch(onCode(null, 'forbidden', 'not-found'))
+  // Repeat the deletion until the namespace is not found.
   const isGone = () =>
     call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options)).then(
       () => killPods().then(() => false),
@@ -287,20 +296,28 @@ export const startNamespaceLab = async (
   })
   try {
     progress(`deploying Kafka ${options.kafka} into namespace ${namespace} of context ${context}`)
+    // The namespace is privileged, because some faults start pods that run as root and mount a folder of the host.
     const labels = { [DISPOSABLE_LABEL]: 'true', 'pod-security.kubernetes.io/enforce': 'privileged' }
     await applyObject(client, { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels } }, signal)
+
     const reported = new Set<string>()
     const objects = buildLabManifests({ ...options, namespace })
     // Services that need Kafka would restart again and again until it serves, so they come later.
     const deployments = objects.filter(({ kind }) => kind === 'Deployment')
     const services = deployments.filter((object) => !isApplication(object))
-    for (const part of [objects.filter((object) => !deployments.includes(object)), services]) {
-      for (const object of part) await applyObject(client, object, signal)
+    for (const group of [objects.filter((object) => !deployments.includes(object)), services]) {
+      for (const object of group) await applyObject(client, object, signal)
       await waitForWorkloads(client, reported, options)
     }
+
     const application = deployments.find(isApplication)
-    const runs = application !== undefined && (await startApplication(client, application, reported, options))
-    return { namespace, context, objects: runs ? objects : objects.filter((object) => object !== application), down }
+    const hasApplication = application !== undefined && (await startApplication(client, application, reported, options))
+    return {
+      namespace,
+      context,
+      objects: hasApplication ? objects : objects.filter((object) => object !== application),
+      down,
+    }
   } catch (error) {
     await down().catch((cleanupError: unknown) => progress(errorMessage(cleanupError)))
     throw error

@@ -23,7 +23,10 @@ const NO_RETRIES = { retries: 0, restartOnFailure: async () => false }
 
 const toBatch = (messages: readonly DrillMessage[]): ProducerBatch => ({
   acks: -1,
-  topicMessages: [...groupBy(messages, ({ topic }) => topic)].map(([topic, own]) => ({ topic, messages: [...own] })),
+  topicMessages: [...groupBy(messages, ({ topic }) => topic)].map(([topic, ofTopic]) => ({
+    topic,
+    messages: [...ofTopic],
+  })),
 })
 
 /**
@@ -34,16 +37,18 @@ const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'
   let producer: Producer | null = null
   const options = { allowAutoTopicCreation: false, createPartitioner: kafkajs.Partitioners.DefaultPartitioner }
   // An idempotent producer may repeat a request: the broker stores it once.
-  const own = transactional
+  const modeOptions = transactional
     ? { transactionalId: 'drill', transactionTimeout: seconds(20), maxInFlightRequests: 1, retry: { retries: 3 } }
     : { retry: NO_RETRIES }
-  return async (messages, ending) => {
+
+  return async (messages, commitOrAbort) => {
     const isNew = producer === null
-    const current = producer ?? kafka.producer({ ...options, ...own })
+    const current = producer ?? kafka.producer({ ...options, ...modeOptions })
     producer = current
     try {
       if (isNew) await current.connect()
-      if (ending === undefined) return void (await current.sendBatch(toBatch(messages)))
+      if (commitOrAbort === undefined) return void (await current.sendBatch(toBatch(messages)))
+
       const transaction = await current.transaction()
       // Send to one partition at a time. Otherwise, if one broker failed, kafkajs would repeat the requests that other
       // brokers have not answered yet, with new sequence numbers, and so write duplicates.
@@ -52,7 +57,7 @@ const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'
           await transaction.abort().catch(() => {})
           throw error
         })
-      await transaction[ending]()
+      await transaction[commitOrAbort]()
     } catch (cause) {
       producer = null
       void current.disconnect().catch(() => {})
@@ -62,7 +67,10 @@ const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'
   }
 }
 
-/** Consumes and commits as one member of the group. Resolves when the member has failed, or the signal is aborted. */
+/**
+ * Consumes and commits as one member of the group. Once `take` returns false for a record, the member stays before that
+ * record in its partition. Resolves when the member has failed, or the signal is aborted.
+ */
 const runGroupMember = async (
   consumer: Consumer,
   topics: readonly string[],
@@ -70,11 +78,12 @@ const runGroupMember = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const positions = new Map<string, { topic: string; partition: number; offset: string }>()
-  const declined = new Set<string>()
+  const haltedPartitions = new Set<string>()
   let hasCrashed = false
   consumer.on(consumer.events.CRASH, () => {
     hasCrashed = true
   })
+
   await consumer.connect()
   await consumer.subscribe({ topics: [...topics], fromBeginning: true })
   await consumer.run({
@@ -82,20 +91,23 @@ const runGroupMember = async (
     eachBatch: async ({ batch: { topic, partition, messages } }) => {
       const name = formatPartition({ topic, partition })
       for (const { key, value, offset } of messages) {
-        if (signal.aborted || declined.has(name)) return
+        if (signal.aborted || haltedPartitions.has(name)) return
         if (take({ topic, partition, key: String(key), value: String(value) }))
           positions.set(name, { topic, partition, offset: String(BigInt(offset) + 1n) })
-        else declined.add(name)
+        else haltedPartitions.add(name)
       }
     },
   })
-  for (let isLast = false; !isLast && !hasCrashed; ) {
+
+  // Commit at every interval, and once more after the signal is aborted.
+  for (let isLastCommit = false; !isLastCommit && !hasCrashed; ) {
     await systemClock.sleep(COMMIT_INTERVAL_MS, signal).catch(() => {})
-    isLast = signal.aborted
+    isLastCommit = signal.aborted
     if (positions.size > 0) await consumer.commitOffsets([...positions.values()])
   }
 }
 
+/** Starts a consumer that runs until it is stopped. After any error, it joins the group again as a new member. */
 const startConsumer = (
   kafka: Kafka,
   ...[groupId, topics, take]: Parameters<DrillClients['consume']>
@@ -114,8 +126,10 @@ const startConsumer = (
   return {
     stop: async () => {
       stopping.abort()
-      const ended = new AbortController()
-      await Promise.race([running, systemClock.sleep(STOP_TIMEOUT_MS, ended.signal)]).finally(() => ended.abort())
+      const cancelTimeout = new AbortController()
+      await Promise.race([running, systemClock.sleep(STOP_TIMEOUT_MS, cancelTimeout.signal)]).finally(() =>
+        cancelTimeout.abort(),
+      )
     },
   }
 }
@@ -124,15 +138,20 @@ const startConsumer = (
 export const openDrillClients = ({ bootstrap, dial = dialDirectly }: LabKafkaAccess): DrillClients => {
   // Loading kafkajs this way also stops the timer that it otherwise keeps running for every idle connection.
   loadKafkajs()
+
   const sockets = new Set<Duplex>()
   let isClosed = false
-  const remember = (streams: readonly Duplex[]) => {
+  /**
+   * Tracks new sockets, so that `close` can destroy them. One that kafkajs opens after `close` is destroyed at once.
+   */
+  const trackSockets = (streams: readonly Duplex[]) => {
     for (const stream of streams) {
       sockets.add(stream.once('close', () => sockets.delete(stream)))
       if (isClosed) queueMicrotask(() => stream.destroy(new Error('closed')))
     }
   }
-  const connect = createSocketFactory(dial, null, remember)
+
+  const connect = createSocketFactory(dial, null, trackSockets)
   const kafka = new kafkajs.Kafka({
     clientId: 'kdr-drill',
     brokers: [...bootstrap],
@@ -144,7 +163,8 @@ export const openDrillClients = ({ bootstrap, dial = dialDirectly }: LabKafkaAcc
   })
   const [sendPlain, sendTransaction] = [createSender(kafka, false), createSender(kafka, true)]
   return {
-    send: (messages, ending) => (ending === undefined ? sendPlain(messages) : sendTransaction(messages, ending)),
+    send: (messages, commitOrAbort) =>
+      commitOrAbort === undefined ? sendPlain(messages) : sendTransaction(messages, commitOrAbort),
     consume: (...args) => startConsumer(kafka, ...args),
     close: () => {
       isClosed = true

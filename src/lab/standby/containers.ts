@@ -6,6 +6,10 @@ import { addLoginListener, buildBrokerProperties, type LabProperties, renderLabP
 import { buildPairProfile, type KafkaRelease } from '../versions.ts'
 import { type LabMirrorInput, MIRROR_MAIN_CLASSES } from './mirror-settings.ts'
 
+/**
+ * The ports inside a container. `login` is the listener at which applications log in, and `host` is a listener without
+ * a login that is published on Docker's host.
+ */
 export const CONTAINER_PORTS = { internal: 9092, controller: 9093, login: 9094, host: 9095, connect: 8083 } as const
 /** Where kdr mounts MirrorMaker's jars: its own image has none. */
 export const MIRROR_JARS_PATH = '/mirror'
@@ -18,22 +22,23 @@ interface PairBrokerInput {
   /** The host names of all brokers of this cluster. */
   readonly hosts: readonly string[]
   readonly id: number
-  /** Where the login listener and a second plain one are published; omitted: clients come through the platform. */
+  /** The addresses at which Docker publishes the listeners `login` and `host`. It is omitted on Kubernetes. */
   readonly published?: { readonly login: string; readonly host: string }
 }
 
+/** Builds a broker's properties as environment variables, in the form `KAFKA_LOG_DIRS` for `log.dirs`. */
 export const buildPairBrokerEnv = ({ release, clusterId, hosts, id, published }: PairBrokerInput): ContainerEnv => {
   const { internal, controller, login, host } = CONTAINER_PORTS
-  const own = hosts[id - 1]
+  const ownHost = hosts[id - 1]
   const topology = { release, controllers: 'combined', profile: buildPairProfile(hosts.length), base: 0 } as const
   const listeners = {
     listeners: `PLAINTEXT://0.0.0.0:${internal},CONTROLLER://0.0.0.0:${controller}${published ? `,HOST://0.0.0.0:${host}` : ''}`,
-    'advertised.listeners': `PLAINTEXT://${own}:${internal}${published ? `,HOST://${published.host}` : ''}`,
+    'advertised.listeners': `PLAINTEXT://${ownHost}:${internal}${published ? `,HOST://${published.host}` : ''}`,
     'listener.security.protocol.map': 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,HOST:PLAINTEXT',
   }
   const properties = {
     ...buildBrokerProperties(topology, id, ['/var/lib/kafka/data']),
-    ...addLoginListener(listeners, `0.0.0.0:${login}`, published?.login ?? `${own}:${login}`),
+    ...addLoginListener(listeners, `0.0.0.0:${login}`, published?.login ?? `${ownHost}:${login}`),
     'inter.broker.listener.name': 'PLAINTEXT',
     'controller.quorum.voters': hosts.map((each, at) => `${at + 1}@${each}:${controller}`).join(','),
   }
@@ -51,6 +56,9 @@ export const buildPairBrokerEnv = ({ release, clusterId, hosts, id, published }:
 export const listInternalAddresses = (hosts: readonly string[]): string =>
   hosts.map((host) => `${host}:${CONTAINER_PORTS.internal}`).join(',')
 
+/**
+ * Builds the command and the environment of the mirror. The command writes the properties from a variable to a file.
+ */
 export const buildMirrorContainer = ({ mirror }: LabMirrorInput, properties: LabProperties) => {
   const java = [
     'java -Xmx448m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+ExitOnOutOfMemoryError -Dkdr.level=WARN',

@@ -31,20 +31,23 @@ export const failMirrorTask = async (
   { mirror }: LabStandbyOptions,
   signal: AbortSignal,
 ): Promise<void> => {
-  const status = { topic: MIRROR_STATUS_TOPICS[mirror], partition: 0 }
-  const [end] = await kafka.offsets({ kind: 'high-watermark' }, [status], signal)
-  if (end?.offset.known !== true) throw nothingToBreakError(`the standby has no topic ${status.topic}`)
-  const from = end.offset.value
-  const setLimit = (bytes: string | null, until: AbortSignal) =>
-    kafka.alterConfigs({ type: 'topic', name: MIRRORED_HEARTBEATS.topic }, { 'max.message.bytes': bytes }, until)
+  // The mirror reports the failure of a task in its status topic. Only records after the current end count.
+  const statusPartition = { topic: MIRROR_STATUS_TOPICS[mirror], partition: 0 }
+  const [end] = await kafka.offsets({ kind: 'high-watermark' }, [statusPartition], signal)
+  if (end?.offset.known !== true) throw nothingToBreakError(`the standby has no topic ${statusPartition.topic}`)
+  const startOffset = end.offset.value
+
+  const setLimit = (bytes: string | null, callSignal: AbortSignal) =>
+    kafka.alterConfigs({ type: 'topic', name: MIRRORED_HEARTBEATS.topic }, { 'max.message.bytes': bytes }, callSignal)
   const hasFailed = async () => {
     await setLimit('0', signal)
-    const { records } = await kafka.fetch(status, from, { maxBytes: MIB, maxWait: seconds(1) }, signal)
+    const { records } = await kafka.fetch(statusPartition, startOffset, { maxBytes: MIB, maxWait: seconds(1) }, signal)
     return records.some(({ value }) => value?.includes('"FAILED"'))
   }
   try {
     await waitForFaultEffect("the failure of the mirror's task", hasFailed, signal)
   } finally {
+    // This has a deadline of its own, so that the limit is also removed after Ctrl-C.
     await setLimit(null, systemClock.deadline(seconds(15)))
   }
 }
@@ -71,29 +74,37 @@ export const injectPairFault = async <Target extends { readonly name: string }>(
       advise`${cluster} has no standby: start a lab with one (${kdr('lab', 'up', '--with', 'standby')})`,
       'no-such-role',
     )
-  const apply = async (action: 'kill' | 'start' | 'freeze' | 'thaw', targets: readonly Target[], none: string) => {
-    if (targets.length === 0) throw nothingToBreakError(none)
+
+  const apply = async (
+    action: 'kill' | 'start' | 'freeze' | 'thaw',
+    targets: readonly Target[],
+    messageIfNone: string,
+  ) => {
+    if (targets.length === 0) throw nothingToBreakError(messageIfNone)
     await Promise.all(targets.map((target) => applyFaultAction(platform, action, target)))
     return targets.map(({ name }) => name)
   }
   const listBrokers = async (stopped: boolean) =>
     (await platform.listBrokers()).flatMap(({ state, target }) => ((state === 'stopped') === stopped ? [target] : []))
+
   if (fault === 'kill-primary') return apply('kill', await listBrokers(false), `no broker of ${cluster} runs`)
   if (fault === 'return-primary') {
     const names = await apply('start', await listBrokers(true), `every broker of ${cluster} runs`)
     await waitForLabLeaders(await platform.getKafkaAccess(), pair.brokers, signal)
     return names
   }
+
+  // The remaining faults hit the mirror from the primary to the standby. It is a Connect worker or a dedicated service.
   const running = await platform.listRunning(pair.mirror === 'connect' ? 'connect' : 'service')
   const mirrors = running.filter(({ name }) => name.includes(LAB_MIRROR.forward.service))
-  const none = `the mirror to ${cluster} does not run`
+  const messageIfNone = `the mirror to ${cluster} does not run`
   if (fault !== 'fail-mirror-task')
     return apply(
       ({ 'kill-mirror': 'kill', 'freeze-link': 'freeze', 'thaw-link': 'thaw' } as const)[fault],
       mirrors,
-      none,
+      messageIfNone,
     )
-  if (mirrors.length === 0) throw nothingToBreakError(none)
+  if (mirrors.length === 0) throw nothingToBreakError(messageIfNone)
   await withLabKafka(await platform.getKafkaAccess(), (kafka) => failMirrorTask(kafka, pair, signal))
   return mirrors.map(({ name }) => name)
 }

@@ -9,6 +9,7 @@ export interface LabMirrorInput extends LabStandbyOptions {
   readonly servers: { readonly a: string; readonly b: string }
 }
 
+/** One direction of the mirror: `forward` copies from the primary to the standby, and `reverse` copies back. */
 type LabMirrorFlow = (typeof LAB_MIRROR)[keyof typeof LAB_MIRROR]
 
 const MIRROR_PACKAGE = 'org.apache.kafka.connect.mirror'
@@ -105,7 +106,10 @@ const buildMirrorWorkerProperties = (input: LabMirrorInput, listener: string): L
   ...buildWorkerSettings(input),
 })
 
-/** The mirror that runs beside this side, and writes to it. On Connect, the standby's worker runs both directions. */
+/**
+ * Returns the direction that runs in this side's lab and writes to it. On Connect, the standby's worker runs both
+ * directions, so the primary gets null.
+ */
 export const findMirrorFlow = ({ mirror }: LabStandbyOptions, side: 'a' | 'b'): LabMirrorFlow | null => {
   if (side === 'b') return LAB_MIRROR.forward
   return mirror === 'connect' ? null : LAB_MIRROR.reverse
@@ -117,7 +121,7 @@ export const buildMirrorProperties = (input: LabMirrorInput, flow: LabMirrorFlow
     ? buildMirrorWorkerProperties(input, listener)
     : buildDedicatedMirrorProperties(input, flow)
 
-/** The bodies of `POST /connectors`. Heartbeats are written to both clusters; only the forward mirror copies. */
+/** Builds the bodies of `POST /connectors`. Heartbeats run in both directions, but only the forward mirror copies. */
 export const listMirrorConnectors = (input: LabMirrorInput): readonly object[] =>
   Object.values(LAB_MIRROR).flatMap((flow) => {
     const { from, to, connectors } = flow
@@ -129,10 +133,10 @@ export const listMirrorConnectors = (input: LabMirrorInput): readonly object[] =
       'producer.override.bootstrap.servers': input.servers[to],
       ...buildConnectorSettings(input),
     }
-    const build = (name: string, kind: string, runs: boolean, own: LabProperties = {}) => ({
+    const build = (name: string, kind: string, runs: boolean, extraConfig: LabProperties = {}) => ({
       name,
       initial_state: runs ? 'RUNNING' : 'STOPPED',
-      config: { 'connector.class': `${MIRROR_PACKAGE}.Mirror${kind}Connector`, ...common, ...own },
+      config: { 'connector.class': `${MIRROR_PACKAGE}.Mirror${kind}Connector`, ...common, ...extraConfig },
     })
     const [source, checkpoint] = connectors
     const isForward = flow === LAB_MIRROR.forward

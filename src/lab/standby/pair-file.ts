@@ -40,7 +40,10 @@ export const readLabPair = (folder: string): LabPair | null => {
   }
 }
 
-/** What the section `pairs` of a configuration would say. The pair has the name of its primary. */
+/**
+ * Returns the settings that the section `pairs` of a configuration would have for this lab. The pair has the name of
+ * its primary. `writeBlock` says how a failover keeps applications from writing to the idle cluster.
+ */
 export const toPairSettings = (pair: Pick<LabPair, 'primary' | 'standby' | 'mirror' | 'policy'>): PairSettings => {
   const { forward, reverse } = LAB_MIRROR
   const toControl = ({ service, connectors }: typeof forward | typeof reverse): MirrorControl =>
@@ -69,5 +72,5 @@ export const listPairFolders = (folder: string): readonly string[] => {
   return name.endsWith(STANDBY_SUFFIX) && isPaired(folder) && isPaired(primary) ? [folder, primary] : [folder]
 }
 
-/** Whether the lab in this folder is the standby of another lab. */
+/** Returns whether the lab in this folder is the standby of another lab, which is then last in `listPairFolders`. */
 export const isStandbyLab = (folder: string): boolean => listPairFolders(folder).at(-1) !== folder

@@ -13,7 +13,7 @@ import { type LabUpOptions, labExistsError } from '../setup-claims.ts'
 import { type LabMirrorInput, listMirrorConnectors } from './mirror-settings.ts'
 import { getLabPairFile, readLabPair, toStandbyName } from './pair-file.ts'
 
-/** The primary's heartbeats on the standby, under both naming policies. */
+/** The standby's copy of the primary's heartbeats. MirrorMaker gives it this name under both replication policies. */
 export const MIRRORED_HEARTBEATS = { topic: 'a.heartbeats', partition: 0 } as const
 
 const describeStandby = (standby: LabStandbyOptions | null | undefined): string =>
@@ -71,18 +71,19 @@ export const completeLabMirror = async (
     const connection = { dial: standby.dial ?? dialDirectly, ca: null, auth: null, timeout: seconds(60) }
     const type = 'application/json'
     const request = { path: '/connectors', accept: type }
-    const isListing = () =>
+    const isConnectServing = () =>
       sendHttpRequest('connect', url, { ...request, method: 'GET' }, connection, signal).then(
         ({ status }) => status === 200,
         () => false,
       )
-    await waitFor(isListing)
+    await waitFor(isConnectServing)
     for (const json of listMirrorConnectors(input)) {
       const post = { ...request, method: 'POST', body: { type, json } } as const
       const { status, text } = await sendHttpRequest('connect', url, post, connection, signal)
       if (status !== 201) throw new KdrError(`Connect refuses a connector: ${status} ${text}`, { code: 'start-failed' })
     }
   }
+
   await withLabKafka(standby, (kafka) => waitFor(() => hasMirroredHeartbeat(kafka, signal).catch(() => false)))
   progress('the mirror copies')
 }

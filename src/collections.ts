@@ -1,4 +1,5 @@
 // Small functions on lists and objects that Node 20 lacks.
+
 /**
  * Parses JSON. Returns null if `bytes` is null, or if the value is neither an object nor an array. Throws SyntaxError.
  */
@@ -80,7 +81,7 @@ export function* inChunks<T>(items: Iterable<T>, size: number): Generator<T[]> {
   if (chunk.length > 0) yield chunk
 }
 
-/** `a, b and 3 more`, so that a message never lists thousands of names. */
+/** Joins the first `limit` names, as in `a, b and 3 more`, so that a message never lists thousands of them. */
 export const joinTruncated = (names: readonly (string | number)[], limit = 5): string =>
   joinTruncatedBy(names, String, limit)
 

@@ -36,7 +36,7 @@ export interface KdrErrorOptions {
   readonly cause?: unknown
   /** The file of a backup that kdr cannot read. */
   readonly file?: string
-  /** The message, where it has several lines. */
+  /** The lines of the message, if it has several. */
   readonly lines?: readonly string[]
 }
 
@@ -76,7 +76,7 @@ export class TransientError extends KdrError {
   }
 }
 
-/** A mistake in the command line or in a file that the operator wrote: kdr has touched nothing, exit 2. */
+/** Builds the error for a mistake in the command line or in a file that the operator wrote. Its exit code is 2. */
 export const usageError = (message: Message, hint: Message, code: ErrorCode = 'usage'): KdrError =>
   new KdrError(message, { code, exit: 'usage', hint })
 

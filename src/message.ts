@@ -30,7 +30,9 @@ export type LayoutPart = TextPart | ShellLine
  */
 export type Referral = 'diagnose' | 'doctor' | 'approval'
 
+/** The fields of an advice, which is a text that recommends commands and keeps them as data. */
 export interface AdviceFields {
+  /** The pieces of the text in order. Each is either plain text or a kdr command. */
   readonly parts: readonly TextPart[]
   /** The pieces of the text for a screen. Unlike `parts`, they keep the commands of other tools apart, too. */
   readonly layout: readonly LayoutPart[]
@@ -40,8 +42,8 @@ export interface AdviceFields {
 }
 
 /**
- * A text with commands, or a referral. It is an object at run time. Its type says `symbol` too, because that is the only
- * type that TypeScript refuses to convert to a string implicitly.
+ * An advice. At run time it is an object with the `AdviceFields`. The type adds `symbol` only so that TypeScript
+ * reports an error if code puts an advice into a plain string, which would lose its commands.
  */
 export type Advice = AdviceFields & symbol
 

@@ -13,7 +13,7 @@ export const days = (count: number): Millis => count * 86_400_000
 const DURATION_PATTERN = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/
 const MS_PER_UNIT: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
-/** `'90s'` → 90000; units ms, s, m, h, d; undefined when it is not a duration. */
+/** Parses a duration such as `90s`, with the unit ms, s, m, h or d. Returns undefined for any other text. */
 export const parseDuration = (text: string): Millis | undefined => {
   const [, count, unit] = DURATION_PATTERN.exec(text.trim()) ?? []
   return count === undefined || unit === undefined ? undefined : Math.round(Number(count) * (MS_PER_UNIT[unit] ?? 1))
@@ -25,13 +25,15 @@ const formatTenths = (value: number): string => value.toFixed(1).replace(/\.0$/,
 /** Formats a duration briefly, such as `12.3 s`, `10 min`, `2 min 5 s` or `1 h 3 min`. */
 export const formatDuration = (length: Millis): string => {
   if (length < 1000) return `${Math.max(0, Math.round(length))} ms`
+  // From 59.95 s on, one decimal would round to `60 s`, which should be `1 min`.
   if (length < 59_950) return `${formatTenths(length / 1000)} s`
-  const whole = Math.round(length / 1000)
-  const wholeMinutes = Math.floor(whole / 60)
+
+  const wholeSeconds = Math.round(length / 1000)
+  const wholeMinutes = Math.floor(wholeSeconds / 60)
   const [large, small] =
-    whole < 3600
-      ? [`${wholeMinutes} min`, `${whole % 60} s`]
-      : [`${Math.floor(whole / 3600)} h`, `${wholeMinutes % 60} min`]
+    wholeSeconds < 3600
+      ? [`${wholeMinutes} min`, `${wholeSeconds % 60} s`]
+      : [`${Math.floor(wholeSeconds / 3600)} h`, `${wholeMinutes % 60} min`]
   return small.startsWith('0 ') ? large : `${large} ${small}`
 }
 
@@ -64,13 +66,13 @@ export const formatInstant = (at: Instant): string =>
 /** The instant of an RFC 3339 text; NaN when it is not one. */
 export const parseInstant = (text: string): Instant => Date.parse(text)
 
-/** For a time that another system reports; null if it is missing or invalid. */
+/** Converts a time that another system reports. Returns null if it is missing or invalid. */
 export const toInstantOrNull = (time: Date | string | null | undefined): Instant | null => {
   const at = time === null || time === undefined ? Number.NaN : new Date(time).getTime()
   return Number.isNaN(at) ? null : at
 }
 
-/** `1 topic`, `3 topics`. */
+/** Formats a count with its noun, such as `1 topic` or `3 topics`. */
 export const plural = (count: number | bigint, one: string, many = `${one}s`): string =>
   `${count} ${Number(count) === 1 ? one : many}`
 

@@ -39,23 +39,26 @@ it.each([
   ['read the contents of a volume', OLD_VOLUMES, SERVICES],
   ['list the volumes', null, SERVICES],
   ['read the volumes or the compose files', OLD_VOLUMES, UNKNOWN_VALUE],
-])('reports no data loss, unless --gone declares it, if kdr is not allowed to %s', async (_, volumes, services) => {
-  const { node, judge } = await readFromRemoteEngine(volumes, services)
-  expect(node?.volumes[0]?.state).toMatchObject({ known: false, code: 'not-mounted' })
-  expect([judge(), judge(1)]).toEqual(['unseen', 'lost'])
-})
+])(
+  'kdr does not assume that a node on a new, empty Docker volume has lost its data if kdr is not allowed to %s, unless --gone declares the loss',
+  async (_, volumes, services) => {
+    const { node, judge } = await readFromRemoteEngine(volumes, services)
+    expect(node?.volumes[0]?.state).toMatchObject({ known: false, code: 'not-mounted' })
+    expect([judge(), judge(1)]).toEqual(['unseen', 'lost'])
+  },
+)
 
-it('suggests a command to search for the old Docker volume, and does not pick a volume itself', async () => {
+it("kdr suggests a command to search for a node's previous Docker volume, and does not pick a volume itself", async () => {
   const { node } = await readFromRemoteEngine(OLD_VOLUMES)
   expect(node?.detached).toMatchObject({ isChosen: false, search: expect.stringContaining('docker volume ls') })
 })
 
-it('advises reattaching the old volume of a single broker, instead of creating another new volume', async () => {
+it("kdr advises reattaching the previous volume if one broker's container has come back on a new, empty volume", async () => {
   const { node } = await readFromRemoteEngine(OLD_VOLUMES)
   const failure = JSON.stringify(classifyByVolume({ node } as Parameters<typeof classifyByVolume>[0]))
   expect(failure).toMatch(/attach the old volumes again.*start its container by hand/)
 })
 
-it('reports data loss if the Docker engine has no other volume that could hold the data', async () => {
+it("kdr reports data loss if a node's volume is empty and no other Docker volume could hold its data", async () => {
   expect((await readFromRemoteEngine([])).judge()).toBe('lost')
 })

@@ -23,37 +23,37 @@ const container = (
 const runs = container('1', [ago(900), null], 'running')
 const stopped = container('2', [ago(900), ago(10)])
 
-it('does not wait for DNS caches to expire if a restarted container can only get its old IP address', () => {
+it('kdr starts a container without waiting for the DNS caches of other nodes to expire if it can only get its old IP address', () => {
   expect(computeStaleDnsWindow(stopped, [runs, stopped], NOW)).toBe(0)
 })
 
-it('waits for DNS caches to expire if the container may get the IP address of another stopped node', () => {
+it('kdr waits for DNS caches to expire before it starts a container that may get the IP address of another stopped node', () => {
   expect(computeStaleDnsWindow(stopped, [runs, stopped, container('3', [ago(900), ago(4)])], NOW)).toBe(26_000)
 })
 
-it('waits for DNS caches to expire if another container has started since and may have taken the IP address', () => {
+it('kdr waits for DNS caches to expire before it restarts a container whose IP address another container may have taken', () => {
   expect(computeStaleDnsWindow(stopped, [runs, stopped, container('3', [ago(2), ago(12)], 'running')], NOW)).toBe(
     20_000,
   )
 })
 
-it('does not wait for DNS caches because of containers that stopped long ago or never ran', () => {
+it('kdr starts a container without waiting for DNS caches to expire if the other containers stopped long ago or never ran', () => {
   const old = container('2', [ago(900), ago(31)])
   expect(
     computeStaleDnsWindow(old, [old, container('3', [ago(900), ago(600)]), container('4', [0, null], 'created')], NOW),
   ).toBe(0)
 })
 
-it('does not wait for DNS caches if compose gives the container a fixed IP address', () => {
+it('kdr starts a container without waiting for DNS caches to expire if compose gives it a fixed IP address', () => {
   const fixed = container('2', [ago(900), ago(10)], 'exited', '172.20.0.12')
   expect(computeStaleDnsWindow(fixed, [fixed, container('3', [ago(900), ago(4)])], NOW)).toBe(0)
 })
 
-it("waits at most the DNS cache lifetime of 30 s, even if a container's stop time is in the future", () => {
+it("kdr delays a container's start by at most the DNS cache lifetime of 30 s, even if a recorded stop time is in the future", () => {
   expect(computeStaleDnsWindow(stopped, [stopped, container('3', [ago(900), ago(-5000)])], NOW)).toBe(30_000)
 })
 
-it('does not wait for DNS caches on the host network, or because of containers on another network', () => {
+it('kdr starts a container without waiting for DNS caches to expire if it uses the host network, or the stopped containers use another network', () => {
   const host = container('2', [ago(900), ago(10)], 'exited', undefined, 'host')
   expect(
     computeStaleDnsWindow(host, [host, container('3', [ago(900), ago(4)], 'exited', undefined, 'host')], NOW),

@@ -42,5 +42,5 @@ it("reads a container's stop timeout and restart policy, and treats a memory lim
   expect(zookeeper).toMatchObject({ grace: { value: 120_000 }, memory: { value: null }, boots: true })
 })
 
-it('skips the stop timeout and memory checks for containers that store no data', () =>
+it('kdr does not check the stop timeout and memory limit of a container that stores no data, such as a Schema Registry', () =>
   expect(listDockerPrecautions([container(['schema-registry'], {}, {})], docker)).toEqual([]))

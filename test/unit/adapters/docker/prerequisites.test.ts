@@ -15,7 +15,7 @@ it('derives the name of a locally built image as Docker Compose does', () => {
   ])
 })
 
-it("lists a service's dependencies in start order, without Kafka nodes and the services that only they need", () => {
+it('kdr lists the dependencies of a compose service in start order, and leaves out Kafka nodes and their own dependencies', () => {
   const all = parse({
     billing: {
       depends_on: { kafka: {}, migrate: { condition: 'service_completed_successfully' }, cache: { required: false } },

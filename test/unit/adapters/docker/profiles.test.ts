@@ -22,20 +22,20 @@ it.each([
   [['three'], ['one', 'two', 'three']],
   [[], []],
 ])(
-  'selects the nodes of the compose profiles that must be active, given containers for the services %j',
+  'kdr infers which compose profiles are active, and selects their nodes, if containers exist for the services %j',
   (present, expected) => {
     const containers = present.map((service) => ({ service, name: `shop-${service}-1` }))
     expect(selectActiveServices(VARIANTS, containers, []).map(({ service }) => service)).toEqual(expected)
   },
 )
 
-it('selects the only cluster in the compose profiles if there is no backup to consult', () =>
+it('kdr selects the Kafka nodes of an inactive compose profile without consulting a backup if the project has only one cluster', () =>
   expect(chooseDormantNodes(parse({ a: makeBroker('kafka'), b: makeBroker('kafka') }), [])).toEqual(['a', 'b']))
 
-it('selects the nodes of the compose profile that was running when the backup was taken', () =>
+it('if several compose profiles define a cluster, kdr selects the one that was running when the backup was taken', () =>
   expect(chooseDormantNodes(VARIANTS.slice(0, 3), ['one', 'billing'])).toEqual(['one']))
 
-it('also enables the compose profiles that other services in the same profile depend on', () => {
+it('when kdr enables a compose profile, it also enables the profiles of the services that this profile depends on', () => {
   const services = parse({
     web: { profiles: ['shop'] },
     billing: { profiles: ['shop'], depends_on: { database: {} } },

@@ -68,7 +68,7 @@ it.each([
   expect((await (await openHost(rules)).findProblem('kafka')) === null).toBe(works)
 })
 
-it('stops a unit by the name that sudo allows without a password, and refuses if restarting it would need a password', async () => {
+it('kdr stops a systemd unit only if sudo also allows starting it again without a password', async () => {
   const both = await openHost([WITH_PASSWORD, allow('start kafka', 'stop kafka')])
   await both.stopBroker()
   expect(both.readCalls()).toBe('-n systemctl stop kafka\n')
@@ -77,7 +77,7 @@ it('stops a unit by the name that sudo allows without a password, and refuses if
   expect(one.readCalls()).toBe('')
 })
 
-it('suggests a sudo rule for stopping ZooKeeper without the broker that requires it, and accepts that rule', async () => {
+it('kdr suggests a sudo rule for stopping ZooKeeper without also stopping the broker unit that requires it, and accepts that rule once it is added', async () => {
   const ties = { zookeeper: 'RequiredBy=kafka.service' }
   const plain = await openHost([WITH_PASSWORD, allow('start zookeeper', 'stop zookeeper')], ties)
   const { fix = '' } = (await plain.findProblem('zookeeper')) ?? {}

@@ -121,7 +121,7 @@ describe("choosing the cluster's nodes among the systemd services that a package
     expect(await listNames()).toEqual(['confluent-server'])
   })
 
-  it('ignores disabled services whose data belongs to another service, or predates the move to KRaft', async () => {
+  it('ignores a disabled service whose data directory belongs to another service, and a disabled ZooKeeper left over from before KRaft', async () => {
     write('data/meta.properties', 'node.id=1\n')
     write('zk/version-2/snapshot.1', 'x')
     install({
@@ -152,7 +152,7 @@ describe("choosing the cluster's nodes among the systemd services that a package
     expect(JSON.stringify(nodes)).not.toContain('hunter2')
   })
 
-  it('reports an unknown state if the start script cannot be analysed, until the properties file is configured', async () => {
+  it("reports a node's state as unknown if kdr cannot find the properties file in its start script, until the user configures the path", async () => {
     install({ kafka: [CRASHED, write('run', '#!/bin/sh\nexec /usr/bin/kafka-server-start $(choose)\n')] })
     expect((await look(['h']))[0]?.view).toMatchObject({
       roles: ['broker'],

@@ -68,7 +68,7 @@ describe('choosing the fresher of two Metadata responses', () => {
   })
 })
 
-describe('sample topic names for checking ACLs', () => {
+describe('the sample topic names with which kdr tests its permissions', () => {
   /** The patterns that apply to a name. */
   const deciding = (patterns: readonly { name: string; prefixed: boolean }[], name: string) =>
     patterns
@@ -79,7 +79,7 @@ describe('sample topic names for checking ACLs', () => {
       .sort()
       .join()
 
-  test('include, for any topic, a name that matches the same ACL patterns as that topic', () => {
+  test('cover every possible topic: for each topic, some sample name matches the same ACL patterns', () => {
     const word = fc.string({ unit: fc.constantFrom('a', 'b', '*'), minLength: 1, maxLength: 4 })
     fc.assert(
       fc.property(fc.array(fc.record({ name: word, prefixed: fc.boolean() })), word, (patterns, topic) => {
@@ -128,7 +128,7 @@ test('splits an endpoint into host and port, also with an IPv6 address', () => {
   expect(parseBrokerEndpoint('[::1]:9092')).toEqual({ host: '::1', port: 9092 })
 })
 
-test('refuses to use a topic for test records unless its name begins with __kdr_', () => {
+test('kdr refuses to write test records to a topic whose name does not begin with __kdr_', () => {
   expect(() => assertCanaryTopic('__kdr_canary')).not.toThrow()
   for (const name of ['orders', '_schemas', '__consumer_offsets', 'x__kdr_', '']) {
     expect(() => assertCanaryTopic(name)).toThrow(expect.objectContaining({ code: 'not-a-canary' }))

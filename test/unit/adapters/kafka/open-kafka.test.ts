@@ -131,7 +131,7 @@ describe('contacting a broker that is down or misbehaves', () => {
     await kafka.close()
   })
 
-  test('retries once on a new connection if the old connection broke, and reports the new result', async () => {
+  test('retries once on a new connection if the old connection broke, and reports the result of that retry', async () => {
     const endpoint = await gone()
     let dialled = 0
     const dial = (host: string, port: number): Duplex => {
@@ -150,7 +150,7 @@ describe('contacting a broker that is down or misbehaves', () => {
     await kafka.close()
   })
 
-  test('reports a DNS failure as silent, not refused, because the broker may still be running', async () => {
+  test('reports a broker whose host name does not resolve as silent, not as refusing connections, because it may still be running', async () => {
     const stream = () => {
       const one = new Duplex({ read: () => {}, write: (_chunk, _encoding, done) => done() })
       setImmediate(() => one.destroy(Object.assign(new Error('getaddrinfo ENOTFOUND kafka-1'), { code: 'ENOTFOUND' })))
@@ -206,7 +206,7 @@ describe('stopping the Kafka client', () => {
     await expect(kafka.ping([endpoint], patient())).rejects.toMatchObject({ code: 'closed' })
   })
 
-  test('refuses to create, delete or write a topic that is not a canary topic of kdr, and sends nothing', async () => {
+  test("the Kafka client refuses to create, delete or write to any topic other than kdr's own test topics, and sends no request", async () => {
     const { endpoint, sockets } = await hung()
     const kafka = open(endpoint)
     await expect(kafka.createTopic('orders', [[1]], {}, patient())).rejects.toMatchObject({ code: 'not-a-canary' })

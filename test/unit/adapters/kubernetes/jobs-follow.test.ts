@@ -50,13 +50,13 @@ it('fails a Job if no worker can pull the image', async () => {
   await expect(lookedTwice([unpulled])).rejects.toMatchObject({ code: 'image-missing', exit: 'refused' })
 })
 
-it('keeps a Job running if one worker cannot start but another has started', async () => {
+it('kdr keeps a Job running if one of its worker pods cannot start but another has started', async () => {
   expect(await lookedTwice([podOf(0, { running: {} }), unpulled])).toMatchObject([
     { type: 'note', text: expect.stringContaining('worker 2 waits: ') },
   ])
 })
 
-it('names the worker whose log cannot be read, instead of blaming the API server', async () => {
+it('kdr names the worker pod whose log cannot be read, instead of blaming the API server', async () => {
   const unreachable = new KdrError('dial tcp 10.0.0.3:10250: i/o timeout', { code: 'kubernetes-unreachable' })
   const dead = { call: () => Promise.reject(unreachable) } as unknown as KubeClient
   const words = 'kdr cannot read the log of worker 1: dial tcp 10.0.0.3:10250: i/o timeout'

@@ -165,7 +165,7 @@ describe('an exec credential plugin in the kubeconfig', () => {
     await close()
   })
 
-  it('waits for an interactive login before any timeout starts, and shares the token between clients', async () => {
+  it('lets an interactive login finish before request timeouts start, and reuses its token in every Kubernetes client', async () => {
     const { choice, look, runs, close } = await withProgram((header) => header === 'Bearer t1', 'sleep 1')
     const { isTTY } = process.stdin
     process.stdin.isTTY = true

@@ -66,7 +66,7 @@ const copy = async ({ run = shell, requireStopped = async () => {}, paths = [at(
   )
 }
 
-it('copies a partition directory to another broker, sets its owner, resets its recovery point and keeps the old files', async () => {
+it("kdr copies a partition directory to another broker's disk, and keeps the files that it replaces", async () => {
   const [last, large] = ['orders-0/00000000000000000002.log', batch(2, 'x'.repeat(9 * MIB))]
   const torn = batch(3).subarray(0, 63)
   write(`from/${last}`, large, torn)
@@ -119,13 +119,13 @@ describe('the checkpoints of a copied partition', () => {
     if (target !== expected) expect(read(`to/${KEPT_FILES_DIR}/kept-1/${file}`)).toBe(format(target))
   })
 
-  it('creates a checkpoint file that the target lacks', async () => {
+  it('creates a checkpoint file that the target broker lacks', async () => {
     write(`from/${LOG_START}`, format(1))
     await copy()
     expect(read(`to/${LOG_START}`)).toBe('0\n1\norders 0 1\n')
   })
 
-  it('drops a high watermark that belongs to an earlier topic with the same name', async () => {
+  it("discards the target's high watermark if it belongs to an earlier topic with the same name", async () => {
     for (const [dir, offset] of [
       ['from', 2],
       ['to', 9],
@@ -137,7 +137,7 @@ describe('the checkpoints of a copied partition', () => {
     expect(read(`to/${WATERMARK}`)).toBe(format(2))
   })
 
-  it("resets the log cleaner's offset in every log directory of the target", async () => {
+  it("resets the log cleaner's offset in every log directory of the target broker", async () => {
     write('second/meta.properties')
     for (const file of [CLEANER, WATERMARK]) write(`second/${file}`, format(1))
     await copy({ paths: [at('to'), at('second')] })
@@ -145,7 +145,7 @@ describe('the checkpoints of a copied partition', () => {
   })
 })
 
-it("moves the replaced replica's -future directory aside, and leaves other directories in place", async () => {
+it('copying a replica moves its -future directory on the target broker aside, and leaves other directories in place', async () => {
   const [future, ...others] = ['orders-0.5f-future', 'orders-0.6a-stray', 'orders-0.7b-delete', 'orders-10.8c-future']
   write('second/meta.properties')
   for (const name of [future, ...others]) write(`second/${name}/00000000000000000000.log`, batch(0))
@@ -166,7 +166,7 @@ it('copies producer snapshots and the files of an interrupted compaction, and pr
   expect(statSync(at(`to/${FIRST}`)).mtimeMs).toBe(1_600_000_000_000)
 })
 
-it('copies a missing partition into the log directory whose checkpoint lists it', async () => {
+it('a partition that the target broker lacks is copied into the log directory whose checkpoint file lists it', async () => {
   rmSync(at('to/orders-0'), { recursive: true })
   write('mount/data/meta.properties')
   write('mount/data/replication-offset-checkpoint', '0\n1\norders 0 2\n')
@@ -174,7 +174,7 @@ it('copies a missing partition into the log directory whose checkpoint lists it'
   expect(['to', 'mount/data'].map((dir) => existsSync(at(`${dir}/${FIRST}`)))).toEqual([false, true])
 })
 
-it('refuses to copy over a replica that diverges within one leader epoch, but allows divergence across epochs', async () => {
+it('kdr refuses to overwrite a replica whose records differ from the source within the same leader epoch, but overwrites one that differs across epochs', async () => {
   write(`to/${FIRST}`, batch(0, 'other'))
   expect((await copy()).failures).toMatchObject([{ name: 'orders-0', diverged: true }])
   expect(holds(`to/${FIRST}`, batch(0, 'other'))).toBe(true)
@@ -196,7 +196,7 @@ it("reports where the valid records end if the source's last segment is damaged"
   expect((await copy({ end: 3 })).failures).toMatchObject([{ sourceEndsWith: { end: 1 } }])
 })
 
-it('treats the first wrong checksum as the end of a log only if the broker crashed and is still down', async () => {
+it('kdr treats the first batch with a wrong checksum as the end of a log only if the broker crashed and is still down', async () => {
   write(`from/${FIRST}`, batch(0), corrupt(batch(1)), batch(2))
   const readEnds = async (isStopped: boolean) =>
     (await readLogDirReplicas(at('from'))).map((each) => applyLogRecovery(each, isStopped).end)
@@ -205,7 +205,7 @@ it('treats the first wrong checksum as the end of a log only if the broker crash
   expect(await readEnds(true)).toEqual([3])
 })
 
-it("does not replace the target's replica if a broker started during the copy", async () => {
+it('kdr does not replace a replica with a copy if a broker was started while the files were being copied', async () => {
   const requireStopped = async () => {
     if (existsSync(at(`to/${KEPT_FILES_DIR}`))) throw new Error('it runs')
   }
@@ -228,7 +228,7 @@ it('keeps the old replica if kdr is killed at any point of a copy, and cleans up
   expect(readdirSync(at(`to/${KEPT_FILES_DIR}`)).filter((name) => name.startsWith('incoming'))).toHaveLength(1)
 })
 
-it('finds the same batches wherever a segment is split into chunks', () => {
+it('the segment scanner finds the same batches wherever its input is split into chunks', () => {
   const bytes = Buffer.concat([batch(0), batch(1), batch(2, '')])
   for (let split = 0; split < bytes.length; split += 1) {
     const { isWhole, end } = new SegmentScanner('', bytes.length)

@@ -158,7 +158,7 @@ describe('checking a log directory for damaged files', () => {
     await expect(check(createMount({ 'meta.properties\nold/a': '' }))).rejects.toThrow('line break')
   })
 
-  it('does not mistake the log directory itself for a foreign folder of its mount', async () => {
+  it('does not report a log directory in a subfolder of its volume as a stray folder, even if it has no meta.properties', async () => {
     const mount = createMount({ 'meta.properties': null, 'recovery-point-offset-checkpoint': null })
     const line = `Found directory ${mount}/data/x, 'x' is not in the form of topic-partition`
     expect(await check(mount, [FATAL, line])).toEqual([])
@@ -171,7 +171,7 @@ describe('checking a log directory for damaged files', () => {
 })
 
 describe('moving damaged files aside', () => {
-  it('can use a separate destination name for each log directory, as Kafka 2.8 requires', async () => {
+  it('can give the destination folder a different name in each log directory, because Kafka 2.8 rejects duplicate names', async () => {
     const found = [...(await check(createMount({ 'old/a': '' }))), ...(await check(createMount({ 'old/a': '' })))]
     const kept = await moveAsideByShell(shell, listEntriesToMove(found, true))
     const folders = kept.map((each) => path.basename(path.dirname(each)))
@@ -227,7 +227,7 @@ describe("recognizing damaged files in a node's log output", () => {
   })
 })
 
-it('moves all old data aside, after which the directory counts as an empty disk', async () => {
+it('moving all files of a data directory aside leaves only myid, and the directory then counts as an empty disk', async () => {
   const dir = mkdtempSync(path.join(root, 'old-'))
   const data = ['-odd name', '.kafka_cleanshutdown', 'meta.properties', 'orders-0', 'version-2']
   for (const name of [...data, 'myid']) writeFileSync(path.join(dir, name), name)

@@ -62,7 +62,7 @@ it('fails if the output of the disk usage script is truncated', async () => {
   await expect(measureDiskUsageByShell(cut, [root])).rejects.toMatchObject({ code: 'data-unreachable' })
 })
 
-it('detects truncated output even if its last path ends with the end marker', () => {
+it('kdr detects truncated output of the disk usage script even if the last path happens to end in "end", the script\'s end marker', () => {
   const text = '@/mnt\n/mnt/data\n8\t/mnt/backend\n'
   expect(parseDiskUsage(text)).toBeNull()
   expect(parseDiskUsage(`${text}end\n`)).not.toBeNull()

@@ -40,7 +40,7 @@ it.skipIf(!existsSync(MEMORY))(
 )
 
 it.skipIf(!existsSync(MEMORY))(
-  "skips the search for large foreign files if Kafka's files account for the disk usage",
+  "kdr does not search a disk for large non-Kafka files if Kafka's own files account for the used space",
   async () => {
     expect(
       await findLargeForeignFiles([MEMORY], Number.MAX_SAFE_INTEGER, NO_ABORT, {

@@ -114,7 +114,7 @@ it('finds a metadata log one folder below the mount, and treats a missing direct
 })
 
 it.skipIf(process.getuid?.() !== 0)(
-  'makes the service user the owner of a log directory created on a root-owned mount',
+  'makes the user that Kafka runs as the owner of a log directory that kdr creates on a root-owned mount',
   async () => {
     const parent = join(mkdtempSync(join(root, 'mount')), 'kafka')
     const dir = join(parent, 'logs')

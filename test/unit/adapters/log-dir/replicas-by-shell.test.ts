@@ -117,7 +117,7 @@ describe('reading a log directory through a shell, as in a pod', () => {
     },
   )
 
-  it("reads a segment's whole index only if its entries are denser than by default", async () => {
+  it("reads the whole index file of a segment only if it has more entries than Kafka's default index interval gives", async () => {
     writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
     const count = 20_000
     const dense = Buffer.alloc(10 << 20)

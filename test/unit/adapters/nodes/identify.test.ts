@@ -69,7 +69,7 @@ describe('the precedence of sources when identifying a node', () => {
       }),
     ).toBe('broker  own:9000 /tmp/kafka-logs'))
 
-  it('keeps a log directory from the saved settings in addition to the directory found on disk', () =>
+  it("keeps a log directory that kdr saved earlier, even if only the node's other log directory is found on disk", () =>
     expect(
       summarize({
         disk: makeSource('disk', { 'log.dirs': '/a' }),
@@ -77,7 +77,7 @@ describe('the precedence of sources when identifying a node', () => {
       }),
     ).toContain('/a,/b'))
 
-  it('reports the role as uncertain if no source provides it', () =>
+  it("reports a node's role as uncertain if no source of settings names it", () =>
     expect(identifyNode({ variables: toMap(), process: { ...makeProcess({}), isComplete: false } })).toMatchObject({
       roles: ['service'],
       doubt: expect.any(String),
@@ -102,7 +102,7 @@ describe('identifying a node from its running process', () => {
     (line) => expect(findServerProcess([{ args: line.split(' '), folder: '/' }])).toBeNull(),
   )
 
-  it("replaces a container's temporary IP address in its listeners with its host name", () =>
+  it("replaces a container's temporary IP address with its host name in the advertised listeners", () =>
     expect(
       summarize({
         process: makeProcess({
@@ -113,7 +113,7 @@ describe('identifying a node from its running process', () => {
       }),
     ).toContain('own:1,10.0.0.9:2'))
 
-  it('saves only the settings that the environment variables do not already provide', () => {
+  it("saves a node's setting for a later recovery only if it cannot be derived from the container's environment variables", () => {
     const variables = toMap({ KAFKA_PROCESS_ROLES: 'broker', KAFKA_LISTENERS: 'A://k:1' })
     const save = (folder: string) =>
       toSavedNode(
@@ -161,7 +161,7 @@ describe('identifying a stopped container from its start command', () => {
     expect(summarize(await follow(script))).toBe(expected),
   )
 
-  it("counts a conditional server start only if its properties file is not the image's untouched default", async () => {
+  it("counts a container whose script may start Kafka as a broker only if its properties file differs from the image's default", async () => {
     const script = 'case $1 in\nstart)\nexec kafka-server-start.sh /s;;\nesac\nexec "$@"'
     expect(summarize(await follow(script, true, ['watch-topic']))).toBe('service')
     expect(summarize(await follow(script, false, ['start']))).toContain('broker')

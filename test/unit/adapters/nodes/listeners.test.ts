@@ -40,12 +40,12 @@ describe("choosing a broker's listener", () => {
     expect(await probe(LISTENERS, 'k:5')).toEqual({ tried: ['k:2', 'localhost:1', 'k:5'], changed: true, first: 'k:5' })
   })
 
-  it('keeps the first listener if it responds, or if none responds', async () => {
+  it('keeps the preferred listener if it responds, or if no listener responds', async () => {
     expect(await probe(LISTENERS, 'k:2')).toEqual({ tried: ['k:2'], changed: false, first: 'k:2' })
     expect(await probe(LISTENERS, null)).toMatchObject({ changed: false, first: 'k:2' })
   })
 
-  it('does not probe if only one listener is suitable', async () => {
+  it('makes no test connection if only one listener is suitable', async () => {
     expect(await probe(LISTENERS.slice(0, 3), null)).toEqual({ tried: [], changed: false, first: 'k:2' })
   })
 

@@ -30,7 +30,7 @@ const open = () => {
 }
 const start = () => startNodeProcess(one.node('app1'), { name: 'app1', uid: null }, NO_ABORT)
 
-it('lists all client applications of the state file or only the named ones, plus every Schema Registry', async () => {
+it('kdr lists all client applications of a cluster of local processes, or only the named ones, and always includes Schema Registry', async () => {
   const { nodes } = readProcessState(one.stateFile)
   const registry = {
     ...one.node('app1'),
@@ -47,7 +47,7 @@ it('lists all client applications of the state file or only the named ones, plus
   expect(await names('billing', 'kafka1')).toEqual(['schema-registry1 schema-registry'])
 })
 
-it('stops a client application, and restarts it in a later run from the stored replica count', async () => {
+it('kdr stops a client application, and a later kdr process restarts it from the replica count that was saved', async () => {
   await start()
   const { builder, app } = open()
   const before = await app()
@@ -65,7 +65,7 @@ it('stops a client application, and restarts it in a later run from the stored r
   expect(await app()).toMatchObject({ replicas: 1, savedReplicas: null })
 })
 
-it('can still stop or restart a client application after kdr was killed halfway through', async () => {
+it('kdr can still stop or restart a client application after an earlier kdr process was killed while stopping it', async () => {
   await start()
   writeFileSync(join(one.node('app1').home, 'held'), '')
   const { builder, app } = open()

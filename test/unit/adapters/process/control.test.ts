@@ -64,7 +64,7 @@ describe('starting a node', () => {
     expect(running.map((row) => `${row.pid}@${row.start}`)).toEqual([uid])
   })
 
-  it('refuses to start the node if its process has ended since kdr last read its state', async () => {
+  it("refuses to start a node whose process has ended since kdr last read the node's state", async () => {
     const one = make()
     await expect(startNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, NO_ABORT)).rejects.toMatchObject({
       code: 'member-changed',
@@ -113,7 +113,7 @@ describe('starting a node', () => {
     expect(readFileSync(meta, 'utf8')).toContain('kept')
   })
 
-  it('finishes an interrupted format, but never formats a disk with data', async () => {
+  it('finishes an interrupted storage format, but never formats a disk that has data', async () => {
     const one = make('willing', 'ok')
     const data = one.node.dataDirs[0] ?? ''
     writeFileSync(join(data, 'bootstrap.checkpoint'), '')
@@ -127,7 +127,7 @@ describe('starting a node', () => {
 })
 
 describe('an interrupted start', () => {
-  it('waits for the earlier start instead of starting a second process if kdr died during formatting', async () => {
+  it("waits for the pending start of a node, instead of starting a second process, if kdr was interrupted while the node's disk was being formatted", async () => {
     const one = make('willing', 'held')
     const abort = new AbortController()
     const first = startNodeProcess(one.node, { name: 'kafka1', uid: null }, abort.signal)
@@ -141,7 +141,7 @@ describe('an interrupted start', () => {
   })
 })
 
-it('starts a node while the wrapper shell of its killed process is still recording the exit code', async () => {
+it('a node can be started while the wrapper shell of its killed process is still recording the exit code', async () => {
   const one = make()
   const script = join(one.node.home, 'start.sh')
   writeFileSync(script, 'sleep 0.5; echo 137 > exit\n')

@@ -69,14 +69,14 @@ describe("formatting a broker's new log directory before the start", () => {
     expect(await planStartFormat(elsewhere, node)).toBeNull()
   })
 
-  it('keeps formatting out of the start script if a disk could be unmounted when the script runs again', async () => {
+  it("does not leave the format command in the broker's start script if a disk could be unmounted at a later start", async () => {
     const { state, node, second } = setUp({ roles: ['broker'] })
     writeFileSync(join(second, 'meta.properties'), 'node.id=7\ncluster.id=abc\n')
     expect(await planStartFormat({ ...state, tools: '/opt/kafka/bin' }, node)).toMatchObject({ guarded: true })
     expect(await planStartFormat({ ...state, disks: 'folders' }, node)).toMatchObject({ guarded: false })
   })
 
-  it('keeps formatting out of the start script if the node is also a controller', async () => {
+  it('does not leave the format command in the start script of a broker that is also a controller', async () => {
     const { state, node } = setUp({ roles: ['broker', 'controller'], disks: 'folders' })
     expect(await planStartFormat(state, node)).toMatchObject({ guarded: true })
     expect(await planStartFormat(state, { ...node, roles: ['controller'] })).toBeNull()

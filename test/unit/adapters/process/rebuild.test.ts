@@ -36,7 +36,7 @@ const put = (name: string, files: Readonly<Record<string, string>>) => {
 describe('rebuilding a KRaft cluster of local processes', () => {
   const NODES = ['ctl1', 'ctl2', 'kafka1', 'kafka2'] as const
 
-  it('shows the changes first, then creates everything under one new cluster id', async () => {
+  it('shows the planned changes first, then formats and starts every node with one new cluster id', async () => {
     one = createClusterFixture('kraft')
     const { rebuild, deploy } = open()
     const plan = await rebuild.plan([], NO_ABORT)
@@ -110,7 +110,7 @@ describe('rebuilding a KRaft cluster of local processes', () => {
     })
   })
 
-  it('lets the user declare an unmounted disk lost, but not a disk with data', async () => {
+  it('formats a directory whose disk may be unmounted once the user declares it lost, but never a directory that has data', async () => {
     one = createClusterFixture('kraft')
     // The tools are in another folder than the data, so this is not a lab: its folders do not count as disks.
     const tools = join(one.folder, 'opt', 'bin')
@@ -139,7 +139,7 @@ describe('rebuilding a KRaft cluster of local processes', () => {
     expect(readProcessState(one.stateFile)).not.toHaveProperty('lost')
   })
 
-  it('refuses while a node of the old cluster still runs on a lost disk', async () => {
+  it('refuses to rebuild while a node of the old cluster is still running, although its data directory is gone', async () => {
     one = createClusterFixture('kraft')
     put('kafka1', { 'meta.properties': 'cluster.id=old\n' })
     await startNodeProcess(one.node('kafka1'), { name: 'kafka1', uid: null }, NO_ABORT, null)
@@ -192,7 +192,7 @@ describe('rebuilding a ZooKeeper-based cluster of local processes', () => {
     expect(await running('zk1', 'zk2', 'kafka1', 'app1')).toEqual([true, true, true, false])
   })
 
-  it('resumes after kdr was killed, but refuses ZooKeeper data that is not from its own rebuild', async () => {
+  it('refuses to rebuild over existing ZooKeeper data, unless an interrupted rebuild of kdr wrote that data', async () => {
     one = createClusterFixture('zookeeper')
     put('zk1', { myid: '1', 'version-2/log.100000001': '', 'version-2/currentEpoch': '1' })
     await expect(open().deploy()).rejects.toMatchObject({ code: 'old-data' })
@@ -203,7 +203,7 @@ describe('rebuilding a ZooKeeper-based cluster of local processes', () => {
 })
 
 describe('rebuilding a cluster of local processes', () => {
-  it('fails with the last log lines of a broker that exits at its first start, and continues after the repair', async () => {
+  it("fails with the last log lines of a broker that exits at its first start, and continues once the broker's settings are repaired", async () => {
     one = createClusterFixture('zookeeper')
     const { file } = one.node('kafka1')
     const properties = readFileSync(file, 'utf8')
@@ -234,8 +234,8 @@ describe('rebuilding a cluster of local processes', () => {
   })
 })
 
-describe('the deployment definition of a cluster of local processes', () => {
-  it("accepts only the cluster's state file or its folder as --deployment, and fails if a node's properties file is missing", async () => {
+describe('planning the rebuild of a cluster of local processes', () => {
+  it("accepts as --deployment only the file that describes the cluster's nodes, or its folder, and fails if a node's properties file is missing", async () => {
     one = createClusterFixture('kraft')
     const { rebuild } = open()
     const plan = await rebuild.plan([], NO_ABORT)
@@ -256,7 +256,7 @@ describe('the deployment definition of a cluster of local processes', () => {
     })
   })
 
-  it('refuses to deploy if the files have changed since kdr showed the plan', async () => {
+  it("refuses to rebuild if the nodes' files have changed since kdr showed the plan", async () => {
     one = createClusterFixture('kraft')
     const { rebuild, builder } = open()
     const plan = await rebuild.plan([], NO_ABORT)

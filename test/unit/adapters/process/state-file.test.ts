@@ -42,7 +42,7 @@ const INVALID: readonly (readonly [string, (state: ProcessState) => unknown, Reg
   ],
 ]
 
-describe('the state file of a cluster of local processes', () => {
+describe('the state file that describes the nodes of a cluster of local processes', () => {
   it('reads back the state that was written, and leaves no temporary file', () => {
     const file = join(one.folder, 'again.json')
     writeProcessState(file, one.state)
@@ -57,7 +57,7 @@ describe('the state file of a cluster of local processes', () => {
     expect(() => readProcessState(file)).toThrow(expect.objectContaining({ code: 'state-file-invalid', exit: 'usage' }))
   })
 
-  it('says whether plain folders stand for disks, and infers that from their location in the file of an older kdr', () => {
+  it('records whether the data directories are plain folders or mounted disks, which kdr infers from their paths if an older kdr wrote the file', () => {
     const released = unpackReleasedSamples('0.1.0')
     const old = readProcessState(join(released.folder, 'lab.json'))
     released.remove()
@@ -76,7 +76,7 @@ describe('the state file of a cluster of local processes', () => {
     )
   })
 
-  it('refuses to open a lab that is still starting', () => {
+  it('cannot be opened while its lab cluster is still being set up', () => {
     const file = join(one.folder, 'half-up.json')
     writeProcessState(file, { ...one.state, settingUp: { pid: 1, start: '1' } })
     expect(() => openProcess(file)).toThrow(expect.objectContaining({ code: 'lab-incomplete', exit: 'usage' }))
@@ -84,7 +84,7 @@ describe('the state file of a cluster of local processes', () => {
 })
 
 describe('the platform adapter for local processes', () => {
-  it('identifies the cluster by state file and id, and rejects unknown node names', async () => {
+  it('identifies a cluster by its id and the path of the file that describes it, and rejects unknown node names', async () => {
     const platform = openProcess(one.stateFile)
     expect(await platform.identity(NO_ABORT)).toEqual({
       platform: 'process',

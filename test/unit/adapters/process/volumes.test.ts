@@ -33,7 +33,7 @@ describe('reading the data directory of a broker process', () => {
   })
 
   it.each([[[]], [['bootstrap.checkpoint', 'meta.properties.tmp']]])(
-    'reports a directory with only %j as blank in a lab, and otherwise as possibly unmounted',
+    'reports a directory with only %j as blank in a disposable lab cluster, and as a possibly unmounted disk in any other cluster',
     async (names) => {
       for (const name of names) put(name)
       expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({
@@ -50,7 +50,7 @@ describe('reading the data directory of a broker process', () => {
     },
   )
 
-  it('reports a missing directory as gone in a lab, and otherwise as possibly unmounted', async () => {
+  it('reports a missing directory as gone in a disposable lab cluster, and as a possibly unmounted disk in any other cluster', async () => {
     rmSync(data, { recursive: true })
     expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({
       state: { value: 'gone' },
@@ -80,7 +80,7 @@ describe('reading the data directory of a broker process', () => {
     expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 1003 })
   })
 
-  it('includes every directory of log.dirs and metadata.log.dir, not only those in the state file', async () => {
+  it("includes every directory of log.dirs and metadata.log.dir, even those that kdr's own description of the node lacks", async () => {
     const [second, third] = [join(one.folder, 'second'), join(one.folder, 'third')]
     for (const path of [second, third]) mkdirSync(path)
     put('meta.properties', 'node.id=7\n')
@@ -121,7 +121,7 @@ describe('reading the data directory of a ZooKeeper process', () => {
     expect(await readProcessNodeId(zooKeeper(), [])).toMatchObject({ value: 2, by: join(data, 'myid') })
   })
 
-  it('reports a directory with only myid as blank in a lab, and otherwise as possibly unmounted', async () => {
+  it('reports a directory with only myid as blank in a disposable lab cluster, and as a possibly unmounted disk in any other cluster', async () => {
     put('myid', '2\n')
     expect((await readProcessVolumes(zooKeeper(), true))[0]).toMatchObject({
       state: { value: 'blank' },

@@ -69,7 +69,7 @@ it('resumes a truncated S3 download where it broke off, in up to five requests',
   expect(ranges).toHaveLength(5)
 })
 
-it('reports an S3 object as archived only if it cannot be read right now', async () => {
+it('kdr reports an S3 object in an archive storage class as archived only if it must be restored before it can be read', async () => {
   const classes = {
     frozen: 'GLACIER',
     instant: 'GLACIER_IR',

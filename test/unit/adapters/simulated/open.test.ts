@@ -112,7 +112,7 @@ describe('simulating a killed kdr process', () => {
     for (const line of lines) journal.append(line)
   }
 
-  it('kills kdr right after a journal line is durable, after which that process changes nothing', async () => {
+  it('kills the simulated kdr right after a chosen journal line is written, and rejects all its later calls', async () => {
     const world = createSimulation({ seed: 1, mode: 'kraft' })
     world.crashAfterLine(2)
     const folder = world.store.create('run')
@@ -139,7 +139,7 @@ describe('simulating a killed kdr process', () => {
     expect(world.reboot().store.find('run').read()).toEqual({ lines: ['one'], torn: true })
   })
 
-  it('counts the journal lines until the kill separately for each simulated process', () => {
+  it('counts the journal lines that trigger the kill from zero again after a simulated restart', () => {
     const world = createSimulation({ seed: 1, mode: 'kraft' })
     world.crashAfterLine(1)
     expect(() => run(world, ['one'])).toThrow(ProcessKilledError)
@@ -151,7 +151,7 @@ describe('simulating a killed kdr process', () => {
     expect(next.reboot().store.find('run').read().lines).toEqual(['one', 'two', 'three'])
   })
 
-  it('aborts the call in progress, while the broker stop that the call began still completes', async () => {
+  it('fails a pending call to stop a broker when kdr is killed, but the broker still stops', async () => {
     const world = createSimulation({ seed: 1, mode: 'zookeeper' })
     const [member] = (await world.ports.platform.members(NO_ABORT)).filter((one) => one.name === 'kafka3')
     const uid = member?.uid.known ? member.uid.value : null
@@ -199,7 +199,7 @@ describe('faults injected into the simulation', () => {
     })
   })
 
-  it("delays a replica's catch-up, and drops one ping", async () => {
+  it('can delay the catch-up of a replica, and can make a broker ignore one ping', async () => {
     const world = createSimulation({
       seed: 1,
       mode: 'kraft',

@@ -32,7 +32,7 @@ const openBucket = async (statuses: readonly number[], outage: OutageOptions = {
   return { list: () => listStoredNames(store, '', NO_ABORT), countRequests: () => requests }
 }
 
-it('lists every object exactly once across a store outage, and reports when the outage begins and ends', async () => {
+it('a listing of a backup store returns every object exactly once despite an outage, and reports when the outage begins and ends', async () => {
   const reports: (string | null)[] = []
   const { list } = await openBucket([200, 503, 429, 200], { report: (problem) => reports.push(problem) })
   expect(await list()).toEqual(['a', 'b'])
@@ -52,7 +52,7 @@ it.each([
   expect(countRequests()).toBe(statuses.length)
 })
 
-it('gives up on a store outage at the timeout, and does not wait again on the next request', async () => {
+it('kdr gives up on an unavailable backup store at the timeout, and fails the next request without waiting again', async () => {
   const { list, countRequests } = await openBucket([200, 503], { timeout: 1 })
   await expect(list()).rejects.toThrow('kdr gave up after')
   const before = countRequests()
@@ -60,7 +60,7 @@ it('gives up on a store outage at the timeout, and does not wait again on the ne
   expect(countRequests()).toBe(before + 1)
 })
 
-it('stops waiting for the store on Ctrl-C, even if the operation has its own abort signal', async () => {
+it('kdr stops waiting for an unavailable backup store on Ctrl-C, even if the operation has its own abort signal', async () => {
   const interrupt = new AbortController()
   const report = () => setImmediate(() => interrupt.abort(new Error('Ctrl-C')))
   const { list } = await openBucket([200, 503], { interrupt: interrupt.signal, report })

@@ -40,7 +40,7 @@ const codeOf = async (work: () => unknown): Promise<string> => {
   }
 }
 
-it("shows that the lock's holder has exited, and lets only the same run acquire the lock again", async () => {
+it('a file lock shows that its holder has crashed, and can then be acquired again only to resume the same run', async () => {
   expect(crashWith('one')).toBe('1')
   const lock = createFileLock(root)
   expect(await lock.inspect(TARGET)).toMatchObject({ alive: false, holder: { run: 'one', fence: 1 } })
@@ -49,7 +49,7 @@ it("shows that the lock's holder has exited, and lets only the same run acquire 
   expect((await lock.acquire(TARGET, 'one', null)).holder.fence).toBe(2)
 })
 
-it('allows an explicit takeover of the lock, which the previous holder then loses', async () => {
+it('a file lock can be taken over explicitly, and its previous holder then loses it', async () => {
   const lock = createFileLock(root)
   const first = await lock.acquire(TARGET, 'one', null)
   expect(await codeOf(() => lock.acquire(TARGET, 'one', null))).toBe('locked')
@@ -61,7 +61,7 @@ it('allows an explicit takeover of the lock, which the previous holder then lose
   expect(await lock.inspect(TARGET)).toBeNull()
 })
 
-it("increases the lock's fencing token after every release", async () => {
+it('a file lock gives each new holder a higher fencing token', async () => {
   const lock = createFileLock(root)
   const tokens: number[] = []
   for (const run of ['one', 'two', 'three']) {

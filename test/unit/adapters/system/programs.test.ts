@@ -77,7 +77,7 @@ describe('starting a long-running program', () => {
   })
 })
 
-it('does not pass environment variables that were set for a library on to child programs', async () => {
+it('an environment variable that kdr sets for one of its own libraries, such as Kerberos, is not passed on to child programs', async () => {
   setLibraryVariable('KRB5CCNAME', 'MEMORY:kdr')
   try {
     expect(process.env['KRB5CCNAME']).toBe('MEMORY:kdr')

@@ -65,7 +65,7 @@ it('flushes a journal line to disk before append returns', () => {
   expect(write.mock.invocationCallOrder[0]).toBeLessThan(sync.mock.invocationCallOrder[0] ?? 0)
 })
 
-it("never overwrites an evidence file, and writes it only inside the run's folder", () => {
+it("a file saved as evidence of a run never overwrites an earlier one, and cannot be written outside the run's folder", () => {
   const run = createFileRunStore(root).create('one')
   expect([run.evidence('a.log', '1'), run.evidence('a.log', '2'), run.evidence('a.log', '3')]).toEqual([
     'evidence/a.log',

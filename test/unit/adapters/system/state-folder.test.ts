@@ -36,27 +36,30 @@ const target = { platform: 'process' as const, cluster: 'prod', identity: 'here'
 it.each([
   ['ENOSPC', 'is full'],
   ['EROFS', 'is read-only'],
-])('names the unwritable state folder after %s, and leaves no files behind', async (code, words) => {
-  await full(code)
-  const refused = {
-    message: expect.stringContaining(`the state folder ${root} ${words}`),
-    hint: expect.stringContaining('XDG_STATE_HOME='),
-  }
-  expect(thrownBy(() => createFileRunStore(root).create('one'))).toMatchObject({
-    code: 'run-store-unwritable',
-    ...refused,
-  })
-  expect(checkStateFolderWritable(root)).toMatchObject(refused)
-  await expect(createFileLock(root).acquire(target, 'one', null)).rejects.toMatchObject({
-    code: 'lock-unwritable',
-    ...refused,
-  })
-  expect(fs.readdirSync(join(root, 'runs'))).toEqual([])
-  expect(fs.readdirSync(join(root, 'locks'))).toEqual([])
-  expect(fs.readdirSync(root).sort()).toEqual(['locks', 'runs'])
-})
+])(
+  'kdr names its state folder in the error if a write fails with %s, and leaves no files behind',
+  async (code, words) => {
+    await full(code)
+    const refused = {
+      message: expect.stringContaining(`the state folder ${root} ${words}`),
+      hint: expect.stringContaining('XDG_STATE_HOME='),
+    }
+    expect(thrownBy(() => createFileRunStore(root).create('one'))).toMatchObject({
+      code: 'run-store-unwritable',
+      ...refused,
+    })
+    expect(checkStateFolderWritable(root)).toMatchObject(refused)
+    await expect(createFileLock(root).acquire(target, 'one', null)).rejects.toMatchObject({
+      code: 'lock-unwritable',
+      ...refused,
+    })
+    expect(fs.readdirSync(join(root, 'runs'))).toEqual([])
+    expect(fs.readdirSync(join(root, 'locks'))).toEqual([])
+    expect(fs.readdirSync(root).sort()).toEqual(['locks', 'runs'])
+  },
+)
 
-it('stores no evidence file if the journal needs the remaining disk space', () => {
+it('kdr does not save evidence files, such as logs, if the disk is so full that the journal needs the remaining space', () => {
   const run = createFileRunStore(root).create('one')
   vi.spyOn(fs, 'statfsSync').mockReturnValue({ bavail: 5, bsize: 4096, type: 0 } as never)
   expect(thrownBy(() => run.evidence('survey.json', 'x'))).toMatchObject({ code: 'no-room' })

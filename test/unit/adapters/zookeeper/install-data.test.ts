@@ -44,7 +44,7 @@ describe("installing a copy of ZooKeeper's data on a server", () => {
     expect(existsSync(path.join(folder('data'), 'version-2', 'log.300000001'))).toBe(false)
   })
 
-  it("gives the files to the owner of myid, because an image's volumes belong to root", async () => {
+  it("makes the owner of the myid file the owner of the installed files, because a container's volume may belong to root", async () => {
     const id = process.getuid?.() === 0 ? 1000 : (process.getuid?.() ?? 0)
     for (const name of ['data', 'log']) mkdirSync(folder(name), { mode: 0o777 })
     writeFileSync(path.join(folder('data'), 'myid'), '1')

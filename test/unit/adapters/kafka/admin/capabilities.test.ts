@@ -72,7 +72,7 @@ it.each<[string, BrokerBehaviour, readonly string[]]>([
   expect(isService).toBe(expected.length > 0)
 })
 
-it("queries the cluster's capabilities only once", async () => {
+it('kdr asks a cluster only once which APIs it supports, and caches the answer', async () => {
   const { cluster, asked } = createCluster({})
   await Promise.all([readCapabilities(cluster, NO_ABORT), readCapabilities(cluster, NO_ABORT)])
   await readCapabilities(cluster, NO_ABORT)
@@ -89,7 +89,7 @@ it('reports ACLs as unknown if DescribeAcls is too old, and as empty if the API 
   expect(await read({ absent: [DESCRIBE_ACLS] })).toMatchObject({ known: true, value: [] })
 })
 
-it('reports no SCRAM users for KRaft before 3.5, and does not mistake it for a managed service', async () => {
+it('kdr reports no SCRAM users on KRaft before 3.5, which lacks that API, and does not mistake such a cluster for a managed service', async () => {
   const read = (cluster: ClusterClient, answer: Known<readonly never[]>) =>
     noneIfLacking(cluster, 'scramUsers', Promise.resolve(answer), NO_ABORT)
   const { cluster } = createCluster({ absent: [DESCRIBE_SCRAM_USERS] })

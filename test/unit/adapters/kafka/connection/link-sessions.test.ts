@@ -130,7 +130,7 @@ describe.each(Object.entries(LINKS))('SASL sessions of %s', (_, open) => {
     expect(seen).toMatchObject({ connections, logins: 2, requests: 4 })
   })
 
-  test('gives up if the login also fails on a new connection', async () => {
+  test('fails with an authentication error if the broker rejects both the re-authentication and a login on a new connection', async () => {
     const { endpoint, seen } = await startBroker({ lifetime: 200 })
     const ask = open(endpoint, settingsOf({ ...PLAIN, spelling: 'librdkafka' }))
     await ask()

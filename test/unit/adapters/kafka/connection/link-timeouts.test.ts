@@ -67,7 +67,7 @@ afterEach(() => {
   server?.close()
 })
 
-test('returns a response that arrives before the timeout', async () => {
+test('a broker connection returns a response that arrives before the timeout', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
   const asked = link.request(ListGroups, null, NO_ABORT)
@@ -77,7 +77,7 @@ test('returns a response that arrives before the timeout', async () => {
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
 
-test('closes the connection after a timeout, and fails all pending requests with the same error', async () => {
+test('a broker connection closes after a timeout, and fails all pending requests with the same error', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
   const results = await Promise.allSettled([
@@ -91,7 +91,7 @@ test('closes the connection after a timeout, and fails all pending requests with
   expect(link.broken).toBe(true)
 })
 
-test('marks a connection that stays open after a timeout as abandoned until the late response arrives', async () => {
+test('a broker connection that stays open after a timeout is marked as still awaiting a response, until the late response arrives', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'lingers')
   await expect(link.request(ListGroups, null, NO_ABORT)).rejects.toMatchObject({ code: 'broker-silent' })
@@ -104,7 +104,7 @@ test('marks a connection that stays open after a timeout as abandoned until the 
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
 
-test('marks a connection as abandoned after an aborted request, until the connection breaks', async () => {
+test('a broker connection is marked as still awaiting a response after its request was aborted, until the connection breaks', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'lingers')
   await link.versions(NO_ABORT)
@@ -117,7 +117,7 @@ test('marks a connection as abandoned after an aborted request, until the connec
   await expect.poll(() => [link.broken, link.abandoned]).toEqual([true, false])
 })
 
-test('does not send a request for an API that the broker does not offer', async () => {
+test('a broker connection does not send a request for an API that the broker does not offer', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
   await expect(link.request({ ...ListGroups, key: 55, name: 'DescribeQuorum' }, null, NO_ABORT)).rejects.toMatchObject({
@@ -127,7 +127,7 @@ test('does not send a request for an API that the broker does not offer', async 
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
 
-test('does not keep old responses in memory', async () => {
+test('a broker connection does not keep old responses in memory', async () => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
   const broker = await slowBroker('g'.repeat(30_000))

@@ -142,7 +142,7 @@ it.each([
   expect(requests.map(({ signer }) => signer)).toEqual(signers)
 })
 
-it("does not fall back to the machine's credentials when AWS refuses the role", async () => {
+it("the MSK IAM login fails, instead of using the machine's own credentials, if AWS refuses to let kdr assume the configured role", async () => {
   const { sign } = await open({ spelling: 'java', role: { arn: `${ROLE}-denied` } }, KEYS)
   await expect(sign()).rejects.toMatchObject({
     message: 'AWS gave no credentials: kdr may not assume it',

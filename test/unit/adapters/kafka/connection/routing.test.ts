@@ -51,7 +51,7 @@ const ANSWERS = [
   'the partition has no leader',
 ]
 
-test('looks up the leader again only for partitions whose cached leader is wrong or missing', async () => {
+test('the Kafka client looks up the leader again only for partitions whose cached leader is wrong or missing', async () => {
   const { asked, cluster } = clusterOf([
     { endpoint: 'kafka-1' },
     { endpoint: 'kafka-1' },
@@ -67,13 +67,13 @@ test('looks up the leader again only for partitions whose cached leader is wrong
   ])
 })
 
-test('sends only one request to each correctly cached leader', async () => {
+test('the Kafka client sends only one request to each partition leader if its cache of leaders is correct', async () => {
   const { asked, cluster } = clusterOf(ROWS.map(({ topic }) => ({ endpoint: LEADERS[topic] ?? 'kafka-9' })))
   expect(await errorsOf(cluster)).toEqual(ANSWERS)
   expect(asked).toEqual(['kafka-2: moved', 'kafka-1: stays', 'kafka-3: led-again', 'kafka-9: lost', 'Metadata: lost'])
 })
 
-test('looks up the leaders first if there is no recent metadata', async () => {
+test('the Kafka client looks up the partition leaders before a request if it has no recent metadata', async () => {
   const { asked, cluster } = clusterOf(null)
   expect(await errorsOf(cluster)).toEqual(ANSWERS)
   expect(asked[0]).toBe('Metadata: moved stays led-again lost')

@@ -132,7 +132,7 @@ describe('finding the listener and credentials of a Strimzi cluster', () => {
     expect(secretsRead()).toEqual(['secrets/kdr', 'secrets/shop-cluster-ca-cert'])
   })
 
-  it('logs in with SCRAM, and prints a command that has no password and survives redaction', async () => {
+  it('logs in with the SCRAM password of a KafkaUser, and keeps that password out of the Kafka commands that kdr prints', async () => {
     const onSecrets = vi.fn()
     const { listener, command } = await open({ kafkaUser: 'app', onSecrets })
     expect(listener?.sasl).toMatchObject({ mechanism: 'scram-sha-512', username: 'app', password: 'hunter22' })
@@ -176,7 +176,7 @@ describe('finding the listener and credentials of a Strimzi cluster', () => {
     expect((await open({ bootstrap: ['proxy.example:9093'] })).listener).toMatchObject({ tls: null, problem: null })
   })
 
-  it("avoids Strimzi's internal ports if kdr may not read the Kafka resource", async () => {
+  it("connects to the client port, not to Strimzi's internal ports, if kdr may not read the Kafka resource", async () => {
     forbidden = /^kafka/
     const { listener, nodes } = await open({ tls: { ca: 'OWN', cert: null } })
     expect(listener?.problem).toBeNull()
@@ -199,7 +199,7 @@ describe('finding the listener and credentials of a Strimzi cluster', () => {
     )
   })
 
-  it("uses the listener's port also for a broker that has no pod", async () => {
+  it('uses the port of the chosen listener also in the address of a broker that currently has no pod', async () => {
     const { metadata, spec } = strimziPod('shop', 'broker')
     const labels = { ...metadata.labels, 'strimzi.io/controller-name': 'shop-broker' }
     const claim = { metadata: { name: 'data-0-shop-broker-0', labels } }
@@ -220,7 +220,7 @@ describe('finding the listener and credentials of a Strimzi cluster', () => {
     expect(nodes.map(({ name }) => name)).toEqual(['shop-broker-0'])
   })
 
-  it('picks up a Kafka resource and its Secrets that appear later, and a replaced CA', async () => {
+  it('picks up a Kafka resource and its Secrets that are created after kdr has started, and also a CA that is replaced later', async () => {
     const later = objects
     objects = {}
     const { platform } = await open({ kafkaUser: 'kdr' })
@@ -309,7 +309,7 @@ describe('finding the listener and credentials of a Bitnami chart', () => {
   })
 })
 
-it('reads no Secrets, ConfigMaps or Kafka resources if the brokers belong to neither Strimzi nor Bitnami', async () => {
+it('kdr reads no Secrets, ConfigMaps or Kafka resources if the brokers belong to neither Strimzi nor Bitnami', async () => {
   objects = {
     pods: [{ metadata: { name: 'kafka-0', labels: { app: 'kafka' } }, spec: { containers: [{ name: 'k' }] } }],
   }
@@ -317,7 +317,7 @@ it('reads no Secrets, ConfigMaps or Kafka resources if the brokers belong to nei
   expect(requested.join()).not.toMatch(/secrets|kafkas|configmaps/)
 })
 
-it('finds the brokers later if the first listing of pods failed', async () => {
+it('the Kafka client finds the broker pods on a later attempt if the first listing of pods failed', async () => {
   objects = { pods: [{ metadata: { name: 'late', labels: { app: 'kafka' } }, spec: { containers: [{ name: 'k' }] } }] }
   const kubeconfig = join(folder, 'config')
   const { members, listener } = openKubernetes({
@@ -342,7 +342,7 @@ it('finds the brokers later if the first listing of pods failed', async () => {
   await vi.waitFor(() => expect(kafka.metadata(soon())).rejects.toThrow('late:9092'), { timeout: 5000 })
 })
 
-it('passes credentials to a Kafka tool in a temporary file and the remaining input on stdin, then deletes the file', () => {
+it('the login script for a Kafka tool moves the credentials from stdin into a temporary file, and deletes that file afterwards', () => {
   const temporary = mkdtempSync(join(folder, 'tmp-'))
   const script = `tool() { cat "$2"; echo "$3"; cat; }; ${buildLoginScript('tool', '--command-config', true)}`
   const options = { input: 'a="1\\n2"\nb=2\n\nrecord\n', env: { ...process.env, TMPDIR: temporary } }

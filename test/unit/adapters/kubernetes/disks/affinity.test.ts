@@ -66,12 +66,12 @@ it('keeps a new volume off Kubernetes nodes that pod anti-affinity blocks, also 
   })
 })
 
-it('prefers, but does not require, a separate Kubernetes node for a new volume if pods may share nodes', () => {
+it("a new volume prefers, but does not require, a Kubernetes node that has no other broker's volume if the pod has no anti-affinity", () => {
   expect(build('kafka-2', {})?.nodeAffinity).toEqual({
     preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, preference: { matchExpressions: [AWAY] } }],
   })
 })
 
-it('sets no affinity for a volume that is already assigned to a Kubernetes node', () => {
+it('kdr adds no node affinity to a pod whose volume claims already have volumes', () => {
   expect(build('kafka-1', {})).toBeUndefined()
 })

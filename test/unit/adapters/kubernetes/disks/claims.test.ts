@@ -147,7 +147,7 @@ it('refuses to expand a volume claim whose size has changed since kdr read it', 
   expect(patches).toEqual([])
 })
 
-it('waits only briefly for a file system resize that needs the pod to start', async () => {
+it('kdr treats a volume expansion as done if only the file system resize is pending, which happens when the pod starts', async () => {
   const before = await seen()
   driver = () => {
     claim.status = { capacity: { storage: '10Gi' }, conditions: [{ type: 'FileSystemResizePending', status: 'True' }] }

@@ -90,7 +90,7 @@ describe('the volume claims of a KRaft controller whose settings are in a mounte
     expect(judged(['controller'], [disk('/data-0'), unlisted]).map(([state]) => state)).toEqual(['unknown', 'unknown'])
   })
 
-  it('counts the volumes as blank if the metadata log is on none of them, or not where the environment says', () => {
+  it('counts the volumes as blank if none has the metadata log, or if the log is not in the directory that KAFKA_LOG_DIRS implies', () => {
     expect(judged(['controller'], [disk('/data-0'), disk('/data-1')]).map(([state]) => state)).toEqual([
       'blank',
       'blank',

@@ -24,7 +24,7 @@ it("resolves a pod's cluster.local name in a Kubernetes cluster that has another
   expect(await found('prod.example', 'zk-0.zk.kafka.svc.cluster.local')).toBe('10.0.0.5')
 })
 
-it('fails with ENOTFOUND for an unknown host name', async () => {
+it('connecting from inside Kubernetes fails with ENOTFOUND for an unknown host name', async () => {
   expect(await found('prod.example', 'zk-7.zk.kafka.svc.cluster.local')).toContain('ENOTFOUND')
   expect(await found('cluster.local', 'broker.example.com')).toBe('getaddrinfo ENOTFOUND broker.example.com')
 })

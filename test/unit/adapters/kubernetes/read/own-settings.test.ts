@@ -20,7 +20,7 @@ describe('using the settings that a running Kafka pod reports', () => {
     (line) => expect(answer(line).map(({ roles }) => roles.join())).toEqual(Array(3).fill('broker,controller')),
   )
 
-  it('gives no controller role to a sibling pod that is not among the quorum voters', () =>
+  it("does not copy a pod's controller role to the other pods of its workload unless they are quorum voters", () =>
     expect(
       answer('process.roles=broker,controller', 'controller.quorum.voters=0@kafka-broker-0.kafka:9093').map(
         ({ roles }) => roles.length,

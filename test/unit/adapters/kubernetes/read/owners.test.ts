@@ -31,7 +31,7 @@ describe('detecting the operator or deployment tool that manages a pod', () => {
     })
   })
 
-  it('advises deleting a Strimzi pod to restart it, which works even while Strimzi ignores annotations', () => {
+  it('advises restarting a Strimzi node by deleting its pod, instead of by an annotation that Strimzi may ignore', () => {
     const controller = { kind: 'StrimziPodSet', name: 'my-kafka', apiVersion: 'core.strimzi.io/v1' }
     const pod = owned({ controller, labels: { 'strimzi.io/cluster': 'my' } })
     expect(detectManagingTool([pod], 'kafka')?.instead).toMatch(/kubectl -n kafka delete pod my-kafka-2$/)
@@ -130,7 +130,7 @@ describe('detecting the operator or deployment tool that manages a pod', () => {
     expect(owner?.instead).toContain('helm -n kafka upgrade prod')
   })
 
-  it("names both the operator and the GitOps tool, and keeps the operator's control over restarts", () => {
+  it('names both Strimzi and Argo CD if both manage a pod, and still expects Strimzi to restart the pod', () => {
     const labels = { 'strimzi.io/cluster': 'my', 'argocd.argoproj.io/instance': 'streaming' }
     expect(detectManagingTool([owned({ labels })], 'kafka')).toMatchObject({
       name: 'Strimzi and Argo CD',
@@ -150,7 +150,7 @@ describe('detecting the operator or deployment tool that manages a pod', () => {
     },
   )
 
-  it("pauses the GitOps tool before the operator, because it would undo the operator's pause", () => {
+  it("advises pausing the GitOps tool before the operator, because the GitOps tool would undo the operator's pause", () => {
     const labels = { 'platform.confluent.io/type': 'kafka', 'argocd.argoproj.io/instance': 'streaming' }
     expect(detectManagingTool([owned({}), set({ labels })], 'kafka')).toMatchObject({
       pause: expect.stringMatching(/^argocd app set streaming .* && kubectl .*block-reconcile=true$/),

@@ -56,7 +56,7 @@ const ofKafka = (change: Change = () => {}, budgeted = true): NodePrecautions =>
   return found
 }
 
-it('reads safe shutdown, placement, memory and eviction settings from the shipped production manifest', () => {
+it('kdr reads the grace period, anti-affinity, memory and disruption budget from its own sample manifest for production', () => {
   expect(ofKafka()).toMatchObject({
     grace: { value: 120_000 },
     start: { value: null },

@@ -271,7 +271,7 @@ describe('describing the volumes of a pod', () => {
     ),
   })
 
-  it('mentions a released volume that still refers to the claim, even if the new volume cannot be read', () => {
+  it("mentions a released volume that still refers to the pod's claim, whether or not the claim's new volume can be read", () => {
     const words = '; volume pv-7, Released, still names this claim'
     const backing = { phase: 'Bound', volume: 'pv-of-data-kafka-2' }
     expect(volumes(bound, known([disk([])], 'disks'))).toMatchObject([

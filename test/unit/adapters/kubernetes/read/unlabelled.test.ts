@@ -55,7 +55,7 @@ it('does not count an idle client pod with a Kafka image as a broker', () => {
   expect(getRolesOfPod(pod, parseRoleSelectors({}))).toEqual([])
 })
 
-it('takes the roles of a workload without pods from the settings that kdr saved earlier, unless its command reveals them', async () => {
+it("kdr takes the roles of a workload without pods from the settings that it saved earlier, unless the workload's start command shows the roles", async () => {
   const bus = makeStatefulSet('bus', { env: [{ name: 'NODE_ROLE', value: 'combined' }] })
   const running = parseRoleSelectors({})
   await identifyWorkloads(running, [bus, makeBroker('plain', 'zk:2181')], [], {

@@ -46,5 +46,5 @@ it.each([
   (metadata, container, expected) => expect(explain(metadata, container)).toBe(expected),
 )
 
-it('skips the Deployment that kdr itself runs in, whatever its image is', () =>
+it('the application pattern namespace/* skips the Deployment that kdr itself runs in, whatever its image is', () =>
   expect(explain({}, {}, [{ metadata: { name: hostname(), labels: { app: 'x' } } }])).toBe('kdr itself'))

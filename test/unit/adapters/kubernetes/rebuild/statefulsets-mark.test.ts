@@ -33,18 +33,18 @@ const quorum = claimOf('zookeeper-0', 'a1')
 const broker = claimOf('kafka-0', 'b1')
 const old = claimOf('kafka-0', 'c1', 'pvc-b0')
 
-it('resumes an interrupted rebuild on the disks that the rebuild had recorded, however long ago it stopped', () => {
+it('kdr resumes an interrupted cluster rebuild on the volumes that this rebuild had recorded as its own, however long ago it stopped', () => {
   const sets = (age: Millis) => [marked('zookeeper', [quorum], age), marked('kafka', [quorum, broker], age)]
   expect([hours(1), hours(2000)].map((age) => begun(sets(age), [quorum, broker]))).toEqual([true, true])
 })
 
-it('does not resume a rebuild if a volume claim is now bound to a disk that the rebuild did not create', () => {
+it('kdr does not resume an interrupted cluster rebuild if a volume claim is now bound to a volume that the rebuild did not create', () => {
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [])], [quorum, old])).toBe(false)
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, old])).toBe(false)
   expect(begun([marked('zookeeper', [quorum]), setOf('kafka', null)], [quorum, broker])).toBe(false)
 })
 
-it('resumes a rebuild on disks provisioned after kdr was killed, but on static volumes only if the rebuild had recorded them', () => {
+it('kdr resumes an interrupted cluster rebuild on newly provisioned volumes, but on a static volume only if the rebuild had recorded it as its own', () => {
   const found = claimOf('kafka-1', 'd1', 'local-pv-7')
   expect(
     begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, broker, claimOf('kafka-1', 'b2')]),
@@ -59,14 +59,14 @@ it('resumes a rebuild on disks provisioned after kdr was killed, but on static v
   )
 })
 
-it('does not resume a rebuild on its broker disks if its ZooKeeper disk is lost', () => {
+it('kdr does not resume an interrupted cluster rebuild if the ZooKeeper volume of that rebuild has been lost since', () => {
   const sets = [marked('zookeeper', [quorum]), marked('kafka', [broker])]
   expect(begun(sets, [broker])).toBe(false)
   expect(begun(sets, [claimOf('zookeeper-0', 'a2'), broker])).toBe(false)
   expect(begun(sets, [{ ...quorum, status: { phase: 'Lost' } }, broker])).toBe(false)
 })
 
-it('trusts the rebuild annotation of an older kdr, which lists no volume claims, for only one day', () => {
+it('kdr resumes a cluster rebuild that an older kdr began, whose annotation lists no volume claims, only within one day', () => {
   const sets = (age: Millis) => ['zookeeper', 'kafka'].map((name) => setOf(name, new Date(NOW - age).toISOString()))
   expect([hours(1), hours(25)].map((age) => begun(sets(age), [quorum, broker]))).toEqual([true, false])
   expect(begun(sets(hours(1)), [quorum, old])).toBe(false)

@@ -36,7 +36,7 @@ const wanted = (...sets: readonly ReturnType<typeof setOf>[]) =>
     ({ statefulSet, replicas }) => `${statefulSet.metadata?.name} ${replicas}`,
   )
 
-it('takes the size of a StatefulSet at 0 replicas from its last applied manifest or its quorum voters', () => {
+it('a cluster rebuild takes the size of a StatefulSet that is scaled to 0 from its last applied manifest or from its quorum voters', () => {
   expect(wanted(setOf('kafka', 5, { applied: 3 }))).toEqual(['kafka 5'])
   expect(
     wanted(
@@ -46,7 +46,7 @@ it('takes the size of a StatefulSet at 0 replicas from its last applied manifest
   ).toEqual(['kafka 3', 'controller 3'])
 })
 
-it('asks for the manifests if no StatefulSet reveals the number of brokers', () => {
+it('a cluster rebuild asks for the manifests with --deployment if no StatefulSet shows how many brokers there were', () => {
   expect(() => wanted(setOf('kafka', 0))).toThrow(
     expect.objectContaining({ code: 'no-deployment', hint: expect.stringContaining('--deployment') }),
   )

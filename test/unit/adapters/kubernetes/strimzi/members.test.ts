@@ -71,7 +71,7 @@ it.each([
   expect(server.objects.has(`PersistentVolumeClaim ${claim}`)).toBe(true)
 })
 
-it('ignores a Strimzi operator at 0 replicas if another runs, and reports unknown if two are running', async () => {
+it("kdr ignores a Strimzi operator that is scaled to 0 if another one runs, and reports the operator's state as unknown if two run", async () => {
   putOperator('old', 0)
   putOperator('new', 1)
   const by = 'Deployment new in namespace kafka'

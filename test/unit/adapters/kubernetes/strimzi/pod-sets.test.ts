@@ -106,7 +106,7 @@ describe('a Strimzi node that has no pod', () => {
     ['together', JSON.stringify({ generation: 4, pods: [makeEntry(7)] })],
     ['together', '{damaged'],
   ])(
-    'can start the node on its own only if its saved pod definition is current (start mode: %s)',
+    'can start the node separately from the others only if the pod definition that kdr saved is still current (start mode: %s)',
     (heldDown, saved) => {
       expect(readNodes({ podSets: makePodSets([4], saved) })[1]?.operator?.heldDown).toBe(heldDown)
     },
@@ -119,7 +119,7 @@ describe('a Strimzi node that has no pod', () => {
     expect(readNodes(given)[1]).toMatchObject({ absent: { reason: 'NotCreated' }, operator: { heldDown: null } })
   })
 
-  it("finds the node by its volume claim, without id or operator, if kdr may not read Strimzi's resources", () => {
+  it("still finds the node by its volume claim if kdr may not read Strimzi's resources, but leaves its id and operator unknown", () => {
     const nodes = readNodes({ kafkas: FORBIDDEN, pools: FORBIDDEN, podSets: FORBIDDEN })
     expect(nodes.map(({ name, id, operator }) => [name, id, operator])).toEqual(
       [4, 7, 9].map((id) => [`shop-main-${id}`, null, undefined]),

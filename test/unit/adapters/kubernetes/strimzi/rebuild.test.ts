@@ -211,7 +211,7 @@ describe('backing up the resources of a Strimzi cluster', () => {
 })
 
 describe('rebuilding a Strimzi cluster after a complete loss', () => {
-  it('recreates the namespace and its resources, and keeps the same cluster identity and lock throughout', async () => {
+  it('recreates a deleted namespace with its resources, while kdr keeps its lock on the cluster', async () => {
     const saved = await save()
     removeAllBut()
     await expect(platform.identity(NO_ABORT)).rejects.toMatchObject({ code: 'not-found' })
@@ -290,7 +290,7 @@ describe('rebuilding a Strimzi cluster after a complete loss', () => {
     expect(server.requests.filter((each) => /^(?:DELETE|PATCH|POST)/.test(each))).toEqual([])
   })
 
-  it('restores the saved CAs if the Kafka resource was recreated, but keeps CAs that the original resource renewed', async () => {
+  it('restores the backed-up CAs if the Kafka resource was recreated, but keeps the current CAs if the original resource has merely renewed them', async () => {
     const saved = await save()
     putSecrets('new-secret')
     expect((await plan(saved)).changes).toEqual([])
@@ -321,7 +321,7 @@ describe('rebuilding a Strimzi cluster whose volumes were retained', () => {
     expect(server.requests).not.toContainEqual(expect.stringMatching(/^DELETE/))
   }
 
-  it('unblocks a namespace that is stuck terminating, and starts on the volumes that the cluster used last', async () => {
+  it('unblocks a namespace that is stuck in Terminating, and starts the cluster on the volumes that it used last', async () => {
     const saved = await save()
     removeAllBut('Namespace', 'KafkaTopic')
     get('Namespace kafka')['metadata'].deletionTimestamp = '2026-06-02T00:00:00Z'
@@ -431,7 +431,7 @@ describe('limits that depend on the Strimzi version', () => {
     },
   )
 
-  it('rules out rebuilding a cluster that uses ZooKeeper, and warns about that in the backup', async () => {
+  it('reports that kdr cannot rebuild a Strimzi cluster that uses ZooKeeper, and warns about that at backup time', async () => {
     get('Kafka main')['spec'].zookeeper = { replicas: 3 }
     expect((await save()).lacks).toEqual([expect.stringContaining('uses ZooKeeper')])
     expect(await listLimitsAfterLoss()).toEqual([expect.stringMatching(/^rebuild: .*uses ZooKeeper/)])
@@ -460,7 +460,7 @@ describe('limits that depend on the Strimzi version', () => {
     expect([isObserved(120, true), isObserved(220, true)]).toEqual([false, true])
   })
 
-  it('reports that a bidirectional Topic Operator cannot stop managing a topic', async () => {
+  it("reports that Strimzi's old bidirectional Topic Operator cannot be told to stop managing a topic", async () => {
     get('Kafka main')['spec'].entityOperator = { topicOperator: {} }
     const containers = [{ name: 'topic-operator', env: [{ name: 'STRIMZI_ZOOKEEPER_CONNECT' }] }]
     const metadata = { labels: { 'strimzi.io/name': 'main-entity-operator' } }

@@ -32,7 +32,7 @@ const SHOP: KafkaUserResource = {
 }
 
 describe("predicting what Strimzi's User Operator will remove", () => {
-  it('lists only the ACLs and quotas that an existing KafkaUser lacks, and prints a manifest that keeps them', () => {
+  it("lists the ACLs and quotas that are missing from a user's KafkaUser resource, and prints a manifest that adds them", () => {
     const cluster = { resourceType: 'CLUSTER', resourceName: 'kafka-cluster', operation: 'DESCRIBE_CONFIGS' }
     const prefix = { resourceType: 'TRANSACTIONAL_ID', patternType: 'PREFIXED', permission: 'DENY', host: '10.0.0.1' }
     const access = {

@@ -16,7 +16,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { SAMPLE_METADATA } from '../../helpers/sample-archive.ts'
 import { openSimulation } from '../../simulated/harness.ts'
 
-it('reports a backup of a cluster without topics as empty, not as complete or free of gaps', async () => {
+it('a backup of a cluster without topics is reported as empty, not as complete or free of gaps', async () => {
   const { ports, clock } = openSimulation({ topics: [], groups: [] })
   const options = {
     type: 'full',
@@ -46,7 +46,7 @@ it('rejects a topic pattern that matches only internal topics', () => {
   )
 })
 
-it('lists an empty backup as empty, warns about it on verification, and does not choose it for a recovery', async () => {
+it('a backup without topics is shown as empty and is never chosen for a recovery', async () => {
   const sidecar = makeFullManifestFile('full_backup_20261123_031500', '2026-11-23T03:15:00Z', { topics: 0 })
   expect(toBackupListRow(sidecar).status).toBe('empty')
   expect(listRestorableBackups({ backups: [sidecar], damaged: [] }, 'c')).toEqual([])

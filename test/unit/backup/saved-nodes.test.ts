@@ -9,7 +9,7 @@ import { createTestFolder } from '../../helpers/temp-folder.ts'
 
 const makeNode = (name: string): SavedNode => ({ name, roles: ['broker'], settings: { KAFKA_LOG_DIRS: '/own' } })
 
-it('saves the settings of nodes only when they change, keeps those of nodes that are absent now, and ignores a damaged file', async () => {
+it("kdr saves the nodes' settings to the backup store only when they change, and keeps the settings of a node that has disappeared", async () => {
   const path = createTestFolder('saved-nodes')
   const store = await openDirectoryStore({ path, create: true })
   const [a, b] = [makeNode('a'), makeNode('b')]

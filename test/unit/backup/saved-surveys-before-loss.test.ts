@@ -41,7 +41,7 @@ const surveyAt = (takenAt: number, lives: readonly Life[]): SavedSurvey => {
 const COUNT = 60
 const life = fc.record({ from: fc.nat(COUNT - 1), length: fc.integer({ min: 1, max: COUNT }), backup: fc.nat(COUNT) })
 
-it('finds the last saved state of every lost topic, using only the states saved for this cluster', async () => {
+it('kdr finds, for every lost topic, the last saved cluster state that still has the topic, and ignores the states of other clusters', async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(life, { minLength: 1, maxLength: 4 }),

@@ -14,12 +14,12 @@ const surveyOf = (more: Partial<ArchiveManifest>) =>
     'prod',
   )
 
-it('derives a complete cluster state from a backup that omitted only internal topics of Kafka and kdr', () => {
+it('the cluster state that kdr derives from a backup counts as complete if the backup omitted only internal topics', () => {
   const left_out = ['__consumer_offsets', '__kdr_canary_1'].map((topic) => ({ topic, why: 'not replayed' }))
   expect(surveyOf({ left_out })).toMatchObject({ complete: true, missing: [] })
 })
 
-it('derives an incomplete cluster state from a backup that omitted other topics or is itself incomplete', () => {
+it('the cluster state that kdr derives from a backup counts as incomplete if the backup omitted user topics or is itself incomplete', () => {
   const left_out = ['orders', 'people'].map((topic) => ({ topic, why: 'no pattern matches it' }))
   expect(surveyOf({ left_out })).toMatchObject({
     complete: false,

@@ -314,7 +314,7 @@ describe('finalizing shards that an older kdr wrote without checksums', () => {
     })
   })
 
-  it('refuses if one letter of a topic or group name is changed anywhere', async () => {
+  it("refuses to finalize the backup if one letter of a topic or group name was changed in any of the shards' files", async () => {
     for (const file of ['shards.json', 'shard-1.rows.json', 'shard-1.done.json']) {
       const places = [...String(older().objects.get(`${name}.${file}`)).matchAll(/orders|billing/g)]
       expect(places.length).toBeGreaterThan(0)

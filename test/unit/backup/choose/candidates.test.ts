@@ -94,7 +94,7 @@ describe('choosing a backup from a store that holds backups of several clusters'
     expect((await choose(store, { name: FULL })).selected?.name).toBe(FULL)
   })
 
-  it("accepts the store's only cluster on Docker if its brokers advertised container ids", async () => {
+  it('chooses the backups of the only cluster in the store on Docker, even though its brokers advertised container ids that no longer match', async () => {
     const store = createMemoryStore()
     const name = 'full_backup_20261123_053000'
     await other(store, name, '2026-11-23T05:30:00Z', '3f9a1c0b7d2e:9092')
@@ -104,7 +104,7 @@ describe('choosing a backup from a store that holds backups of several clusters'
     expect((await choose(store, { isOnDocker: true })).selected?.name).toBe(SECOND)
   })
 
-  it("accepts the store's only cluster, despite unknown IP addresses, if this compose project saved its nodes there", async () => {
+  it('chooses the backups of the only cluster in the store, although their IP addresses do not match, if this compose project has saved node settings in that store', async () => {
     const store = createMemoryStore()
     await other(store, FULL, '2026-11-23T03:15:00Z', '172.18.0.3:9092')
     const node = { name: 'kafka', roles: ['broker'], settings: {} } as const
@@ -120,7 +120,7 @@ describe('choosing a backup from a store that holds backups of several clusters'
     expect((await choose(store)).selected?.name).toBe('full_backup_20261123_053000')
   })
 
-  it('skips backups of the new, partly restored cluster, unless the store has no other backups', async () => {
+  it('skips a backup of the replacement cluster that was taken during the recovery, and chooses a backup of the lost cluster', async () => {
     const store = createMemoryStore()
     await chain(store)
     expect((await choose(store, { answering: { id: 'cluster', since: NOW } })).selected?.name).toBe(SECOND)
@@ -154,7 +154,7 @@ describe('choosing a backup from a store that holds backups of several clusters'
     expect((await choose(store, { answering, name })).selected?.name).toBe(name)
   })
 
-  it('refuses to choose if it is unclear whether the running cluster is the lost cluster or its replacement', async () => {
+  it('refuses to choose a backup if it is unclear whether the running cluster is the lost cluster or its replacement', async () => {
     const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')

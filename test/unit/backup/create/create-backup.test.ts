@@ -325,7 +325,7 @@ describe('an incremental backup', () => {
     expect(notes).toEqual([])
   })
 
-  it('continues the backup chain that covers most of its topics', async () => {
+  it('continues the backup chain that has most of the selected topics, even if another chain is newer', async () => {
     for (const name of ['a', 'b']) cluster.topic(name, makeFakePartition(makeBatch(0, 10)))
     const most = await create()
     cluster.topic('c', makeFakePartition(makeBatch(0, 3)))
@@ -595,7 +595,7 @@ describe('backing up a partition with an open transaction', () => {
     return create()
   }
 
-  it('lists and omits a recent open transaction, keeps the records after it, and stays complete', async () => {
+  it('leaves a recent open transaction out of the backup and reports it, but still backs up the later records and counts as complete', async () => {
     const result = await open(60_000)
     expect(result).toMatchObject({
       status: 'complete',
@@ -645,7 +645,7 @@ describe('backing up a partition with an open transaction', () => {
     expect((await contentOf(result.name)).kept).toEqual({ 't-0': range(0, 10) })
   })
 
-  it('does not count a transaction as hanging if it ends shortly, even with old records and no coordinator entry', async () => {
+  it('does not count a transaction as hanging if it ends a second later, even if its records are old and its coordinator does not list it', async () => {
     const { producers } = cluster.kafka
     const ends = clock.now() + 1000
     cluster.kafka.producers = async (rows) =>
@@ -690,7 +690,7 @@ describe('records that Kafka Streams purges during a backup', () => {
     expect(files()).toHaveLength(2)
   })
 
-  it('reports the application as inconsistent if the purging continues', async () => {
+  it('marks the consumer group of the Streams application as inconsistent in the backup if records are purged on every attempt', async () => {
     purgeBeforeFetches(8)
     expect(await create()).toMatchObject({ status: 'complete', inconsistent: [{ what: 'group app', topics: [TOPIC] }] })
   })

@@ -134,7 +134,7 @@ describe.each([
   })
 })
 
-it('confirms that a naive backup, which ends at the last stable offsets, has partial transactions and wrong group offsets', async () => {
+it('a backup that simply ends at the last stable offsets has partial transactions and wrong group offsets (a control for the other tests)', async () => {
   const { cluster, backUp, judge } = openWorld(1, true)
   cluster.topics.delete('__transaction_state')
   const problems: string[] = []
@@ -143,7 +143,7 @@ it('confirms that a naive backup, which ends at the last stable offsets, has par
   expect(problems.join()).toMatch(/does not match the offset/)
 })
 
-it('reports only consumer groups as inconsistent, not plain producers, if kdr may not read __consumer_offsets', async () => {
+it('a backup marks the consumer groups of transactional applications as inconsistent if kdr may not read __consumer_offsets, but still splits no transaction', async () => {
   const { cluster, backUp, judge } = openWorld(1, true)
   const { fetchRaw } = cluster.backup
   cluster.backup.fetchRaw = async (at, offset, options) => {

@@ -72,7 +72,7 @@ it('stores no Kubernetes resources for a cluster that no operator manages', asyn
 })
 
 it.each([true, false])(
-  'stores the Kubernetes resources in a sharded backup, and encrypts them in its plan file too (encrypted: %s)',
+  'a sharded backup stores the Kubernetes resources, and its plan file has their secrets in plain text only if encryption is off (encrypted: %s)',
   async (encrypted) => {
     const { options, ports, keyring, read } = await prepare(SAVED, encrypted)
     const { store } = ports

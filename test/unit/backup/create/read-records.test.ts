@@ -303,11 +303,11 @@ describe('backing up a compacted partition with transactions', () => {
     return read(partition, { end: 21n, highWatermark: 21n })
   }
 
-  it('stops at the offset planned for a consistent backup while that offset is in the active segment', async () => {
+  it('stops at the end offset that was planned for a consistent backup if compaction cannot have reached that offset yet', async () => {
     expect(await readGrownLog(false)).toMatchObject({ offsets: range(10, 20), lost: [] })
   })
 
-  it('reads further, and reports the topic as inconsistent, if compaction may have passed the planned offset', async () => {
+  it('reads past the planned end offset, and reports the topic as inconsistent, if compaction may have reached that offset', async () => {
     expect(await readGrownLog(true)).toMatchObject({ offsets: [...range(10, 20), ...range(21, 30)], lost: ['topic t'] })
   })
 })

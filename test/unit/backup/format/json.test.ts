@@ -75,7 +75,7 @@ it('rejects JSON with so many blanks and brackets that it would exhaust the memo
   expect(() => read(`{"a":[${'[],'.repeat(1_000_000)}[]]}`, 65_536)).toThrow('blanks and brackets')
 })
 
-it('skips the remaining rows of a JSON list on request, and still returns the rest of the document', () => {
+it('the streaming JSON parser can skip the rest of a list, and still returns the fields that follow it', () => {
   const seen: unknown[] = []
   const lists = new StreamingJsonParser({
     entries: (rows) => {

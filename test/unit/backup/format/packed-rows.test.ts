@@ -109,7 +109,7 @@ describe('a table of rows packed into binary pages', () => {
   })
 })
 
-it("keeps each partition's segments in the packed table, also after an update", () => {
+it('the packed table of partitions returns each partition with its segments, also after rows were updated', () => {
   const segment = (at: number): ArchiveSegment => ({
     path: `data/orders/0/${String(at).padStart(20, '0')}.seg`,
     ...{
@@ -148,14 +148,14 @@ it("keeps each partition's segments in the packed table, also after an update", 
   expect(rows.list()).toEqual([{ ...all[0], gaps: [gap] }, all[1], { ...all[2], segments: [] }])
 })
 
-it('returns the bytes of a scratch buffer in the order in which they were added', () => {
+it('a scratch buffer returns its bytes in the order in which they were added', () => {
   const bytes = new ScratchByteBuffer(new ScratchMemory(SCRATCH_PAGE_BYTES))
   const pieces = [1, 70_000, 0, SCRATCH_PAGE_BYTES, 5, 200_000].map((length, at) => Buffer.alloc(length, at + 1))
   for (const piece of pieces) bytes.push(piece)
   expect(Buffer.concat([...bytes.drain()]).equals(Buffer.concat(pieces))).toBe(true)
 })
 
-it('makes a lazy array behave like a plain array', () => {
+it('a lazily computed array behaves like a plain array', () => {
   const lazy = createLazyArray(5, (at) => ({ at }))
   const plain = Array.from({ length: 5 }, (_, at) => ({ at }))
   expect(lazy).toEqual(plain)

@@ -37,7 +37,7 @@ const listKeptMoments = async (): Promise<readonly string[]> => {
   return (await world.list()).map((one) => getOriginal(one).name)
 }
 
-it('keeps the last complete backup as a restore point when merging a series that ends with incomplete backups', async () => {
+it('merging incremental backups keeps the last complete backup as a restore point if the backups after it are incomplete', async () => {
   const names: string[] = []
   for (const good of [true, true, false, true, false, true, false, false]) {
     world.cluster.complete = good ? known(true, 'fake') : unknown('denied', 'fake')
@@ -47,7 +47,7 @@ it('keeps the last complete backup as a restore point when merging a series that
   expect(await world.restore(names[5]!)).toMatchObject({ complete: true })
 })
 
-it('skips a topic that is still being restored, and backs it up in the next incremental backup', async () => {
+it('a backup skips a topic that is still being restored, and the next incremental backup includes it', async () => {
   topic.configs = { ...buildLoadModeConfigs({}, 0, null) }
   expect(await backUp()).toMatchObject({ records: 0, status: 'incomplete', inconsistent: [{ what: 'topic orders' }] })
   topic.configs = {}
@@ -64,12 +64,12 @@ describe('continuous backup of a topic that keeps tombstones for only one second
     await backUp()
   })
 
-  it('rereads the whole topic only if enough time has passed and compaction has removed new records', async () => {
+  it('backs up the whole topic again only if compaction has removed new records and enough time has passed to have missed a tombstone', async () => {
     const backups = [await backUp(seconds(10), 1), await backUp(seconds(40)), await backUp(seconds(40), 1)]
     expect(backups.map(({ records }) => records)).toEqual([5, 5, 20])
   })
 
-  it('merges incremental backups even if some of them reread the whole topic', async () => {
+  it('merges incremental backups even if some of them have backed up the whole topic again', async () => {
     await backUp()
     await backUp(seconds(20), 1)
     await backUp(seconds(20), 1)
@@ -80,7 +80,7 @@ describe('continuous backup of a topic that keeps tombstones for only one second
   })
 
   it.each(['expired', 'truncated'])(
-    'keeps the last backup before a full reread as a restore point if some of its records were %s since',
+    'keeps a backup as a restore point when merging if the next backup reads the whole topic again, but some records have been %s in between',
     async (how) => {
       await backUp()
       const last = await backUp()
@@ -117,13 +117,13 @@ describe('continuous backup of a segment that the broker cannot read', () => {
     expect([records, (await world.restore(name)).complete]).toEqual([20, true])
   })
 
-  it('keeps reporting the gap while the segment is unreadable, and keeps the last backup before it when merging', async () => {
+  it('reports a gap while the segment is unreadable, and keeps the last backup without that gap as a restore point when merging', async () => {
     const { name, records } = await backUp()
     expect([records, await world.restore(name)]).toMatchObject([5, { complete: false, gaps: ['orders-0 10 15'] }])
     expect((await listKeptMoments()).slice(1)).toEqual([good, name])
   })
 
-  it('continues from a new full backup that closes the gap, even if the old chain grew meanwhile', async () => {
+  it('switches to a new full backup that has the previously unreadable records, even if the old backup chain has grown in the meantime', async () => {
     await backUp()
     unreadable = false
     world.now += seconds(10)

@@ -59,7 +59,7 @@ const damage = async (name: string): Promise<void> => {
 }
 
 describe('merging incremental backups into one archive', () => {
-  it('joins small segments, and serves the merged archive under the name of its last backup', async () => {
+  it('joins small segments, and still finds the merged archive by the name of the last backup in it', async () => {
     const { names, merged } = await mergeOneMinute()
     expect(merged).toMatchObject({ name: `${names[5]}_5`, format: 'kdr-archive/2', records: 25 })
     expect(await countSegments(merged.name)).toBe(1)
@@ -70,7 +70,7 @@ describe('merging incremental backups into one archive', () => {
     expect((await world.restore(next!)).records).toEqual({ 'orders-0': digestBatches(orders.batches) })
   })
 
-  it('drops records that overlap between the merged backups, and keeps those that overlap the next backup in a separate segment', async () => {
+  it('stores records only once if the merged backups overlap, and keeps the records that overlap the next backup in a separate segment', async () => {
     world.cluster.clusterId = 'cluster'
     const batch = (from: bigint, count: number) => makeBatch(Number(from), Number(from) + count)
     let chain: BackupChainLink = { id: 'chain', sequence: 0, parent: null }
@@ -143,7 +143,7 @@ describe('merging incremental backups into one archive', () => {
 })
 
 describe('deleting archives that a merge has replaced', () => {
-  it('keeps the replaced archives, and merges them again, if the merged archive is damaged later', async () => {
+  it('keeps the original archives, and merges them again, if the merged archive turns out to be damaged', async () => {
     const { names, merged } = await mergeOneMinute()
     await damage(merged.name)
     world.cache = createCatalogCache()
@@ -154,7 +154,7 @@ describe('deleting archives that a merge has replaced', () => {
     expect((await world.restore(names[5]!)).records).toEqual({ 'orders-0': digestBatches(orders.batches) })
   })
 
-  it('keeps the replaced archives while a local restore uses them, and for a day if a restore holds a lease on them', async () => {
+  it('keeps the original archives while a restore uses them, or for a day if that restore is known only by its lease in the store', async () => {
     const { names } = await mergeOneMinute()
     expect(await world.deleteReplaced([{ backup: names[3]!, run: 'one' }])).toEqual([names[5], names[4]])
     await createReadLease(store, world.clock).hold([names[2]!], NO_ABORT)
@@ -163,7 +163,7 @@ describe('deleting archives that a merge has replaced', () => {
     expect(await world.deleteReplaced()).toEqual([names[2], names[1]])
   })
 
-  it('keeps the replaced archives while a sharded incremental backup may need one of them as its parent', async () => {
+  it('keeps the original archives while an unfinished sharded backup may need one of them as its parent', async () => {
     await mergeOneMinute()
     const plan = toShardedPlanName('incremental_backup_20261123_000025')
     store.objects.set(plan, Buffer.from('{}'))
@@ -176,7 +176,7 @@ describe('deleting archives that a merge has replaced', () => {
     expect(await world.deleteReplaced()).toHaveLength(5)
   })
 
-  it('lets a resumed restore use the merged archive instead, but only for the same point in time', async () => {
+  it('lets a resumed restore switch to the merged archive only if that archive ends at the same point in time as the chosen backup', async () => {
     const names = await backUp(6)
     const chosen = (await world.list()).map(({ name, manifest }) => ({ name, sha256: manifest.sha256 }))
     world.now += minutes(3)

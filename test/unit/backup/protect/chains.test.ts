@@ -44,7 +44,7 @@ describe('restoring the backup "latest"', () => {
     },
   )
 
-  it("picks the target cluster's backup by cluster id, then by broker addresses, and otherwise refuses", async () => {
+  it('picks the backups of the target cluster by cluster id or else by broker addresses, and refuses if neither matches', async () => {
     const { kdr, count } = await start()
     const staging = Object.assign(new FakeCluster(), { clusterId: 'staging', endpoint: 'two:9092' })
     staging.topic('orders', makeFakePartition(makeBatch(0, 3)))
@@ -56,7 +56,7 @@ describe('restoring the backup "latest"', () => {
     await expect(count({}, ['three:9092'])).rejects.toMatchObject({ code: 'several-clusters' })
   })
 
-  it('reports recently deleted topics as missing from the restore, and only mentions them in a note after a week', async () => {
+  it('reports a topic that was deleted before the latest backup as missing from the restore, but after a week only mentions it in a note', async () => {
     const { kdr, write } = await start()
     for (const topic of ['jobs', 'users']) {
       kdr.cluster.topics.delete(topic)
@@ -78,7 +78,7 @@ describe('restoring the backup "latest"', () => {
     expect((await kdr.restoreLatest()).lacks).toMatchObject([{ why: expect.stringContaining('GLACIER') }])
   })
 
-  it('keeps the backups from before a cluster rebuild until the retention period is over', async () => {
+  it('can still restore to a time before the cluster was rebuilt, until those backups are older than the retention period', async () => {
     const { kdr, write, listFulls } = await start({ keepDays: 2, forget: ['*'] })
     await write()
     const toTime = kdr.now - 1
@@ -127,7 +127,7 @@ describe('continuous backup when the current chain cannot be read', () => {
 })
 
 describe('continuous backup when it starts a new backup chain', () => {
-  it('keeps taking incremental backups meanwhile, and later deletes the old chain with the records that compaction has removed', async () => {
+  it('keeps extending the old chain while the new full backup runs, and deletes the old chain once its retention period is over', async () => {
     const { kdr, orders, write, count, listFulls } = await start({ keepDays: 1 })
     await write(days(1))
     orders.batches.shift()
@@ -185,7 +185,7 @@ describe('continuous backup when it starts a new backup chain', () => {
 })
 
 it.each(['store-denied', 'object-locked'] as const)(
-  'tolerates the error %s when deleting old backups, and retries only hours later',
+  'keeps running if deleting old backups fails with %s, and retries the deletion only hours later',
   async (code) => {
     const { kdr, write } = await start()
     await write()
@@ -200,7 +200,7 @@ it.each(['store-denied', 'object-locked'] as const)(
   },
 )
 
-it('counts the records before --to-time that cannot be restored because a merge removed that restore point', async () => {
+it('a restore with --to-time counts the records that it has to skip because a merge has removed the closest restore point', async () => {
   const { kdr, write } = await start()
   for (let round = 0; round < 3; round += 1) await write(seconds(10), 1)
   const rewind = async (toTime: number) => (await kdr.restoreLatest({ toTime })).chain.rewound

@@ -110,7 +110,7 @@ describe('planning which backup chains to prune', () => {
     expect(going(four, { keepDays: 10 })).toEqual(['a', 'b', 'c'])
   })
 
-  it('keeps the newest N usable chains, and any chain that another rule keeps', () => {
+  it('keeps the newest N chains for --keep-full, and also the older chains that --keep-days covers', () => {
     expect(going(four, { keepFull: 2 })).toEqual(['a', 'b'])
     expect(going(four, { keepFull: 1, keepDays: 30 })).toEqual(['a'])
   })
@@ -126,27 +126,30 @@ describe('planning which backup chains to prune', () => {
   it.each([
     [GAP_REASONS.expired, ['a']],
     ['the leader answered KAFKA_STORAGE_ERROR', []],
-  ] as const)('keeps an older chain to cover a gap, unless the missing records had expired: %s', (why, gone) => {
-    const row = {
-      topic: 'orders',
-      topicId: 'one',
-      partition: 0,
-      start: '50',
-      end: '90',
-      gaps: [{ from: '50', to: '80', why }],
-    }
-    const [first, second] = chain('b', 10, 2)
-    const late = [
-      first as InventoriedBackup,
-      {
-        ...(second as InventoriedBackup),
-        topics: computeCoverage({
-          partitions: [row, { ...row, partition: 1, gaps: [] }],
-        } as unknown as ArchiveManifest),
-      },
-    ]
-    expect(going([...chain('a', 60, 3), ...late], { keepFull: 1 })).toEqual(gone)
-  })
+  ] as const)(
+    'keeps an older chain if a newer backup has a gap, unless the gap is due to expired records (reason: %s)',
+    (why, gone) => {
+      const row = {
+        topic: 'orders',
+        topicId: 'one',
+        partition: 0,
+        start: '50',
+        end: '90',
+        gaps: [{ from: '50', to: '80', why }],
+      }
+      const [first, second] = chain('b', 10, 2)
+      const late = [
+        first as InventoriedBackup,
+        {
+          ...(second as InventoriedBackup),
+          topics: computeCoverage({
+            partitions: [row, { ...row, partition: 1, gaps: [] }],
+          } as unknown as ArchiveManifest),
+        },
+      ]
+      expect(going([...chain('a', 60, 3), ...late], { keepFull: 1 })).toEqual(gone)
+    },
+  )
 
   it('does not count a backup as complete if an earlier backup of its chain is incomplete', () => {
     const [gap, ...rest] = chain('e', 3, 3)
@@ -191,7 +194,7 @@ describe('planning which backup chains to prune', () => {
     expect(going(four, { keepFull: 1, forget: ['*'] })).toEqual(['a', 'b', 'c'])
   })
 
-  it('names the copies that --forget-topic deletes, and rejects an unknown topic', () => {
+  it('reports how many backup copies of each topic --forget-topic deletes, and rejects a pattern that matches no topic', () => {
     const store2 = [...chain('p', 90, 2, ['tmp-1']), ...chain('q', 80, 1, ['tmp-1', 'kept', 'tmp-2']), ...four]
     expect(plan(store2, { keepFull: 1, forget: ['tmp-*'] }).forgotten).toEqual([
       { topic: 'tmp-1', cluster: 'c', copies: 2, going: 1 },
@@ -288,7 +291,7 @@ describe('planning which backup chains to prune', () => {
     expect(going(gone, { keepDays: 0 })).toEqual(['b'])
   })
 
-  it('counts days from the newest backup, so that old backups do not expire when backups stop', () => {
+  it('measures the retention period from the newest backup, not from today, so that backups do not all expire when no new ones are made', () => {
     const stopped = [...chain('a', 460, 3), ...chain('b', 440, 20), ...chain('c', 420, 3), ...chain('d', 405, 2)]
     expect(going(stopped, { keepDays: 30 })).toEqual(['a'])
   })
@@ -337,7 +340,7 @@ describe('planning which backup chains to prune', () => {
     expect(going([...chain('a', 60, 3), ...broken(chain('b', 40, 3), 0)], { keepFull: 1, keepDays: 0 })).toEqual([])
   })
 
-  it('counts only the backups before the first damaged backup of a chain as copies', () => {
+  it('does not count a damaged backup, or the later backups of its chain, as a copy of a topic', () => {
     const cut = broken(chain('b', 40, 3), 2)
     expect(going([...chain('a', 60, 3), ...cut], { keepFull: 1 })).toEqual(['a'])
     const new3 = cut.map((one, at) => (at === 2 ? { ...one, topics: held(['new']) } : one))
@@ -372,7 +375,7 @@ describe('planning which backup chains to prune', () => {
     ).toEqual(['a', 'c'])
   })
 
-  it('deletes unfinished archives after a day, but keeps all other archives that have no manifest', () => {
+  it('deletes unfinished archives after a day, but keeps a complete, foreign or unrecognizable archive that has no manifest', () => {
     const rest = {
       loose: [
         loose('old', 25),
@@ -495,7 +498,7 @@ const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> 
   return found
 }
 
-it("never deletes a topic's last copy or last complete copy, the parent of a kept backup, or an unreadable backup", () => {
+it('pruning never deletes a backup that is needed to restore some topic, or that cannot be read, for random stores and retention rules', () => {
   fc.assert(
     fc.property(anyStore, anyPolicy, (backups, policy) => {
       const made = plan(backups, policy)

@@ -164,7 +164,7 @@ describe('taking the inventory of a store before pruning', () => {
     expect(listBackupRemovals(await planOf(store))).toEqual([])
   })
 
-  it('finds the chain of a backup with a damaged manifest file from its archive', async () => {
+  it('reads the archive itself to find out which chain a backup belongs to if its manifest file is damaged', async () => {
     const { store, folder } = await stored()
     writeFileSync(path.join(folder, `${A1}.manifest.json`), '{')
     expect((await readStoreInventory(store, NO_ABORT)).unreadable).toEqual([

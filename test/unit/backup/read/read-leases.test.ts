@@ -7,7 +7,7 @@ import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
-it('releases the leases that protect archives from pruning for every process of one run, and no other leases', async () => {
+it('a run releases the leases with which its own processes protected backups from pruning, but not the leases of other runs', async () => {
   const store = createMemoryStore()
   await writeSampleArchive({ store, name: buildProtectBackupName('full', systemClock.now()) })
   const owners = { killed: 'run-1', resumed: 'run-1', other: 'run-2', unnamed: null }

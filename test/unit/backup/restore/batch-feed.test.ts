@@ -155,7 +155,7 @@ describe('preparing the stored batches of a segment for a restore', () => {
     expect(read(batches, { skip }).times).toEqual([...range(0, 6), ...range(7, 13)].slice(skip))
   })
 
-  it('omits records later than --to-time wherever they are, also when records are skipped', () => {
+  it('omits records whose timestamp is after --to-time, even in the middle of the log, and also if the first records are skipped', () => {
     const batches = [batch(0, 3), batch(10, 14), batch(4, 8)]
     expect(read(batches, { toTime: T0 + 11 }).times).toEqual([0, 1, 2, 10, 11, 4, 5, 6, 7])
     expect(read(batches, { toTime: T0 + 11, skip: 4 }).times).toEqual([11, 4, 5, 6, 7])

@@ -55,13 +55,13 @@ describe('checking the disk space before a restore', () => {
     expect(room([need(5, 3)], null).notes.join()).toContain('the free space is unknown')
   })
 
-  it('does not refuse because of topics that kdr deletes first, since the space they free is unknown', () => {
+  it('only warns about too little space if the restore first deletes the topics that it replaces, because that frees an unknown amount', () => {
     const { notes, refused } = room([replaced(need(5, 3))], disks(4, 100, 100), 2)
     expect(refused).toBeNull()
     expect(notes.join()).toMatch(/deletes 2 topics first.*broker 0 has 4/)
   })
 
-  it('refuses if the space is too small even for the topics that are not replaced', () => {
+  it('refuses a restore that replaces some topics if there is too little space even for its other topics', () => {
     const { refused } = room([need(5, 3), replaced(need(1, 3))], disks(4, 100, 100), 1)
     expect(refused).toMatch(
       /^without the topics that kdr deletes first, the restore needs about 15.*broker 0 has 4.*needs 5/,

@@ -30,12 +30,12 @@ it.each([
   expect(forecastRestore(WORK, [TRIAL], { bytesPerSecond: null, ...means }).seconds).toBe(expected)
 })
 
-it('bases the restore forecast on a past restore with the same number of workers, and its measured offset rate', () => {
+it("the forecast of a restore's duration uses the speed of a past restore that had the same number of workers", () => {
   const loads = [TRIAL, { ...TRIAL, workers: 4, seconds: 10, offsetsPerSecond: 1e8 }]
   expect(forecastRestore(WORK, loads, { bytesPerSecond: null, pods }).seconds).toBe(26_000)
 })
 
-it('makes no forecast from a very small restore, and suggests a trial restore that is large enough', () => {
+it("kdr does not forecast a restore's duration from a very small past restore, and suggests a larger trial restore", () => {
   const forecast = forecastRestore(WORK, [{ ...TRIAL, bytes: 60_000 }], null)
   expect(forecast.seconds).toBeNull()
   expect(describeForecast(forecast).at(-1)).toContain(
@@ -87,7 +87,7 @@ it.each([
   expect('plan' in result && result.plan.notes.join('; ')).toMatch(expected)
 })
 
-it('refuses a restore if the filler records that preserve offsets do not fit on disk, and suggests --offsets mapped where available', () => {
+it('a restore is refused if the filler records that preserve the original offsets would not fit on disk, with --offsets mapped as the advice where possible', () => {
   expect(planPartitionAt(100_000_000n, 1e6, true)).toMatchObject({ hint: expect.not.stringContaining('--offsets') })
   expect(planPartitionAt(100_000_000n, 1e6)).toMatchObject({ hint: expect.stringContaining('--offsets mapped') })
 })

@@ -256,7 +256,7 @@ describe('a produce request in flight when a restore worker loses its lease', ()
   })
 })
 
-it("applies the restore's rate limit to many small partitions too", async () => {
+it('a restore keeps to its rate limit also when it writes many small partitions', async () => {
   const simulation = open(100)
   const partitions = Array.from({ length: 100 }, (_, partition): PartitionToLoad => {
     const stored = storedWith([[batchOf(1, 'x'.repeat(10_000))]])
@@ -276,7 +276,7 @@ it("applies the restore's rate limit to many small partitions too", async () => 
   expect(took).toBeGreaterThan(9000)
 })
 
-it('fills the offset gaps of many partitions with empty records in a few requests', async () => {
+it('a restore needs only a few requests to write the empty filler records that preserve the offsets of many partitions', async () => {
   const simulation = open(200)
   const fills = Array.from({ length: 200 }, (_, partition): PartitionToLoad => {
     const count = partition === 0 ? 250_000n : 30n

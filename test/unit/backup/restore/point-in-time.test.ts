@@ -129,7 +129,7 @@ const backUpAround = async (writeAll: (round: number) => void, second: 'full' | 
 }
 
 describe('restoring to a point in time with --to-time', () => {
-  it('filters plain topics by timestamp, and takes group offsets from the last backup', async () => {
+  it('filters the records of a non-transactional topic by timestamp, and takes the group offsets from the latest backup', async () => {
     const { last, time } = await backUpAround(() => write('in'))
     expect(await restore(last, time)).toEqual({
       records: { in: 20 },
@@ -144,7 +144,7 @@ describe('restoring to a point in time with --to-time', () => {
     ['out', 'transaction', []],
     ['app-counts-changelog', 'plain', [{ what: expect.any(String), why: expect.stringContaining('state.dir') }]],
   ] as const)(
-    'takes the transactional or stateful topic %s, and the group offsets, from the last backup before that time',
+    'restores the transactional or stateful topic %s, and the group offsets, from the last backup before the requested time',
     async (topic, how, more) => {
       const { first, last, time } = await backUpAround(() => {
         write('in')
@@ -160,7 +160,7 @@ describe('restoring to a point in time with --to-time', () => {
     },
   )
 
-  it("restores an application's topics empty if it began writing after that time", async () => {
+  it('restores a transactional topic as empty if its first record was written after the requested time', async () => {
     const { last, time } = await backUpAround((round) => {
       write('in')
       if (round > 0) write('out', 'transaction')
@@ -168,7 +168,7 @@ describe('restoring to a point in time with --to-time', () => {
     expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 0 }, offset: '10', inconsistent: [] })
   })
 
-  it('takes a topic that was compacted after that time, and the group offsets, from the earlier backup', async () => {
+  it('restores a topic, and the group offsets, from an earlier backup if the topic was compacted after the requested time', async () => {
     const { last, time } = await backUpAround((round) => {
       write('in')
       write('table', round === 0 ? 'plain' : 'hole')
@@ -177,7 +177,7 @@ describe('restoring to a point in time with --to-time', () => {
   })
 
   it.each(['auto', 'full'] as const)(
-    'restores topics that were deleted or recreated between that time and a later backup of type %s',
+    'restores topics that were deleted or recreated between the requested time and a later backup of type %s',
     async (type) => {
       const { last, time } = await backUpAround((round) => {
         for (const topic of round === 0 ? [] : ['in', 'gone']) cluster.topics.delete(topic)
@@ -194,7 +194,7 @@ describe('restoring to a point in time with --to-time', () => {
     },
   )
 
-  it('takes only the stateful topics from an earlier backup chain', async () => {
+  it('restores transactional topics from the previous backup chain, and the other topics from the latest one, if a full backup followed the requested time', async () => {
     const { last, time } = await backUpAround(() => {
       write('in')
       write('out', 'transaction')
@@ -202,7 +202,7 @@ describe('restoring to a point in time with --to-time', () => {
     expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 10 }, offset: '10', inconsistent: [] })
   })
 
-  it('reports stateful topics as inconsistent if no backup precedes that time', async () => {
+  it('reports a transactional topic as inconsistent if no backup was taken before the requested time', async () => {
     const { first } = await backUpAround(() => {
       write('in')
       write('out', 'transaction')
@@ -211,7 +211,7 @@ describe('restoring to a point in time with --to-time', () => {
   })
 })
 
-it('warns about transactional topics in an archive of an older kdr, which took no consistent snapshot', async () => {
+it('a restore warns that transactional topics may be inconsistent if the backup was made by an older kdr, which took no consistent snapshot', async () => {
   write('in', 'hole')
   write('in', 'hole')
   write('out', 'transaction')

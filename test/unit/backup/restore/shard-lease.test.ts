@@ -24,7 +24,7 @@ import { createSimulation } from '../../../simulated/simulation.ts'
 
 const ID = 'restores/cluster.run-1'
 
-it('assigns every partition to exactly one shard, and about the same number of bytes to each shard', () => {
+it('a parallel restore assigns every partition to exactly one shard, and about the same number of bytes to each shard', () => {
   const plans = Array.from({ length: 1000 }, (_, at) => ({ at, bytes: 1 + ((at * 7919) % 1000) }))
   const shares = splitIntoShards(plans, ({ bytes }) => bytes, 7)
   expect(
@@ -73,7 +73,7 @@ describe('the lease on a shard of a parallel restore', () => {
   }
   const nobody = () => {}
 
-  it('passes the shard to the latest claimant once the previous worker has stopped writing', async () => {
+  it('passes to a new worker that claims the shard, but only after the previous worker has stopped writing', async () => {
     const { ports } = begin()
     const [first, second] = [new LoadWriteLease(load, 'cluster', ports), new LoadWriteLease(load, 'cluster', ports)]
     const one = await acquireRestoreShard(first, ports, 2, nobody, NO_ABORT)
@@ -90,7 +90,7 @@ describe('the lease on a shard of a parallel restore', () => {
     second.close()
   })
 
-  it('frees the shard after 2 min if its worker is silent, and immediately if its process is known to be gone', async () => {
+  it("can be taken from a silent worker after 2 min, or at once if that worker's process is known to be gone", async () => {
     const waited: number[] = []
     // A copy of this machine has its name and id, but another boot: there, its process may still run.
     for (const [gone, boot] of [
@@ -109,7 +109,7 @@ describe('the lease on a shard of a parallel restore', () => {
     expect(waited).toEqual([minutes(2), 0, minutes(2)])
   })
 
-  it('lets a restore that can only read the store proceed after 2 min if the previous restore was stopped', async () => {
+  it('delays a new restore by only 2 min if the previous restore was stopped, even if the new one cannot write to the backup store', async () => {
     const { notes, ports } = begin()
     await tryClaimShard(notes, ID, 2, 1, NO_ABORT)
     await markLoadEnded(notes, ID, NO_ABORT)
@@ -123,7 +123,7 @@ describe('the lease on a shard of a parallel restore', () => {
     expect(clock.monotonic() - began).toBe(minutes(2))
   })
 
-  it('refuses the lease if the restore was stopped just before the worker claimed the shard', async () => {
+  it('is refused if the restore was stopped just before the worker claimed the shard', async () => {
     const { ports } = begin()
     let silent = false
     const stopping: typeof store = {
@@ -171,7 +171,7 @@ describe('the lease on a shard of a parallel restore', () => {
     permit.close()
   })
 
-  it('forbids writes once the restore is stopped, or a different cluster responds', async () => {
+  it('forbids writes once the restore has been stopped, or if the brokers report a different cluster id', async () => {
     const { ports } = begin()
     const held = new LoadWriteLease(load, 'cluster', ports)
     const moved = new LoadWriteLease(load, 'cluster', { ...ports, cluster: async () => 'new' })

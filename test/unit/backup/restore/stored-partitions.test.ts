@@ -53,7 +53,7 @@ const chainOf = async (...links: readonly LinkShape[]) => {
 }
 
 describe('batches that a restore must re-encode', () => {
-  it('notes the fallback to gzip only if this Node.js version cannot write zstd', async () => {
+  it('warns that zstd batches will be written as gzip only if this Node.js version cannot write zstd', async () => {
     const stored = listStoredPartitions(await chainOf({ start: 0n }), ['orders'])
     expect(describeZstdFallback(stored, true)).toBeNull()
     expect(describeZstdFallback(stored, false)).toMatch(/2 partitions .* become gzip/)
@@ -109,14 +109,14 @@ describe('preserving offsets when records expired before a backup could read the
     expect(computePreservedBaseOffset({ ...stored, gaps }, records)).toBe(base)
   })
 
-  it('counts the stored records before any offset correctly', () => {
+  it('counts how many stored records precede a given offset, leaving out the offsets in gaps', () => {
     const places = [5n, 10n, 15n, 20n, 30n, 50n, 55n].map((offset) =>
       countDenseRecordsBefore({ first: 10n, gaps: [gap(0, 10), gap(20, 50)] }, offset),
     )
     expect(places).toEqual([-5n, 0n, 5n, 10n, 10n, 10n, 15n])
   })
 
-  it('treats the offsets as contiguous only if the missing records have expired', async () => {
+  it('can preserve offsets across a gap in the backup only if the records in that gap had expired', async () => {
     const lacking = async (why: string) => {
       const archives = await chainOf({ start: 0n }, { start: 40n })
       const [full, next] = archives

@@ -16,7 +16,7 @@ const order = (...important: string[]) =>
     ),
   })
 
-it('first restores the schemas, a priority topic and the topics in its transactions, then the other topics of their consumer groups', () => {
+it('a restore begins with the schemas, the priority topic and the topics that share its transactions, and continues with the other topics of their consumer groups', () => {
   expect(order('payments').first).toEqual([['_schemas', 'payments', 'ledger'], ['audit']])
   expect(listDelayedGroups(order('payments'))).toEqual([
     { group: 'billing', topics: ['audit'] },

@@ -148,7 +148,7 @@ describe('planning a sharded backup in a cluster with racks', () => {
     expect(await nearby()).toHaveLength(3)
   })
 
-  it('collects the racks of all workers, waits only briefly for a late worker, and names that worker', async () => {
+  it('waits only briefly for a worker that has not reported its rack, and names that worker', async () => {
     await publishRack(store, 'job', 3, 'zone/b.1', NO_ABORT)
     await publishRack(store, 'job', 3, 'zone/b.1', NO_ABORT)
     await publishRack(store, 'another', 2, 'c', NO_ABORT)

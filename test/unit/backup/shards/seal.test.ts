@@ -122,7 +122,7 @@ it('refuses to finalize a sharded incremental backup whose parent backup is gone
 })
 
 describe('an unfinished sharded backup', () => {
-  it('is not listed as a backup, and cannot be finalized until the named missing shards are stored', async () => {
+  it('is not listed as a backup, and an attempt to finalize it fails and names the missing shards', async () => {
     const name = await plan(3)
     await read(name, 2)
     await expect(sealBackup(OPTIONS, ports, name, NO_ABORT)).rejects.toMatchObject({
@@ -165,7 +165,7 @@ describe('an unfinished sharded backup', () => {
     })
   })
 
-  it('lets a worker find the backup that is still waiting for its shard', async () => {
+  it("is found by a worker only while that worker's shard is still missing", async () => {
     const now = 0
     expect(await findBackupAwaitingShard(store, 2, 3, now, NO_ABORT)).toBeNull()
     const name = await plan(3)

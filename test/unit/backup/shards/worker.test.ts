@@ -110,7 +110,7 @@ it('completes sharded backups in a bucket with Object Lock', async () => {
   }
 })
 
-it('restarts a worker that was killed after uploading a part to a bucket with Object Lock', async () => {
+it('a backup worker that was killed after an upload can be restarted, even if Object Lock prevents deleting that upload', async () => {
   await work(1)
   let parts = 0
   const dying: BackupStore = {
@@ -156,7 +156,7 @@ describe('killing and restarting a backup worker at every write to the store', (
   })
 })
 
-it('discards the shards of an unfinished backup, but not those of a finished or fully stored backup', async () => {
+it('discarding a sharded backup deletes its files only if some shard is still missing', async () => {
   const { name } = await work(1)
   await work(2)
   const discard = () => discardShardedBackup(ports, name, { holder: 'test', report: () => {} }, NO_ABORT)

@@ -164,7 +164,7 @@ it("gives no verification result if a worker's findings are missing, duplicated 
   expect(() => mergeVerifyFindings([one, two, { ...three, chain: [] }], 'file')).toThrow(expect.objectContaining(code))
 })
 
-it('makes the workers of a Job verify the same backup, and gives all findings to the last worker that finishes', async () => {
+it('the workers of a verification Job agree on one backup, and the last worker to finish collects the findings of all', async () => {
   const worker = (index: number) => ({ jobToken: 'job', index, of: 2 })
   const choose = (name: string) => async (): Promise<string> => name
   expect(await agreeOnBackupToVerify(store, worker(0), choose(INCREMENTAL), 0, NO_ABORT)).toBe(INCREMENTAL)

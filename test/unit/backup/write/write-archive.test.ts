@@ -56,7 +56,7 @@ describe('writing an archive', () => {
     }
   })
 
-  it('leaves only the in-progress manifest in a truncated archive, on which tar fails', async () => {
+  it('produces an archive that, if truncated, makes tar fail and extracts only a manifest marked "in-progress"', async () => {
     const store = createMemoryStore()
     await writeSampleArchive({ store })
     onDisk(store)

@@ -42,7 +42,7 @@ for (const file of readdirSync(SRC, { recursive: true, encoding: 'utf8' })) {
   if (FREE_COMMAND_PATTERN.test(text) || text.includes('advice.ts')) collect(file, parseAst(text, { lang: 'ts' }))
 }
 
-it('finds no kdr command in a plain string of the source, where kdr(…) or nameCommand(…) must be used', () => {
+it('the source writes every advised kdr command with kdr(…) or nameCommand(…), never as a plain string', () => {
   const texts = found.map(
     ({ file, node: { value } }) => `${file}: ${typeof value === 'object' ? value?.cooked : value}`,
   )

@@ -172,13 +172,13 @@ describe('kdr config', () => {
     expect(await kdr(['config', 'init', path])).toMatchObject({ code: 2 })
   })
 
-  it('exits with 2 from the check if a secret refers to an unset variable', async () => {
+  it('exits with 2 from kdr config check if a secret refers to an unset variable', async () => {
     const { code, err } = await kdr(['config', 'check', '--config', write('env.yaml', valid('{ env: NOT_SET }'))])
     expect(code).toBe(2)
     expect(err).toContain('clusters.prod.kafka.sasl.password refers to $NOT_SET, which is not set')
   })
 
-  it('only warns in the check if a kubeconfig is missing on this machine', async () => {
+  it('only warns in kdr config check if a configured kubeconfig does not exist on this machine', async () => {
     const path = write(
       'elsewhere.yaml',
       'clusters: { prod: { platform: { kubernetes: { namespace: kafka, kubeconfig: none } } } }\n',

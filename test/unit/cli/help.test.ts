@@ -13,7 +13,7 @@ beforeAll(() => {
 })
 afterAll(() => kdr.remove())
 
-it('explains every safety check under the name that --force takes', async () => {
+it('kdr help guards explains every safety check under the name that --force accepts for it', async () => {
   const { code, out } = await kdr(['help', 'guards'])
   expect(code).toBe(0)
   expect(out).toMatch(/^ {2}min-isr \(G1\)$/m)
@@ -31,7 +31,7 @@ it.each([
   [['min-isr'], /^min isr: How many replicas/],
   [['blank-disk'], /^blank-disk: a guard that refuses a start/],
   [['G5'], /^quorum-majority: a guard/],
-])('explains the term %s', async (words, said) => {
+])('kdr help explains the term %s', async (words, said) => {
   const { code, out } = await kdr(['help', ...words])
   expect(code).toBe(0)
   expect(out).toMatch(said)
@@ -105,7 +105,7 @@ it('prints the same help for kdr backup help restore as for kdr backup restore -
   expect(byCommand.out).toBe(byFlag.out)
 })
 
-it('describes the argument "part" in the help of kdr verify', async () => {
+it('the help of kdr verify describes its optional argument, which selects what to check', async () => {
   expect((await kdr(['verify', '--help'])).out).toMatch(/^ {2}part +what to check \(default: everything\)/m)
 })
 

@@ -12,12 +12,12 @@ const rejectUnhandled = (reason: string) => {
   return spawnSync(process.execPath, ['-e', program], { encoding: 'utf8' })
 }
 
-it('keeps running if a read times out before it is awaited, and gives the error to the code that awaits it', () => {
+it('the kdr process survives a timeout error that nothing has awaited yet, and delivers it to the code that awaits it later', () => {
   const result = rejectUnhandled("new DOMException('no answer', 'TimeoutError')")
   expect(result).toMatchObject({ status: 0, stdout: 'no answer\n', stderr: '' })
 })
 
-it('ends the process for any other unhandled rejection', () => {
+it('the kdr process exits with 1 on an unhandled rejection that is not a timeout', () => {
   expect(rejectUnhandled("new TypeError('a bug')")).toMatchObject({
     status: 1,
     stdout: '',

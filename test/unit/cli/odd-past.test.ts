@@ -19,7 +19,7 @@ beforeEach(async () => {
 })
 afterEach(() => kdr.remove())
 
-it('skips copied and damaged run folders in kdr recover, and names them in kdr runs list', async () => {
+it('kdr recover ignores copied and damaged folders of past runs, and kdr runs list names them as skipped', async () => {
   const state = join(kdr.home, 'state', 'kdr')
   const path = writeRunJournal(createFileRunStore(state), RUN, [makeRunStarted(RUN), makeRunFinished(RUN)])
   fs.cpSync(path, `${path} (copy)`, { recursive: true })

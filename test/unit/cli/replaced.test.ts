@@ -20,7 +20,7 @@ process.stdout.write = function (text, ...more) {
 }
 `
 
-it('finishes a run even if the installed files of kdr are deleted at its first change', async () => {
+it("a recovery finishes even if kdr's own installation is deleted while it runs", async () => {
   for (const part of ['bin', 'dist', 'package.json'])
     cpSync(join(ROOT, part), join(installed, part), { recursive: true })
   symlinkSync(join(ROOT, 'node_modules'), join(installed, 'node_modules'))

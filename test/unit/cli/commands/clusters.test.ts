@@ -36,7 +36,7 @@ const STREAMS = {
   default: false,
 }
 
-it('lists the discovered clusters, with the flags that select each one', async () => {
+it('kdr clusters lists the discovered clusters, with the flags that select each one', async () => {
   expect(await list()).toEqual([EVENTS, STREAMS])
   const { out } = await kdr(['clusters'], around.env)
   expect(out).toMatch(
@@ -64,7 +64,7 @@ it('lists each cluster once after kdr config init has written the discovered clu
   expect(readFileSync(example, 'utf8')).toContain('# prod:')
 })
 
-it('says that an API server did not answer in time, instead of saying that it has no Kafka', async () => {
+it('kdr clusters says that a Kubernetes API server did not answer in time, instead of saying that it found no Kafka there', async () => {
   const machine = createFakeMachine()
   onTestFinished(() => machine.close())
   await machine.kubernetes([['events', { app: 'kafka' }]], { silent: true })

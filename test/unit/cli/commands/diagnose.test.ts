@@ -30,7 +30,7 @@ it('mentions no platform in the diagnosis of a cluster that is given only by --b
   expect(out.trimEnd().split('\n').at(-1)).toMatch(/^Next: /)
 })
 
-it('advises watching the run that holds the cluster lock, and resuming that run once its process is gone', async () => {
+it('kdr diagnose advises watching a recovery that holds the cluster lock, or resuming it if its process is gone', async () => {
   const identity = `${realpathSync(join(kdr.home, 'lab.json'))}#abc`
   writeRunJournal(createFileRunStore(state), RUN, [makeRunStarted(RUN, { scenario: 'zookeeper', identity })])
   const lock = await createFileLock(state).acquire({ platform: 'process', cluster: 'mine', identity }, RUN, null)

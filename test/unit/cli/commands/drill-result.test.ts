@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { formatDrillResult } from '../../../../src/cli/commands/drill/cluster.ts'
 import { loadTextStyle } from '../../../../src/cli/output/text.ts'
 
-it('shows each phase that took a second or more on a line of its own', async () => {
+it('the result of a drill shows the duration of each phase that took a second or more, one phase on each line', async () => {
   const phases = [
     { name: 'write a ledger of acknowledged records', seconds: 3 },
     { name: 'diagnose', seconds: 0.02 },

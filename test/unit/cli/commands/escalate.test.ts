@@ -41,7 +41,7 @@ afterAll(() => {
   kdr.remove()
 })
 
-it('lists the contacts of each escalation level, and says when kdr notifies them', async () => {
+it('kdr contacts lists the contacts of each escalation level, and says when kdr notifies them', async () => {
   const { code, out } = await kdr(['contacts'])
   expect(code).toBe(0)
   expect(out).toMatch(
@@ -49,13 +49,13 @@ it('lists the contacts of each escalation level, and says when kdr notifies them
   )
 })
 
-it('sends nothing in a dry run, and shows what it would send', async () => {
+it('kdr escalate --dry-run sends nothing, and shows what it would send', async () => {
   const { code, out } = await kdr(['escalate', '--dry-run', 'Please join'])
   expect([code, heard]).toEqual([0, []])
   expect(out).toMatch(/^On call, .*would get "Please join"/m)
 })
 
-it('sends a test message to each webhook, reports a failed delivery, and journals both results', async () => {
+it('kdr escalate --test sends a message to each webhook, and reports which deliveries have failed', async () => {
   const { code, out } = await kdr(['escalate', '--test'])
   expect(code).toBe(1)
   expect(heard.map(({ url }) => url).sort()).toEqual(['/broken', '/works'])
@@ -64,7 +64,7 @@ it('sends a test message to each webhook, reports a failed delivery, and journal
   expect((await kdr(['runs', 'show'])).out).toMatch(/1 of 2 messages delivered/)
 })
 
-it('uses a separate PagerDuty key for each message and level, retries a 429, and resolves only test alerts', async () => {
+it('kdr escalate opens a separate PagerDuty alert for each message and level, and resolves only the test alerts', async () => {
   heard.length = 0
   const escalate = (...args: readonly string[]) =>
     kdr(['escalate', '--config', 'pagers.yaml', ...args], { PAGER: 'R0UTE' })
@@ -84,7 +84,7 @@ it('uses a separate PagerDuty key for each message and level, retries a 429, and
   expect(out + (await kdr(['runs', 'list', '--output', 'json'])).out).not.toContain('recovered')
 }, 60_000)
 
-it('notifies Microsoft Teams and Jira Service Management, and closes the test alert', async () => {
+it('kdr escalate --test notifies Microsoft Teams and Jira Service Management, and closes the Jira alert again', async () => {
   const url = `http://127.0.0.1:${getPort(server)}`
   const notify = [{ teams: { env: 'TEAMS' } }, { jira: { env: 'JIRA' }, url: `${url}/jsm/ops/integration/v2/alerts` }]
   writeFileSync(path.join(kdr.home, 'jira.yaml'), JSON.stringify({ escalation: { levels: [{ role: 'A', notify }] } }))

@@ -57,7 +57,7 @@ it.each(['text', 'json'])('redacts secrets inside URLs in the %s output of kdr c
   expect(out).not.toContain('rXUt')
 })
 
-it('does not redact its own advice about a secret that is written in an HTTP header', async () => {
+it('the error about a secret written directly in an HTTP header of the configuration is not itself garbled by redaction', async () => {
   const http = { url: 'https://chat.example', headers: { 'x-api-key': 'hunter22' } }
   writeConfig({ steps: [{ title: 'Tell the team', after: 'run', effect: 'notify', http }] })
 

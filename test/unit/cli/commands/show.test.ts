@@ -50,7 +50,7 @@ const checkPage = async (page: string, outline: Scenario['outline']): Promise<vo
   for (const line of ofKdr) await expect(parseKdrCommand(line), line).resolves.toBeUndefined()
 }
 
-it('checks commands with a parser that rejects unknown flags', async () => {
+it('the parser with which these tests check printed commands rejects unknown flags', async () => {
   await expect(parseKdrCommand('kdr recover --no-such-flag')).rejects.toThrow('--no-such-flag')
 })
 

@@ -30,7 +30,7 @@ it.each([
   },
 )
 
-it('reports SIGTERM as an error document if the output is JSON', async () => {
+it('kdr prints a JSON error when it receives SIGTERM with --output json', async () => {
   const silent = createServer((socket) => socket.on('error', () => {}))
   const address = `127.0.0.1:${await listenDuringTest(silent)}`
   const args = ['assess', '--bootstrap', address, '--timeout', '1m', '--output', 'json']

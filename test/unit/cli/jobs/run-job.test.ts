@@ -29,7 +29,7 @@ it('reports an unknown outcome if the API server stops accepting the credentials
   })
 })
 
-it('passes on the error of a Kubernetes Job that cannot be scheduled, or whose worker failed', async () => {
+it('kdr passes on the original error if its Kubernetes Job cannot be scheduled, or if a worker pod fails', async () => {
   const noRoom = new KdrError('no Kubernetes node is free', { code: 'no-room', exit: 'refused' })
   await expect(followed(() => Promise.reject(noRoom))).rejects.toBe(noRoom)
   const said = JSON.stringify({ schema: 'kdr/error/1', code: 'wrong-key', message: 'wrong key', exitCode: 22 })
@@ -40,7 +40,7 @@ it('passes on the error of a Kubernetes Job that cannot be scheduled, or whose w
   await expect(ended).rejects.toMatchObject({ code: 'wrong-key', exit: 'wrongKey' })
 })
 
-it('refuses to follow a Kubernetes Job of another kind, because kdr deletes a followed Job when it ends', async () => {
+it('--follow refuses a Kubernetes Job that the same kdr command did not start, because kdr deletes a followed Job when it ends', async () => {
   const invocation = { options: { follow: 'nightly-etl' }, interruption: { signal: NO_ABORT } } as unknown as Invocation
   await expect(runInClusterJob(invocation, task)).rejects.toMatchObject({
     exit: 'usage',
@@ -48,7 +48,7 @@ it('refuses to follow a Kubernetes Job of another kind, because kdr deletes a fo
   })
 })
 
-it('journals a Job before creating it, so that the next kdr names a Job that a killed process left behind', async () => {
+it('kdr records a Job in the journal before creating it, so that a later kdr process can report the Job if the first one is killed', async () => {
   const home = createTestFolder('jobs')
   const env = { XDG_STATE_HOME: home }
   const localState = await openLocalState(env)

@@ -223,7 +223,7 @@ describe('the output of a run on a terminal', () => {
     `)
   })
 
-  it('shows steps with nothing to do, routine checks and their phases only with -v', () => {
+  it('shows routine checks and steps that had nothing to do only with -v', () => {
     const pods = { ...at(1), step: 'pods', key: 'pods' }
     const events: readonly RunEvent[] = [
       { ...at(1), type: 'phase.started', phase: 'pods', title: 'Pods' },
@@ -237,7 +237,7 @@ describe('the output of a run on a terminal', () => {
     expect(play(events, { verbose: true }).text()).toMatch(/Pods\n[\s\S]*no pod waits[\s\S]*nothing to do/)
   })
 
-  describe('with numbered steps', () => {
+  describe('the output of a run whose steps are numbered', () => {
     const outline = ['Check', 'Stop', 'Start'].map((title, index) => ({ number: index + 1, title }))
     const task = { ...at(1), ...key, number: 3 }
     const begun: readonly RunEvent[] = [
@@ -260,7 +260,7 @@ describe('the output of a run on a terminal', () => {
       expect(play(begun).liveLine()).toMatch(/^… \[3\/3\] Start: looking at the cluster/)
     })
 
-    it('hides the result of a routine check unless it has a change, an unfinished part or an urgent follow-up task', () => {
+    it('hides the result of a routine check unless it changed something, left something undone, or needs urgent action from the operator', () => {
       const routine = { ...settled, detail: 'fine', routine: true }
       const need = { text: 'stop the clients', command: null, when: 'before-opening' } as const
       expect(shown(routine)).toEqual([])
@@ -319,7 +319,7 @@ describe('the output of a run on a terminal', () => {
     )
   })
 
-  it('prints the refusal of a safety check once, and shortens the list of partitions that it protects', () => {
+  it('prints the refusal of a safety check once, and shortens a long list of affected partitions', () => {
     expect(play(REFUSED).text()).toMatchInlineSnapshot(`
       "  ✘ Start the failed broker: min-isr refuses: broker 3 is down too [t-0, t-1,
             t-2, t-3, t-4, t-5, t-6, t-7, t-8, t-9, t-10, t-11 and 2 more]

@@ -100,7 +100,7 @@ describe('the approval prompts for a list of planned changes', () => {
   const second: Gate = { ...yes, text: ['start kafka3 (restart, on prod)'] }
   const later: Gate = { ...yes, text: ['start kafka3 on an empty disk (restart, on prod)'] }
 
-  it('appear after a list of all changes, and the answer "a" approves every listed y/N change', async () => {
+  it('appear after a list of all changes, and the answer "a" (all) approves every listed change that needs only a yes or no', async () => {
     const { approver, interruption, shown } = atTerminal([`a${ENTER}`, ENTER, ENTER])
     const { signal } = interruption
     const change: Gate = { ...yes, effect: 'change', text: ['elect broker 2 (change, on prod)'] }
@@ -135,7 +135,7 @@ describe('the approval prompts for a list of planned changes', () => {
     expect(await approver.ask(starts[29] as Gate, interruption.signal)).toMatchObject({ approved })
   })
 
-  it('list the changes again if the plan has changed, and "a" approves each listed change only once', async () => {
+  it('list the changes again if the plan has changed, and the answer "a" (all) approves each listed change only once', async () => {
     const { approver, interruption, shown } = atTerminal([`y${ENTER}`, `a${ENTER}`, ENTER])
     await approver.ask(yes, interruption.signal, planOf([yes, second]))
     await approver.ask(yes, interruption.signal, planOf([yes, later]))
@@ -149,7 +149,7 @@ describe('the approval prompts for a list of planned changes', () => {
     expect((await approver.ask(yes, interruption.signal, planOf([yes, type]))).approved).toBe(false)
   })
 
-  it('are shortened to one screen, after the list of losses has been printed in full', async () => {
+  it('shorten a long plan to one screen, but first print the full list of data losses', async () => {
     const { approver, interruption, shown } = atTerminal([ENTER])
     const losses = Array.from({ length: 200 }, (_, at) => `orders-${at} loses records`)
     const gate: Gate = { ...type, text: [...type.text, ...losses] }
@@ -207,7 +207,7 @@ describe('the prompt to accept a data loss', () => {
   const loss = 'The last 6 min will be lost.'
   const gate: Gate = { ...type, effect: 'lose-data', challenge: '6 min', loss, text: ['restore it', loss, 'more'] }
 
-  it('begins with the statement of the loss, and prints it once', async () => {
+  it('begins by stating what will be lost, and states it only once', async () => {
     const { approver, interruption, shown } = atTerminal([ENTER])
     await approver.ask(gate, interruption.signal)
     expect(shown().split('? Type')[0]).toBe(`${loss}\nChange: restore it\n  more\n`)
@@ -255,7 +255,7 @@ describe('the menu after a failed step', () => {
   })
 })
 
-it('exits at once on a second signal, and names the change that is still in progress', () => {
+it('kdr exits at once on a second interrupt signal, and names the change that is still in progress', () => {
   const exits: number[] = []
   const said: string[] = []
   const interruption = listenForSignals(

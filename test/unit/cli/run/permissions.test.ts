@@ -21,13 +21,13 @@ it('reports the RBAC permissions as unknown, and prints no Role, if the API serv
   expect(finding?.fix).not.toContain('kind: Role')
 })
 
-it('lists refused permissions and those without an answer separately', async () => {
+it('the RBAC check lists denied permissions separately from those for which the API server gave no answer', async () => {
   const [finding] = await asked(known(false, 'review'), silent, known(true, 'review'))
   expect(finding).toMatchObject({ result: 'FAIL', detail: 'missing: get kind0; no answer for: get kind1' })
   expect(finding?.fix).toContain('kind: Role')
 })
 
-it('runs Jobs even without the permission to list them, which an earlier deploy/rbac-workers.yaml does not grant', async () => {
+it('kdr runs Kubernetes Jobs even without the permission to list Jobs, which an earlier deploy/rbac-workers.yaml did not grant', async () => {
   const without = (refused: string) => ({
     permissions: async () =>
       ['create', 'get', 'list', 'delete'].map((verb) => ({

@@ -75,14 +75,14 @@ const journalled = async () => {
   return { options, kept: loadRunState(folder).options, text: folder.read().lines.join() }
 }
 
-it('takes URLs that contain a token from the configuration on resume, and all other options from the journal', async () => {
+it('a resumed run takes its options from the journal, except URLs that contain a token, which it reads from the configuration again', async () => {
   const { options, kept, text } = await journalled()
   expect(text).not.toContain('abc123')
   const today = { ...REBUILD, deployment: ['/elsewhere'], applications: REBUILD.applications.toReversed() }
   expect(await buildResumedOptions(kept, settings(today), { rebuilds: true })).toEqual(options)
 })
 
-it('refuses to resume with a redacted URL if the configuration no longer has the real one', async () => {
+it('kdr refuses to resume a run if a URL is redacted in the journal and is no longer in the configuration', async () => {
   const { kept } = await journalled()
   const gone = buildResumedOptions(kept, settings({ ...REBUILD, event: null }), { rebuilds: true })
   await expect(gone).rejects.toMatchObject({

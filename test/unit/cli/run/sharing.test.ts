@@ -63,19 +63,19 @@ const openSharing = (answer: () => Promise<null>, { isSilent = false } = {}) => 
   return { measureRun }
 }
 
-it('does not delay a run if the shared store refuses connections', async () => {
+it('a run is not delayed if the store in which the team shares its journals refuses connections', async () => {
   expect(await openSharing(() => Promise.reject(new Error('refused'))).measureRun()).toEqual([0, 0, 0, 0])
 })
 
-it('waits one second for the first answer of a hanging shared store, and does not wait again', async () => {
+it('a run waits only once, for one second, if the store in which the team shares its journals hangs from the start', async () => {
   expect(await openSharing(never).measureRun()).toEqual([1000, 0, 0, 0])
 })
 
-it('does not wait for a shared store that has already failed to answer in the same command', async () => {
+it("a run does not wait for the team's shared journal store if that store has already failed to answer in the same command", async () => {
   expect(await openSharing(never, { isSilent: true }).measureRun()).toEqual([0, 0, 0, 0])
 })
 
-it('waits one second, once, if the shared store begins to hang during a run', async () => {
+it("a run waits only once, for one second, if the team's shared journal store begins to hang during the run", async () => {
   let answer = (): Promise<null> => Promise.resolve(null)
   const hang = () => {
     answer = never

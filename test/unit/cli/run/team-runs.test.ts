@@ -75,7 +75,7 @@ describe('the shared lock on a Kafka cluster id', () => {
     expect(await finish(bob, otherWay)).toMatchObject({ outcome: 'recovered' })
   })
 
-  it('is released by a take-over even if the cluster now has another id', async () => {
+  it('is released when a colleague takes over the run, even if the cluster has a new id by then', async () => {
     const { ana, bob, startWaiting, finish } = setUp()
     const first = await startWaiting(ana, reachBy('hosts', 'kafka-1'))
     await first.kill()
@@ -88,7 +88,7 @@ describe('the shared lock on a Kafka cluster id', () => {
 })
 
 describe('a colleague on another machine', () => {
-  it('can finish a stopped run, after which a prune on the first machine also treats that run as ended', async () => {
+  it('can finish a stopped run, and the machine that started the run then also sees it as ended', async () => {
     const { ana, bob, startWaiting, finish } = setUp()
     const first = await startWaiting(ana)
     first.reply(false)
@@ -157,7 +157,7 @@ describe('a colleague on another machine', () => {
     },
   )
 
-  it("stops the lock's former owner by taking over, even if that process gets an approval before it notices the lost lock", async () => {
+  it('stops the original kdr process by taking over its run, even if that process gets an approval before it notices the lost lock', async () => {
     const { folder, bob, room, startWaiting, finish } = setUp()
     const first = await startWaiting(createTeamMachine(folder, 'ana', { sleeps: true }))
     await finish(bob, { takeOver: first.id, answer: () => false })
@@ -219,7 +219,7 @@ describe("a run during which the team's shared store fails", () => {
     },
   )
 
-  it('has its lock released later, even if the journal of an earlier run cannot be uploaded', async () => {
+  it('has its shared lock released once the store is back, even if the journal of an earlier run cannot be uploaded', async () => {
     const { folder, bob, startWaiting, finish } = setUp()
     const ana = createTeamMachine(folder, 'ana', { keys: { missing: 'BACKUP_PASSPHRASE is not set' } })
     const { run: earlier } = await finish(ana, { answer: () => false })
@@ -248,7 +248,7 @@ describe("a run during which the team's shared store fails", () => {
     ])
   })
 
-  it("is still refused by a colleague's lock if the store is read-only", async () => {
+  it("is still blocked by a colleague's lock if the store can be read but not written", async () => {
     const { ana, bob, startWaiting, finish } = setUp()
     const first = await startWaiting(ana)
     bob.state.link = 'read-only'
@@ -271,7 +271,7 @@ describe("a run during which the team's shared store fails", () => {
     expect(await shared.result).toMatchObject({ outcome: 'recovered' })
   })
 
-  it('does not overwrite the journal that a colleague has finished with its own stale journal', async () => {
+  it('does not upload its own stale journal over that of a colleague who has finished the same run', async () => {
     const { ana, bob, room, see, finish } = setUp()
     const { run } = await finish(ana, { answer: (gate) => gate.text[0]?.includes('hall') === true })
     await finish(bob, { resume: run })
@@ -285,7 +285,7 @@ describe("a run during which the team's shared store fails", () => {
     }
   })
 
-  it('saves its local journal as evidence when it resumes from a shared journal that has diverged', async () => {
+  it('keeps a copy of its local journal when it is resumed from a shared journal that a colleague has continued differently', async () => {
     const { ana, bob, see, startWaiting, finish } = setUp()
     const first = await startWaiting(ana)
     ana.state.link = 'down'
@@ -301,7 +301,7 @@ describe("a run during which the team's shared store fails", () => {
     expect(resumes).toMatchObject([{ copy: 'incomplete' }, { copy: 'incomplete' }])
   })
 
-  it('reports the loss as unknown after a take-over if the shared journal may lack earlier changes', async () => {
+  it('reports the data loss as unknown after a colleague takes it over, because the shared journal may lack its last changes', async () => {
     const { ana, bob, room } = setUp()
     const common = { why: '', aspects: [], budget: { expected: 1000, deadline: 5000 } }
     const preview = () => ({ sentence: '', changes: [], commands: [] })
@@ -404,7 +404,7 @@ describe('user-defined steps in a run that a colleague takes over', () => {
     expect((await first.result).why).toContain('has taken the cluster over')
   })
 
-  it("run only on the colleague's machine if the former owner cannot have started them yet", async () => {
+  it("run on the colleague's machine, and not on the original one, if they cannot have started before the take-over", async () => {
     const { ana, bob, startWaiting, finish } = setUp()
     const [byAna, byBob] = [[] as string[], [] as string[]]
     const first = await startWaiting(ana, withSteps(byAna))
@@ -418,7 +418,7 @@ describe('user-defined steps in a run that a colleague takes over', () => {
 })
 
 describe('the journals in the shared store', () => {
-  it('are encrypted, and a machine with only the public key can write them and still sees the lock', async () => {
+  it('are encrypted, so a machine with only the public key can write them and see the cluster lock, but cannot read them', async () => {
     const { folder, see, startWaiting, finish, listObjects } = setUp()
     const identity = await generateX25519Identity()
     const recipients = [await identityToRecipient(identity)]
@@ -451,7 +451,7 @@ describe('the journals in the shared store', () => {
     expect(await finish(bob)).toMatchObject({ outcome: 'recovered' })
   })
 
-  it('stay in one folder, get the group permissions of the store, and are not uploaded again after a deletion', async () => {
+  it("are kept in one folder with the store's group permissions, and a journal that was deleted there is not uploaded again", async () => {
     const { folder, ana, bob, finish, listObjects } = setUp()
     chmodSync(folder.where, 0o770)
     await finish(ana)

@@ -42,7 +42,7 @@ describe('the choice of bootstrap addresses', () => {
     expect(await openRoute(['k:1'], ['k:7']).chooseWith('k:7')).toEqual(['k:7'])
   })
 
-  it('takes the addresses from the platform if it has none yet', async () => {
+  it("takes the brokers' addresses from the platform, such as Kubernetes, if kdr knows no bootstrap address yet", async () => {
     expect(await openRoute([], ['k:1']).chooseWith()).toEqual(['k:1'])
   })
 

@@ -27,7 +27,7 @@ it('refuses a broker whose cluster id differs from the id on the disks of the cl
   await expect(check('other', asKnown('own'))).rejects.toMatchObject({ code: 'other-cluster' })
 })
 
-it('accepts the known cluster id, the new id after a rebuild, and any id while the disks cannot be read', async () => {
+it("kdr accepts a broker whose cluster id matches the id on the cluster's disks, also after a rebuild, or any id if the disks cannot be read", async () => {
   await expect(check('own', asKnown('own'))).resolves.toBeUndefined()
   await expect(check('rebuilt', asKnown('rebuilt'))).resolves.toBeUndefined()
   await expect(check('other', UNKNOWN_VALUE)).resolves.toBeUndefined()

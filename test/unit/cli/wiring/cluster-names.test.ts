@@ -52,7 +52,7 @@ describe('without --cluster, kdr', () => {
       expect(() => choose(text, { has })).toThrow(/no cluster was named; known clusters: prod/)
   })
 
-  it('says that an unchanged example has no cluster yet', () => {
+  it('says that the configuration has no cluster yet if it is still the unedited example file', () => {
     expect(() => choose(EXAMPLE_CONFIG)).toThrow(
       expect.objectContaining({
         message: expect.stringContaining('kdr.yaml has no cluster yet'),

@@ -6,7 +6,7 @@ import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'
 
-it("waits for a reading of the cluster's state that takes much longer than its timeout, and uses the result", async () => {
+it("kdr still uses a reading of the cluster's state that arrives long after its timeout", async () => {
   const { ports, clock, endpoints } = createSimulation({ seed: 1, mode: 'kraft' })
   const late: World['observe'] = async (aspects, base, signal) => {
     await clock.sleep(60_000)

@@ -18,7 +18,7 @@ const makeWorld = (namespace: string) =>
     surveyTimeout: TIMEOUT_MS,
   }) as unknown as World
 
-it('returns saved node definitions only for their namespace, not for a compose project of the same name', async () => {
+it('node settings that were saved for a Kubernetes namespace are not used for another namespace, or for a compose project of the same name', async () => {
   const folder = createTestFolder('saved-nodes')
   const invocation = {
     env: { HOME: folder },

@@ -72,7 +72,7 @@ describe('the discovery of a single Kafka cluster', () => {
     })
   })
 
-  it('selects the cluster for a command that changes something only if the operator names the cluster', async () => {
+  it('requires the operator to name the discovered cluster if the command would change it', async () => {
     await around.docker([['streams', BROKER]])
     await expect(find({}, { half: 'write' })).rejects.toMatchObject({
       code: 'no-cluster',
@@ -89,7 +89,7 @@ describe('the discovery of a single Kafka cluster', () => {
   })
 })
 
-it('lists the clusters with their flags if it discovers several, and lists a lab in Docker only once', async () => {
+it('kdr lists the clusters with the flags that select them if it discovers several, and lists a lab cluster in Docker only once', async () => {
   await around.kubernetes([['events', KAFKA]])
   await around.docker([
     ['streams', BROKER],
@@ -165,7 +165,7 @@ describe('the flags that select a cluster', () => {
     expect(around.requests).toEqual([])
   })
 
-  it('find the namespace if only --context is given, but require --namespace for a change', async () => {
+  it('let kdr find the namespace if only --context is given, but a command that changes the cluster also needs --namespace', async () => {
     await around.kubernetes([['events', KAFKA]])
     expect(await find({ context: 'production' })).toMatchObject({ name: 'production/events' })
     await expect(find({ context: 'production' }, { half: 'write' })).rejects.toMatchObject({

@@ -97,11 +97,11 @@ describe('the saved cluster state that kdr assess compares with if --against is 
     },
   )
 
-  it('contains a restored topic even if the topic was created after most states were saved', async () => {
+  it('is one that has the restored topic, even if that topic was created only shortly before it was lost', async () => {
     expect(await chosen({ recovery, restored: [restoredFrom('young', -3)] })).toBe(-1)
   })
 
-  it('is the last one before the loss, extended by restored topics that had been deleted earlier', async () => {
+  it('is the last one before the incident, with topics that were deleted earlier and then restored added from older states', async () => {
     const { survey } = await find({ recovery, restored: [...restored, restoredFrom('early', -45)] })
     expect(survey.takenAt).toBe(at(-1))
     expect(survey.topics.map(({ id }) => id)).toEqual(['old', 'young', 'early'])
@@ -109,7 +109,7 @@ describe('the saved cluster state that kdr assess compares with if --against is 
     expect(survey.complete).toBe(true)
   })
 
-  it('is never one that was saved after the loss', async () => {
+  it('is never one that was saved after the topics were lost, even if no earlier state has them', async () => {
     await expect(chosen({ recovery, restored: [restoredFrom('never seen', -3)] })).rejects.toMatchObject({
       code: 'nothing-to-compare',
     })
@@ -118,7 +118,7 @@ describe('the saved cluster state that kdr assess compares with if --against is 
     expect(because).toContain('no data about 1 restored topic, such as never seen')
   })
 
-  it('was saved before the recovery began, and before the topics that it restored were lost', async () => {
+  it('dates from before the recovery began and, if topics had to be restored, from before they were lost', async () => {
     expect(await chosen({ recovery: { ...recovery, began: at(20) } })).toBe(19)
     expect(await chosen({ recovery, restored })).toBe(-1)
   })

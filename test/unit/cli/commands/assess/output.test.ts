@@ -44,7 +44,7 @@ const assessment: LossAssessment = concludeAssessment({
 const commands = { kafka: (tool: string, args: readonly string[]) => [tool, ...args].join(' ') } as PlatformCommands
 
 describe('the output of kdr assess', () => {
-  it('fits 80 columns, except for the command to copy', async () => {
+  it('fits 80 columns, except for a command that the user is meant to copy', async () => {
     const lines = spellCommands(
       formatAssessment(assessment, {
         because: 'the newest',

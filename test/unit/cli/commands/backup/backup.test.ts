@@ -119,7 +119,7 @@ describe('kdr backup list', () => {
     })
   })
 
-  it('leaves out backups without a manifest and says how to write it again', async () => {
+  it('leaves out a backup whose manifest file is missing, and prints the command that recreates that file', async () => {
     rmSync(join(folder, `${INCREMENTAL}.manifest.json`))
     const { out, err } = await kdr(['backup', 'list', '--store', folder])
     expect(out).not.toContain(INCREMENTAL)
@@ -360,7 +360,7 @@ describe('kdr backup prune', () => {
     expect(readdirSync(folder).filter((name) => name.startsWith(UNFINISHED))).toEqual([])
   })
 
-  it('keeps a complete archive whose manifest is missing, so that verify --relist can write it again', async () => {
+  it('keeps a complete archive whose manifest file is missing, so that kdr backup verify --relist can recreate that file', async () => {
     rmSync(join(folder, `${FULL}.manifest.json`))
     const old = new Date(Date.now() - 25 * 3_600_000)
     utimesSync(join(folder, `${FULL}.tar.gz`), old, old)
@@ -384,7 +384,7 @@ describe('kdr backup prune', () => {
     })
   })
 
-  it('keeps verify --relist from writing a new manifest for a damaged archive', async () => {
+  it('leaves a damaged archive without a manifest file, because kdr backup verify --relist refuses to recreate it', async () => {
     rmSync(join(folder, `${FULL}.manifest.json`))
     flip(`${FULL}.tar.gz`, 3000)
     expect(await json('verify', FULL, '--store', folder, '--relist')).toMatchObject({

@@ -65,7 +65,7 @@ describe('the table of kdr backup list', () => {
     expect(formatBackupList(BACKUPS, NOW, 120)[2]).toContain('2026-11-20 03:15:00Z')
   })
 
-  it('names the full backup of its own chain for each incremental backup, or says that it is not there', () => {
+  it('shows which full backup each incremental backup builds on, or "not found" if that full backup is missing', () => {
     const fulls = [backup({ chain: 'a' }), backup({ chain: 'b', date: '2026-11-21T04:30:00Z' })]
     const incrementals = ['a', 'b', 'c'].map((chain) => backup({ chain, sequence: 1, type: 'incremental' }))
     expect(formatBackupList([...fulls, ...incrementals], NOW, 80).slice(3)).toEqual([
@@ -120,7 +120,7 @@ describe('the report of a restore', () => {
     notRestored: [{ what: 'user alice', why: 'Kafka gives no SCRAM secret away: set a new one' }],
   } as const
 
-  it('takes its figures from the last step of the run', () => {
+  it('takes the numbers of topics and records from the final step of the restore, and has no record count before that step', () => {
     const report = createRestoreReporter(options, 80)
     expect(report.json({ run: 'r', exitCode: 5 })).toMatchObject({
       schema: 'kdr/restore/1',

@@ -34,7 +34,7 @@ const jaas = keys.write(
 const env = { KAFKA_OPTS: `-Djava.security.auth.login.config=${jaas}` }
 const run = async (code: number, line: string) => expectExit(await kdr(line.split(' '), env), code)
 
-it('writes the --command-config file into a new configuration, whose keystores kdr config check then opens', async () => {
+it('kdr config init records the --command-config file in the new configuration, and kdr config check then opens its keystores', async () => {
   await run(0, `config init new.yaml --cluster prod --bootstrap kafka-1.invalid:9093 --command-config ${file}`)
   expect(parse(readFileSync(join(kdr.home, 'new.yaml'), 'utf8')).clusters).toEqual({
     prod: { kafka: { bootstrap: ['kafka-1.invalid:9093'], commandConfig: file } },
@@ -99,7 +99,7 @@ it.each([
   await run(2, `config check --config ${keys.file('mistake.yaml')}`)
 })
 
-it('refuses a key that does not match the client certificate for Kafka, also outside kdr config check', async () => {
+it('kdr refuses a private key that does not match the Kafka client certificate, also in commands other than kdr config check', async () => {
   const line = printAlerts({ kafka: { ...kafka, tls: { cert: 'kdr.pem', key: 'other.key' } } })
   expect(flattenOutput(await run(2, line))).toContain('does not belong')
 })

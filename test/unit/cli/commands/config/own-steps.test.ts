@@ -58,7 +58,7 @@ const execute = async (action: string, env: Record<string, string> = {}, signal 
 }
 
 describe('a user-defined step that runs a command', () => {
-  it("gets the run's details on stdin and in environment variables, its arguments unexpanded, and the configuration folder", async () => {
+  it("receives the run's details on stdin and in environment variables, and its arguments without shell expansion", async () => {
     writeFileSync(join(kdr.home, 'say'), '#!/bin/sh\ncat > input\nprintf "%s|" "$KDR_DETAIL" "$KEY" "$@"', {
       mode: 0o755,
     })
@@ -71,7 +71,7 @@ describe('a user-defined step that runs a command', () => {
     expect(existsSync(join(kdr.home, 'hit'))).toBe(false)
   })
 
-  it('fails on a non-zero exit code, and before it starts if the program is missing', async () => {
+  it('fails if the command exits with a non-zero code, or if the program does not exist', async () => {
     expect(await execute("command: [sh, -c, 'echo no >&2; exit 3']")).toMatchObject({ state: 'failed', output: 'no\n' })
     await expect(execute('command: say')).rejects.toThrow('is not in the PATH')
   })
@@ -106,7 +106,7 @@ describe('a user-defined step that sends an HTTP request', () => {
     expect(JSON.parse(requests.at(-1)?.body ?? '')).toEqual({ text: ODD })
   })
 
-  it('fails on a redirect, a 500 or a refused connection, and is unknown after a 504 or a dropped connection', async () => {
+  it('counts as failed after a redirect, a 500 or a refused connection, but has an unknown outcome after a 504 or a dropped connection', async () => {
     const urls = [
       `${origin}/302`,
       `${origin}/500`,
@@ -135,7 +135,7 @@ it.each([
   expect(() => read(action)).toThrow(message),
 )
 
-it('gives no step the id of a phase of the same runbook, so that the position of a user-defined step is unambiguous', async () => {
+it('no built-in step has the same id as a phase of its runbook, so "before:" and "after:" in a user-defined step are unambiguous', async () => {
   for (const { names, parts } of await listRunbookOutlines()) {
     const phases = ['run', ...parts.flatMap(({ kind, id }) => (kind === 'phase' ? [id] : []))]
     const places = listPlaces(parts).filter(({ id }) => phases.includes(id))

@@ -9,7 +9,7 @@ import { createSuiteFolder } from '../../../../helpers/temp-folder.ts'
 
 const home = createSuiteFolder('config-show')
 
-it('lists each setting once, and says whether it comes from the file or is a default', async () => {
+it('kdr config show lists each setting once, and says whether it comes from the file or is a default', async () => {
   const file = join(home, 'kdr.yaml')
   fs.writeFileSync(
     file,

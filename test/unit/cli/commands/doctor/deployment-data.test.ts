@@ -25,7 +25,7 @@ const check = (mounted: string) => {
   return checkDeploymentData([join(live, 'compose.yaml')], { ...now, target: { ...now.target, platform: 'docker' } })
 }
 
-it('warns of data folders beside the compose file, unless a node mounts them', () => {
+it('kdr doctor warns if a copy of the compose project includes data folders that no node mounts', () => {
   expect(check('/srv/kafka/data')).toMatchObject([
     { result: 'FAIL', detail: expect.stringContaining(`${live}/data/k, ${live}/data/z`) },
   ])
@@ -33,7 +33,7 @@ it('warns of data folders beside the compose file, unless a node mounts them', (
 })
 
 it.runIf(process.platform === 'linux')(
-  'copies a deployment with empty data folders by the commands in docs/getting-started.md',
+  'the commands in docs/getting-started.md copy a compose project with its data folders, but without the data in them',
   () => {
     const [copy = ''] = /^mkdir deployment\n.*/m.exec(readFileSync('docs/getting-started.md', 'utf8')) ?? []
     execFileSync('sh', ['-ec', copy.replace('/srv/kafka', 'live')], { cwd: home })

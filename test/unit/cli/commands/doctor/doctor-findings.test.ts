@@ -22,7 +22,7 @@ import {
 const results = (findings: ReturnType<typeof checkServicesVisible>) =>
   findings.map(({ id, result, required }) => [id, result, required])
 
-it('names the Kubernetes operator that restarts the nodes, and does not fail a required check because of it', () => {
+it('kdr doctor reports an operator such as Strimzi that restarts the nodes, but only as an optional check', () => {
   const strimzi = { name: 'Strimzi', reconciles: 'restart', instead: '', pause: null } as const
   const workload = unknown('StrimziPodSet my-kafka recreates it, which kdr does not read', 'test')
   const managed = ['kafka1', 'kafka2', 'kafka3'].reduce(
@@ -39,7 +39,7 @@ it('names the Kubernetes operator that restarts the nodes, and does not fail a r
   ])
 })
 
-it('reports an unreadable Schema Registry or Connect as unknown, and nothing if the cluster has none', () => {
+it('kdr doctor reports an unreadable Schema Registry or Kafka Connect as unknown, and skips these checks if the cluster has neither', () => {
   const connect: Survey['connect'] = asKnown([{ member: 'connect-1', connectors: UNKNOWN_VALUE }])
   expect(results(checkServicesVisible(makeHealthySurvey()))).toEqual([])
   expect(results(checkServicesVisible(makeRegistrySurvey()))).toEqual([['schema-registry', 'PASS', true]])
@@ -59,7 +59,7 @@ it('reports an unreadable Schema Registry or Connect as unknown, and nothing if 
   ])
 })
 
-it('does not pass the checks of a platform that shows no nodes, or of a Schema Registry with an instance down', () => {
+it('kdr doctor does not pass a platform on which it finds no nodes, or a Schema Registry that has an instance down', () => {
   expect(results(checkPlatformVisible({ ...makeHealthySurvey(), members: asKnown([]) }))).toEqual([
     ['platform', 'UNKNOWN', true],
   ])
@@ -70,7 +70,7 @@ it('does not pass the checks of a platform that shows no nodes, or of a Schema R
   ).toEqual([['schema-registry', 'FAIL', false]])
 })
 
-it('requires every running broker to answer, and reports stopped brokers separately', () => {
+it('kdr doctor requires every running broker to answer, and reports stopped brokers in a separate check', () => {
   expect(results(checkBrokersReachable(makeHealthySurvey()))).toEqual([['brokers', 'PASS', true]])
   expect(results(checkBrokersReachable(withDeadBroker(makeHealthySurvey(), 3)))).toEqual([
     ['brokers', 'PASS', true],
@@ -96,7 +96,7 @@ it('requires every running broker to answer, and reports stopped brokers separat
   ])
 })
 
-it('fails the quorum check if the quorum has a leader but has lost the metadata', () => {
+it("kdr doctor fails the quorum check if the KRaft quorum has a leader but has lost the cluster's metadata", () => {
   expect(checkQuorumVisible(makeHealthySurvey('kraft')).result).toBe('PASS')
   expect(checkQuorumVisible(changeQuorum(makeHealthySurvey('kraft'), { forgot: 'broker 1 is ahead' }))).toMatchObject({
     result: 'FAIL',

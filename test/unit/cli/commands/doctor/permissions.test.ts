@@ -49,7 +49,7 @@ it('passes the permission check of kdr doctor if kdr has all permissions', async
   expect(await asked(() => true)).toMatchObject({ result: 'PASS', fix: null })
 })
 
-it('names every missing ACL, and prints the command that grants it for each resource', async () => {
+it('kdr doctor names every missing ACL, and prints the commands that grant them', async () => {
   const { result, detail, fix } = await asked((_, __, operation) => operation === 'DESCRIBE')
   expect(result).toBe('FAIL')
   expect(detail).toContain('DESCRIBE_CONFIGS, ALTER_CONFIGS on all topics')
@@ -60,19 +60,22 @@ it('names every missing ACL, and prints the command that grants it for each reso
   expect(fix).not.toContain('--command-config')
 })
 
-it.each(['User:ANONYMOUS', 'User:*'])('advises a login instead of granting ACLs to %s', async (principal) => {
-  const { result, fix } = await asked(() => false, { principal })
+it.each(['User:ANONYMOUS', 'User:*'])(
+  'kdr doctor advises configuring a login instead of granting ACLs to %s',
+  async (principal) => {
+    const { result, fix } = await asked(() => false, { principal })
 
-  expect(result).toBe('FAIL')
-  expect(fix).toMatch(/^give kdr a login: add --command-config.*every client without a login would get them/)
-  expect(fix).not.toContain('--allow-principal')
-})
+    expect(result).toBe('FAIL')
+    expect(fix).toMatch(/^give kdr a login: add --command-config.*every client without a login would get them/)
+    expect(fix).not.toContain('--allow-principal')
+  },
+)
 
-it('prints commands with a login for a secured cluster', async () => {
+it('kdr doctor adds --command-config to the ACL commands that it prints for a secured cluster', async () => {
   expect((await asked(() => false, { sasl: PLAIN })).fix).toContain('--command-config admin.properties')
 })
 
-it('requires CLUSTER_ACTION only with KRaft controllers', async () => {
+it('kdr doctor requires the CLUSTER_ACTION permission only on a KRaft cluster', async () => {
   const butOne: SimAuthorizer = (_, __, operation) => operation !== 'CLUSTER_ACTION'
   expect(await asked(butOne)).toMatchObject({ result: 'PASS' })
   expect(await asked(butOne, { mode: 'kraft' })).toMatchObject({
@@ -81,7 +84,7 @@ it('requires CLUSTER_ACTION only with KRaft controllers', async () => {
   })
 })
 
-it('requires DESCRIBE on the group of the Schema Registry, which shows its leader', async () => {
+it("kdr doctor requires the DESCRIBE permission on the Schema Registry's group, from which kdr reads the registry's leader", async () => {
   const butOne: SimAuthorizer = (resource, name) => !(resource === 'GROUP' && name === 'schema-registry')
   expect(await asked(butOne)).toMatchObject({ result: 'PASS' })
   const { detail, fix } = await asked(butOne, { urls: ['http://registry:8081'] })
@@ -89,7 +92,7 @@ it('requires DESCRIBE on the group of the Schema Registry, which shows its leade
   expect(fix).toContain('--operation Describe --group schema-registry')
 })
 
-it('reports a topic creation policy that would refuse the canary topic', async () => {
+it("kdr doctor reports a topic creation policy that would refuse kdr's test topic", async () => {
   const refuses = async ([topic]: readonly { readonly name: string }[]) =>
     new Map([[topic?.name ?? '', 'POLICY_VIOLATION: names begin with a team']])
   expect(await asked(() => true, { validateTopics: refuses })).toMatchObject({
@@ -104,7 +107,7 @@ it('fails the permission check if a permission is missing on a single topic', as
   expect(await asked(butOne)).toMatchObject({ result: 'FAIL', detail: 'missing: ALTER_CONFIGS on all topics' })
 })
 
-it('reports the permissions as unknown if no broker answered', async () => {
+it('kdr doctor reports the permissions as unknown if no broker answers', async () => {
   const silent = () => Promise.reject(new KdrError('no broker answered', { code: 'no-broker-answered' }))
   expect(await asked(() => true, { authorizedOperations: silent })).toMatchObject({
     result: 'UNKNOWN',

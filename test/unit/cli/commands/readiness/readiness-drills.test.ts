@@ -6,7 +6,7 @@ import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { createTestFolder } from '../../../../helpers/temp-folder.ts'
 
-it('distinguishes a store that cannot be read from a store without drill results', async () => {
+it('kdr readiness distinguishes a backup store that cannot be read from a store that has no drill results', async () => {
   const home = createTestFolder('gather')
   const drills = (options: Invocation['options']) => {
     const env = { HOME: home, XDG_STATE_HOME: home, XDG_CONFIG_HOME: home }

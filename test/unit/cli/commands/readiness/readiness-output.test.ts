@@ -21,7 +21,7 @@ it('prints a single line if the readiness check has no findings', async () => {
   expect(await linesOf()).toEqual(['prod: 0 findings, 18 checks passed.'])
 })
 
-it('shows only the first three fix commands, unwrapped, and fits all other lines into 80 columns', async () => {
+it('kdr readiness prints only the first three fix commands, without wrapping them, and fits all other lines into 80 columns', async () => {
   const names = ['one', 'two', 'three', 'four', 'five']
   const facts = makeReadyFacts()
   const weak = makeTable(

@@ -70,7 +70,7 @@ const refused = async (work: Promise<unknown>): Promise<UnusableBackupError> => 
 }
 
 describe('the newest backup', () => {
-  it('is chosen, and each backup of its chain is listed with the period of records that restoring it would lose', async () => {
+  it('is chosen by default, and kdr lists for each backup of its chain how many minutes of records a restore would lose', async () => {
     const store = createMemoryStore()
     await chain(store)
     const { selected, all } = await choose(store)
@@ -172,7 +172,7 @@ describe('backups that are encrypted with another key', () => {
     expect(error.exit).toBe('wrongKey')
   })
 
-  it('do not hide an older good backup, however long their chain is', async () => {
+  it('do not prevent kdr from suggesting an older backup that it can read, however long their chain is', async () => {
     const store = createMemoryStore()
     const good = at(24)
     await writeSampleArchive({ store, ...good, chain: { id: 'yesterday', sequence: 0, parent: null } })
@@ -281,7 +281,7 @@ describe('a named backup', () => {
   })
 })
 
-it('measures the period of lost records from --to-time or from the time of the backup, whichever is earlier', () => {
+it('the period of records that a restore loses begins at --to-time or at the time of the backup, whichever is earlier', () => {
   expect(computeBackupLossWindow({ at: NOW - hours(1) }, { now: NOW, toTime: NOW - hours(3) })).toBe(hours(3))
   expect(computeBackupLossWindow({ at: NOW - hours(3) }, { now: NOW, toTime: NOW - hours(1) })).toBe(hours(3))
 })

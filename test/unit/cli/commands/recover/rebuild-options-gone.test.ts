@@ -58,7 +58,7 @@ const judged = async (platform: ReturnType<typeof openProcess>, words: readonly 
   return classifyCompleteLoss({ ...lost, deployment: asKnown({ source: '', digest: '', changes: [] }) }, given)
 }
 
-it('accepts the --gone values that kdr advises, one after another, until every missing data directory is declared lost', async () => {
+it("following kdr's advice for --gone repeatedly ends with every missing data directory declared lost", async () => {
   const platform = unmounted()
   let words: readonly string[] = []
   for (let round = 1; ; round += 1) {
@@ -72,7 +72,7 @@ it('accepts the --gone values that kdr advises, one after another, until every m
   expect(words.filter((word) => word.startsWith('/'))).toEqual(['ctl1', 'ctl2', 'kafka1', 'kafka2'].map(one.data))
 })
 
-it('applies a node id or name in --gone only to the data directories of that node', async () => {
+it('a node id or name in --gone declares only the data directories of that node lost', async () => {
   const platform = unmounted()
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'lost' })
   const { state, instead } = await judged(platform, ['ctl1', 'ctl2', '2'])

@@ -72,7 +72,7 @@ const lostWorld = async () => {
   return world
 }
 
-it('resolves "latest" to the name of the newest backup, and lists the other backups too', async () => {
+it('a complete-loss recovery resolves the backup "latest" to the newest backup, and also lists the other backups', async () => {
   writeFileSync(join(folder, 'kafka.yaml'), '')
   const options = {
     backup: join(folder, 'latest'),
@@ -106,11 +106,11 @@ it.each([
   },
 )
 
-it('selects no backup if no store is given', async () => {
+it('a complete-loss recovery selects no backup if no backup store is given', async () => {
   expect(await buildRebuildOptions(invoked({}), await lostWorld())).toMatchObject({ backup: null, deployment: [] })
 })
 
-it('fails the backup check of kdr doctor if the newest backup is too old, of another cluster id, or damaged', async () => {
+it('kdr doctor fails its backup check if the newest backup is too old, is damaged, or has another cluster id', async () => {
   expect(
     await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test')),
   ).toMatchObject([
@@ -137,7 +137,7 @@ it('fails the backup check of kdr doctor if the newest backup is too old, of ano
   ).toMatchObject([{ result: 'FAIL', detail: expect.stringContaining('its part') }])
 })
 
-it('rejects a deployment file that does not exist', async () => {
+it('a complete-loss recovery rejects a --deployment file that does not exist', async () => {
   await expect(
     buildRebuildOptions(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld()),
   ).rejects.toMatchObject({
@@ -146,7 +146,7 @@ it('rejects a deployment file that does not exist', async () => {
   })
 })
 
-it('names the next best backup and its command if the newest archive is truncated', async () => {
+it('a complete-loss recovery prints the command for the next best backup if the newest archive is truncated', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
   const error = await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch(
     (error: unknown) => error,
@@ -158,7 +158,7 @@ it('names the next best backup and its command if the newest archive is truncate
   expect(said.join('\n')).toContain('CORRUPT')
 })
 
-it('does not fail a complete-loss run because of a bad backup or store while the cluster may still have its data', async () => {
+it('a complete-loss recovery continues without a backup if the backup is unusable but the cluster may still have its data', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
   const { world } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'prod' })
   expect((await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), world)).backup).toBeNull()
@@ -171,7 +171,7 @@ it('does not fail a complete-loss run because of a bad backup or store while the
   ).rejects.toMatchObject({ exit: 'noSuchStore' })
 })
 
-it('names the next best backup if a run detects the damage only while it reads the chosen backup', async () => {
+it('a complete-loss recovery suggests the next best backup if the chosen backup turns out to be damaged while it is read', async () => {
   const world = await lostWorld()
   const invocation = invoked({ backup: join(folder, 'latest') })
   const { backup } = await buildRebuildOptions(invocation, world)

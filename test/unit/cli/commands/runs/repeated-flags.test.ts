@@ -26,7 +26,7 @@ const resume = (flags: string, started: Partial<RunStarted>) => () =>
 const FLAGS = '--restore-retention --gone 3,kafka --first a --first b --rate 2MB'
 const TYPED = { command: `recover complete-loss --cluster prod ${FLAGS}`.split(' ') }
 
-it('accepts, in kdr runs resume, every flag of the commands that start a run, except the dry-run flags', () => {
+it('kdr runs resume accepts every flag of the commands that start a run, except the dry-run flags', () => {
   const own = listLongFlags(spec.flags)
   const all = [recoverSpec, restoreSpec, failoverSpec, failbackSpec].flatMap(({ flags }) => listLongFlags(flags))
   expect(new Set(all.filter((flag) => !own.includes(flag)))).toEqual(new Set(['--dry-run', '--assume-failure']))
@@ -49,7 +49,7 @@ it.each([
   )
 })
 
-it('compares the flags of a resume with the stored options if an older journal has no command line', () => {
+it('kdr runs resume checks its flags against the options in the journal if an older journal does not record the command line', () => {
   const backup = { ...DEFAULT_RESTORE_OPTIONS, restoreRetention: true, first: ['a', 'b'], bytesPerSecond: 2_000_000 }
   const older = { options: encodeJournalValue({ gone: [3], rebuild: { backup, goneNodes: ['kafka'] } }) }
   expect(resume(`${FLAGS} --offsets auto`, older)).not.toThrow()

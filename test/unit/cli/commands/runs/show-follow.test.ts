@@ -43,7 +43,7 @@ const begun = (run: string, actor = { user: 'ops', host: hostname(), pid: proces
   return journal
 }
 
-it('finds a run by the end of its id, and follows it until it finishes', async () => {
+it('kdr runs show --follow finds a run by the last characters of its id, and follows it until it finishes', async () => {
   const run = '20261224-000417-single-broker-d990a4'
   const journal = begun(run)
   begun('20261224-000418-single-broker-d990a5').close()
@@ -71,7 +71,7 @@ it('finds a run by the end of its id, and follows it until it finishes', async (
   expect(out).toMatch(/written while somebody watches[\s\S]*RECOVERED/)
 })
 
-it('stops following a run whose process is gone, and advises a resume', async () => {
+it("kdr runs show --follow stops if the run's process is gone, and advises resuming the run", async () => {
   const { pid } = spawnSync('true')
   begun('20261224-000417-single-broker-d990a4', { user: 'ops', host: hostname(), pid }).close()
   expect(await kdr(['runs', 'show', '--follow'])).toMatchObject({

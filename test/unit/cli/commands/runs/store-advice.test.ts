@@ -33,7 +33,7 @@ it.each([
   },
 )
 
-it('adds the store of the run to its advice if kdr runs resume was given no --store', async () => {
+it("kdr runs resume adds --store with the run's backup store to the command that it advises, even if it was given no --store", async () => {
   const run = '20261224-031855-complete-loss-dddddd'
   const store = path.join(kdr.home, 'kafka-backups')
   const rebuild = { backup: { store }, event: { url: `https://shop/${REDACTED}`, topic: 'orders' } }

@@ -16,22 +16,22 @@ beforeAll(() => {
 })
 afterAll(() => kdr.remove())
 
-it('succeeds without a shared store, so that any CI job can end with kdr runs sync', async () => {
+it('kdr runs sync succeeds even if no shared store is configured, so that any CI job can end with it', async () => {
   expect(await kdr(['runs', 'sync'])).toMatchObject({ code: 0, out: expect.stringContaining('Nothing to sync') })
 })
 
-it('exits the sync worker cleanly if its input ends in the middle of a line', async () => {
+it('the background process that uploads journals exits cleanly if its input ends in the middle of a line', async () => {
   expect(await kdr(WORKER, {}, '{"id":7,"name":"ho')).toMatchObject({ code: 0, err: '' })
 })
 
-it('ends the sync worker even if one of its threads hangs, as on a dead mount', async () => {
+it('the background process that uploads journals ends even if one of its threads hangs, as on a dead mount', async () => {
   const [pipe, preload] = [join(kdr.home, 'pipe'), join(kdr.home, 'hang.cjs')]
   execFileSync('mkfifo', [pipe])
   writeFileSync(preload, `require('node:fs').open(${JSON.stringify(pipe)}, () => {})`)
   expect(await kdr(WORKER, { NODE_OPTIONS: `--require "${preload}"` })).toMatchObject({ code: null, err: '' })
 })
 
-it("does not load the configuration file that a colleague's journal names, because it can run commands", async () => {
+it("kdr runs resume does not load a configuration file that a colleague's journal names, because such a file can run commands", async () => {
   const run = '20261224-021855-single-broker-aaaaaa'
   const [store, config] = [join(kdr.home, 'store'), join(kdr.home, 'theirs.yaml')]
   writeFileSync(config, 'clusters: { theirs: { platform: { process: { state: ./lab.json } } } }')

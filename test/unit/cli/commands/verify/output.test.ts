@@ -81,7 +81,7 @@ describe('the output of kdr verify', () => {
     expect(formatVerification(checks, style, 80, true)).toContain('PASS          Check quorum: yes')
   })
 
-  it('is a single line in a log, and counts as changed only when the result of a check changes', () => {
+  it("is a single line in a log, and counts as changed only if a check's result changes, not if only its details do", () => {
     expect(formatVerificationLogLine(MIXED)).toBe(
       '1970-01-01T00:00:00.000Z FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; 1 not checked; FAIL Check two: orders-3 <b> & more',
     )

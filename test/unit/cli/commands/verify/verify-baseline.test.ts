@@ -18,7 +18,7 @@ const baseline: VerifyBaseline = {
   connectors: ['sink'],
 }
 
-it('reads back a saved baseline, and only for the cluster that it was saved for', () => {
+it('kdr verify reads back a saved baseline, but only for the cluster for which it was saved', () => {
   expect(readVerifyBaseline(env, target)).toBeNull()
   const file = writeVerifyBaseline(env, target, baseline)
   expect(readVerifyBaseline(env, target)).toEqual(baseline)

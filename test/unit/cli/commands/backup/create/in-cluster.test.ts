@@ -49,7 +49,7 @@ it('shows the progress of many workers as a range instead of a list', () => {
   expect(all.transfer().doing).toBe('40 of 160 partitions; 40 workers at 1 to 40 %')
 })
 
-it('counts a finished worker whose partitions had no records', () => {
+it('the progress line of a parallel backup counts the partitions of a finished worker even if they had no records', () => {
   const all = new BackupWorkersProgress()
   all.done(1, { partitions: 3, records: 0, bytes: 0 })
   expect(all.transfer().doing).toBe('3 of 3 partitions')

@@ -4,7 +4,7 @@ import { createServiceLister } from '../../../../../../src/cli/commands/backup/c
 import { minutes } from '../../../../../../src/units.ts'
 import { NO_ABORT } from '../../../../../helpers/no-abort.ts'
 
-it('remembers a stopped compose service for two minutes, so that a backup during docker compose down still lists it', async () => {
+it('a backup still lists a compose service as running for 2 min after it stops, in case docker compose down is in progress', async () => {
   const state = { at: 0, running: ['kafka', 'billing'] }
   const ports = {
     clock: { monotonic: () => state.at, deadline: () => NO_ABORT },

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import type { CreateInvocation } from '../../../../../../src/cli/commands/backup/create/create.ts'
 import { runCreateWorker } from '../../../../../../src/cli/commands/backup/create/shard.ts'
 
-it('refuses to back up in a worker pod that does not know its Job, as on Kubernetes before 1.27', async () => {
+it('a backup worker pod refuses to run if it is not told which Job it belongs to, as on Kubernetes before 1.27', async () => {
   const invocation = {
     env: { KDR_JOB: '', JOB_COMPLETION_INDEX: '0' },
     options: { workers: 2 },

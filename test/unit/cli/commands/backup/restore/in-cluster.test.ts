@@ -61,7 +61,7 @@ const setUpPods = (
   }
 }
 
-it('starts no restore pods if the pods that verify the backup find damage', async () => {
+it('kdr starts no restore pods if the pods that first verify the backup find damage', async () => {
   const problems = [{ what: 'wrong digest', where: BACKUP }]
   const { loaders, jobStates, created } = setUpPods([
     { schema: 'kdr/backup-verification/1', outcome: 'corrupt', problems },
@@ -72,7 +72,7 @@ it('starts no restore pods if the pods that verify the backup find damage', asyn
   expect(created).toEqual([expect.not.stringMatching(/^kdr-backup-verify-/)])
 })
 
-it('removes a Job that was created although the request to create it got no answer', async () => {
+it('kdr removes a restore Job that Kubernetes has created even though the request to create it got no answer', async () => {
   const jobNames: string[] = []
   const start: JobRunner['start'] = async (manifest) => {
     jobNames.push((manifest as { readonly metadata: { readonly name: string } }).metadata.name)
@@ -86,7 +86,7 @@ it('removes a Job that was created although the request to create it got no answ
   expect(jobNames).toEqual([])
 })
 
-it('starts restore pods even if it cannot list the Jobs that other machines started', async () => {
+it('kdr starts restore pods even if it cannot list the Jobs that other machines have started', async () => {
   const { loaders, notes } = setUpPods([{ schema: 'kdr/restore-shard/1' }], {
     list: () => Promise.reject(silent),
   })
@@ -127,14 +127,14 @@ const startAsCoordinator = async (seen = () => {}) => {
   return { ...all, held, takeOver }
 }
 
-it('removes its restore Job after it has released the cluster lock', async () => {
+it('kdr still removes its own restore Job at the end if it has already released the cluster lock', async () => {
   const { loaders, jobStates, held } = await startAsCoordinator()
   await held.release()
   await loaders.end(invocation)
   expect([...jobStates]).toEqual([])
 })
 
-it('leaves the restore Job to a kdr process that took over the run, even after that process has stopped', async () => {
+it('kdr does not remove the restore Job if another kdr process has taken over the run, even if that process has stopped since', async () => {
   const { loaders, jobStates, notes, held, takeOver } = await startAsCoordinator()
   const other = await takeOver()
   await held.release()
@@ -144,7 +144,7 @@ it('leaves the restore Job to a kdr process that took over the run, even after t
   expect(notes).toEqual([`Job kdr-restore-load-a1b2c3 stays: this kdr no longer leads run ${RUN}`])
 })
 
-it('leaves the restore Job to another kdr process that resumed the run after the lock was released', async () => {
+it('kdr does not remove the restore Job if another kdr process has resumed the run after the cluster lock was released', async () => {
   const { loaders, jobStates, notes, held, takeOver } = await startAsCoordinator()
   await held.release()
   await takeOver()
@@ -153,7 +153,7 @@ it('leaves the restore Job to another kdr process that resumed the run after the
   expect(notes).toEqual([`Job kdr-restore-load-a1b2c3 stays: simulated@simulated leads run ${RUN} now`])
 })
 
-it('leaves the restore Job and prints how to delete it if the owner of the lock cannot be read at the end', async () => {
+it('kdr does not remove the restore Job, and prints the command that does, if it cannot read who holds the cluster lock', async () => {
   let silence = false
   const { loaders, jobStates, notes, held } = await startAsCoordinator(() => {
     if (silence) throw silent

@@ -61,7 +61,7 @@ const stage = ({
 }
 
 describe('the cluster lock of a killed kdr process', () => {
-  it('makes kdr resume the killed run if the same restore is started again', async () => {
+  it('makes kdr resume the killed restore, instead of starting a new one, if the same restore command is run again', async () => {
     expect(await stage()).toMatchObject({ resume: { run: RUN } })
   })
 
@@ -75,7 +75,7 @@ describe('the cluster lock of a killed kdr process', () => {
     expect(await stage({ scenario: 'single-broker' })).toBeNull()
   })
 
-  it('is taken over, if the killed run has no journal, only if that run was a restore by the same user', async () => {
+  it('is taken over without a journal of the killed run only if that run was a restore by the same user', async () => {
     const other = '20261123-031500-restore-backup-000002'
     expect(await stage({ run: other })).toEqual({ takeOver: other })
     expect(await stage({ run: other, user: 'another' })).toBeNull()
@@ -88,7 +88,7 @@ describe('the cluster lock of a killed kdr process', () => {
   })
 })
 
-it('resumes a restore whose pods kept running, unless another kdr process still coordinates it', async () => {
+it('kdr resumes a restore whose pods have kept running, unless another kdr process is still coordinating them', async () => {
   const { store, clock, ports } = createSimulation({ seed: 1, mode: 'kraft' })
   const { identity } = await ports.platform.identity(NO_ABORT)
   writeRunJournal(

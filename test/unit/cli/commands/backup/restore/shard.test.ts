@@ -5,7 +5,7 @@ import { createLoadProgressReporter } from '../../../../../../src/cli/commands/b
 import { listenForSignals, signalError } from '../../../../../../src/cli/signals.ts'
 import type { Terminal } from '../../../../../../src/cli/terminal.ts'
 
-it('reports Ctrl-C as a run that stopped part-way, not as a harmless interruption, once a restore worker has loaded records', () => {
+it('a restore worker reports Ctrl-C as "stopped part-way" instead of "interrupted" once it has written records', () => {
   const interruption = listenForSignals(new EventEmitter() as NodeJS.Process, () => {})
   const heard = createLoadProgressReporter(
     { terminal: { format: 'text' } as Terminal, interruption, env: {} },

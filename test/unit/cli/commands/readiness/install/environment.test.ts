@@ -35,7 +35,7 @@ const install = async (flags: string, env = {}): Promise<string> => {
 }
 
 it.each([FOR_KUBERNETES, '--for systemd'])(
-  'prints the same installation files whichever unrelated secrets are in the environment: %s',
+  'kdr readiness install prints the same files whichever unrelated secrets are in the environment: %s',
   async (flags) => {
     const plain = await install(flags)
     const values = fc.array(fc.constantFrom(...plain.split(/\s+/), ...plain.split('\n')), { minLength: 50 })
@@ -47,7 +47,7 @@ it.each([FOR_KUBERNETES, '--for systemd'])(
   },
 )
 
-it('passes the configured durations, and the Azure storage account of the environment, on to the pods', async () => {
+it('kdr readiness install copies the configured durations, and the Azure storage account from the environment, into the configuration of its pods', async () => {
   const documents = parseAllDocuments(await install(FOR_KUBERNETES, { AZURE_STORAGE_ACCOUNT: 'acme' }))
   const text = documents.map((each) => each.toJS().data?.['config.yaml']).find(Boolean)
   expect(parseConfig(text, 'config.yaml', () => {}).clusters?.['tokens']?.backup).toMatchObject({

@@ -76,7 +76,7 @@ describe('scheduled jobs on a host', () => {
 
   const folder = (): string => createTestFolder('units')
 
-  it('load the variables of a login from an environment file, and name them in a comment', () => {
+  it('load credentials from an environment file, and list the required variables in a comment', () => {
     const home = folder()
     const secret = plan(['sh', '-c', 'echo "$KDR_PASSWORD"'], { variables: ['KDR_PASSWORD'] })
     const [note = '', line = ''] = formatCrontab(secret)

@@ -72,14 +72,14 @@ const print = async (cluster: string, ...flags: readonly string[]) => {
   return { out, err, names, job, pod: job?.template.spec, metadata: job?.template.metadata }
 }
 
-it('adapts the pods to OpenShift user ids, a resource quota and the service mesh of the brokers', async () => {
+it("the scheduled backup pods are adapted to OpenShift's user ids, to a resource quota and to the service mesh of the brokers", async () => {
   const { out, pod, metadata } = await print('strict')
   expect(out).not.toMatch(/runAsUser|runAsGroup|fsGroup|sidecar.istio.io\/inject/)
   expect(pod?.containers[0]?.resources?.limits).toEqual({ cpu: '1', memory: '1Gi' })
   expect(metadata?.annotations).toMatchObject({ 'sidecar.istio.io/nativeSidecar': 'true' })
 })
 
-it('takes the pod settings from the flags, and warns, if it cannot read the policies of the namespace', async () => {
+it('kdr readiness install warns if it cannot read the policies of the namespace, and takes the pod settings from the flags', async () => {
   const { err, job, pod } = await print('away', '--run-as', '1234', '--cpu-limit', '500m', '--job-timeout', '48h')
   expect(err).toContain('kdr cannot see the policies of away')
   expect(job?.activeDeadlineSeconds).toBe(48 * 3600)
@@ -89,11 +89,11 @@ it('takes the pod settings from the flags, and warns, if it cannot read the poli
   })
 })
 
-it('warns that it cannot read the policies of the namespace if the Kubernetes login has expired', async () => {
+it('kdr readiness install warns that it cannot read the policies of the namespace if the Kubernetes login has expired', async () => {
   expect((await print('expired')).err).toContain('kdr cannot see the policies of expired')
 })
 
-it('gives a second cluster in a namespace its own object names, and shares only the service account and role', async () => {
+it('the scheduled jobs of a second cluster in the same namespace get their own object names, and share only the service account and its role', async () => {
   const [first, second] = await Promise.all([print('first'), print('second')])
   expect(first.names).toEqual(
     expect.arrayContaining(['CronJob/kdr-backup', 'CronJob/kdr-survey', 'Deployment/kdr-metrics']),
@@ -116,7 +116,7 @@ it('gives a second cluster in a namespace its own object names, and shares only 
   expect(first.job?.activeDeadlineSeconds).toBe(24 * 3600)
 })
 
-it('names the variables that a job on a host needs, without their values', async () => {
+it('kdr readiness install names the environment variables that its cron jobs need, but does not print their values', async () => {
   const env = { KAFKA_PASSWORD: 'hunter2', HTTPS_PROXY: 'http://kdr:hunter3@127.0.0.1:1' }
   const { out, err } = await kdr(['readiness', 'install', 'schedule', '--cluster', 'managed', '--for', 'cron'], env)
   expect(out).toContain('the jobs fail without KAFKA_PASSWORD, HTTPS_PROXY.')

@@ -54,7 +54,7 @@ describe('config providers in client properties', () => {
     expect(learned).toContain('pa55word')
   })
 
-  it("finds a provider's file at its new location after it was moved", () =>
+  it('finds the file of a config provider at its new path after it was copied elsewhere, such as into a pod', () =>
     expect(
       read(withProvider('File', 'mine:/gone/secrets:login'), {}, [{ from: '/gone/secrets', to: secrets }]),
     ).toMatchObject({ sasl: { password: 'pa55word' } }))

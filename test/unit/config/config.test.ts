@@ -135,7 +135,7 @@ describe('validating and resolving the configuration', () => {
     })
   })
 
-  it('resolves the settings for a rebuild, as text or as lists', () => {
+  it('accepts the deployment files and applications for a cluster rebuild either as a string or as a list', () => {
     const rebuild = (text: string) => {
       writeFileSync(join(folder, 'kdr.yaml'), cluster(text))
       return resolveClusterSettings(loadConfig(request({})), 'prod', request({})).rebuild
@@ -277,7 +277,7 @@ describe('the example configuration', () => {
     ])
   })
 
-  it('mentions every cluster key, as the manual does', () => {
+  it('mentions every setting of a cluster, and so does the manual', () => {
     const manual = ['configuration', 'secured-clusters', 'own-steps']
       .map((page) => readFileSync(new URL(`../../../docs/reference/${page}.md`, import.meta.url), 'utf8'))
       .join()

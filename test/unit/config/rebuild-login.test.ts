@@ -18,13 +18,13 @@ const resolve = (lines: readonly string[], env: Record<string, string>) => {
   return resolveClusterSettings(loadConfig(request), 'prod', request)
 }
 
-it('needs the secrets of rebuildLogin only when that login is used', () => {
+it('the secrets of rebuildLogin, a separate login for rebuilding a cluster, are required only when that login is used', () => {
   const settings = resolve([USUAL, ADMIN], { OWN: 'own-secret' })
   expect(settings.sasl).toMatchObject({ username: 'kdr' })
   expect(settings.withRebuildLogin).toThrow(/rebuildLogin\.sasl\.password.*\$ADMIN/)
 })
 
-it("keeps the addresses, TLS settings and the password of kdr's own SCRAM user when it switches to rebuildLogin", () => {
+it("switching to the separate login for a rebuild (rebuildLogin) keeps the addresses, the TLS settings and the SCRAM password of kdr's usual user", () => {
   const settings = resolve([USUAL, ADMIN], { OWN: 'own-secret', ADMIN: 'admin-secret' }).withRebuildLogin?.()
   expect(settings).toMatchObject({ bootstrap: ['a:1'], tls: { ca: null }, sasl: { username: 'admin' } })
   expect(settings?.scramPassword?.('kdr')).toMatchObject({ value: 'own-secret' })

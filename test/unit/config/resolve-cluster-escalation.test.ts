@@ -21,7 +21,7 @@ const ladder = (text: string, cluster: string | null, env: Record<string, string
 }
 const PROD = 'clusters: { prod: { platform: { process: { state: s } } } }'
 
-it('escalates at 50, 80 and 100 % of the time target by default, unless a level sets its own threshold', () => {
+it('the escalation levels are notified at 50, 80 and 100 % of the recovery time objective by default, unless a level sets its own threshold', () => {
   const text = `escalation: { levels: [{ role: a }, { role: b }, { role: c }, { role: d }, { role: e, at: 80 }] }\n${PROD}`
   expect(ladder(text, 'prod')?.levels.map(({ at }) => at)).toEqual([50, 80, 100, 100, 80])
 })

@@ -24,12 +24,12 @@ const drilled = async (approver: Parameters<typeof composeRun>[1]) => {
   return { outcome, restored: calls > 0 }
 }
 
-it('undoes the injected fault if the recovery of a drill fails', async () => {
+it('a drill undoes the fault that it injected if the recovery fails', async () => {
   const { outcome, restored } = await drilled({ approver: makeGrantApprover('simulated') })
   expect(outcome).not.toBe('recovered')
   expect(restored).toBe(true)
 })
 
-it('does not undo the injected fault after a successful recovery', async () => {
+it('a drill does not undo the fault that it injected if the recovery succeeds', async () => {
   expect(await drilled({})).toEqual({ outcome: 'recovered', restored: false })
 })

@@ -40,7 +40,7 @@ const score = (facts: Partial<PairDrillFacts>) =>
   })
 const reading = (read: readonly number[], idle = false) => ({ groups: [{ name: 'g', idle, read }] })
 
-it('passes a failover drill if compaction has dropped an old value, and a group rereads no more records than kdr had forecast', () => {
+it('a failover drill passes even if compaction has dropped an old value and a consumer group rereads as many records as kdr had forecast', () => {
   expect(score({})).toEqual({
     ledger: { acknowledged: 4, lost: 0, duplicated: 0 },
     standby: { missing: 0, duplicated: 0 },
@@ -72,12 +72,12 @@ it.each<[string, Partial<PairDrillFacts>]>([
   expect(score(facts)).toMatchObject({ result: 'FAIL', problems: [problem] })
 })
 
-it('does not count a record that the mirror never copied as lost or skipped if there was no failback', () => {
+it('a failover drill without a failback does not count a record that was never mirrored as lost or skipped', () => {
   const facts = { logs: { active: [0, 5], other: [0, 1, 2] }, isBack: false, ...reading([0, 5]) }
   expect(score(facts)).toMatchObject({ result: 'PASS', standby: null })
 })
 
-it('accepts duplicates on the standby only if kdr said that its search for unmirrored records was not exact', () => {
+it('a failover drill accepts a duplicate on the standby cluster only if kdr had warned that its search for unmirrored records was inexact', () => {
   const claims = [{ ...CLAIM, stranded: { ...STRANDED, exact: false } }]
   expect(score({ claims, logs: { active: WHOLE, other: [0, 1, 1, 5] } }).result).toBe('PASS')
   expect(score({ claims, logs: { active: WHOLE, other: [0, 0, 1, 1, 5] } }).result).toBe('FAIL')

@@ -66,14 +66,14 @@ const written = async (dead: number) => {
   return ledger
 }
 
-it("waits for a new leader and survives a broken connection when it reads the drill's records back", async () => {
+it('a drill waits for a new leader, and survives a broken connection, when it reads its test records back', async () => {
   const ledger = await written(3)
   const score = await ledger.score(NO_ABORT)
   expect(score).toMatchObject({ lost: 0, lostIn: {}, unread: {}, duplicated: 0 })
   expect(score.acknowledged).toBeGreaterThan(6)
 })
 
-it('names unreadable partitions with the reason when the time is up, and counts no loss there', async () => {
+it('a drill names the partitions that it could not read back in time, with the reason, and does not count their records as lost', async () => {
   const ledger = await written(Number.POSITIVE_INFINITY)
   const { unread, lost } = await ledger.score(AbortSignal.timeout(50))
   expect(lost).toBe(0)

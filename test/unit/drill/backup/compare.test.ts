@@ -119,7 +119,7 @@ describe('the comparison of a restored partition with offset gaps', () => {
   )
 })
 
-it("leaves out of a drill's restore the topic settings that would delete records before they are compared", async () => {
+it('a backup drill restores topics without their retention and compaction settings, which could delete records before they are compared', async () => {
   const configs = { 'cleanup.policy': 'compact,delete', 'retention.ms': '1', 'min.insync.replicas': '2' }
   const [archive] = (await backUp([makeBatch(0, 3)], 1, configs)).map(keepOnlyRecords)
 

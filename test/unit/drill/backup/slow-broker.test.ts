@@ -25,7 +25,7 @@ it('waits up to 15 min in a backup drill for offsets that the broker does not re
   expect(await measureWait({ type: 'step.failed', kind: 'unknown' })).toBe(minutes(15))
 })
 
-it('does not wait for a slow broker if the restore was refused, or if the failed step had begun a change', async () => {
+it('a backup drill does not wait for a slow broker if its restore was refused, or failed after it had begun a change', async () => {
   expect(await measureWait({ type: 'step.failed', kind: 'refused' })).toBe(0)
   expect(await measureWait({ type: 'step.intent' }, { type: 'step.failed', kind: 'unknown' })).toBe(0)
 })

@@ -35,6 +35,6 @@ it.each(['stop', 'delete'] as const)(
   },
 )
 
-it('makes an ordinary change that has no safety checks even if the platform stops answering after the approval', async () => {
+it('a change that neither stops a node nor has a safety check is still made if the platform stops answering after the approval', async () => {
   expect((await unseenAfterGate({ effect: 'change' })).thrown).toEqual(['hall'])
 })

@@ -36,7 +36,7 @@ describe('the journal', () => {
     )
   })
 
-  it('keeps resource names that contain a short password, and redacts the real secrets', () => {
+  it('redacts secrets, but keeps the resource names that a resume needs even if they contain a short password such as "kafka"', () => {
     const { store, clock } = createSimulation({ seed: 1, mode: 'kraft' })
     const folder = store.create('run-1')
     const redact = createRedactor(['kafka', 'correct-horse-battery'])

@@ -2,12 +2,12 @@
 import { expect, it } from 'vitest'
 import { listUnreadableLogs } from '../../../src/engine/old-journals.ts'
 
-it('tells unreadable logs from empty ones by their text in an old journal', () => {
+it('kdr tells unreadable node logs from empty ones by the wording of the entry if an old journal has no separate field for them', () => {
   const missing = ['kafka1.log (empty)', 'kafka2.log (permission denied)']
   expect(listUnreadableLogs({ missing })).toEqual(['kafka2.log (permission denied)'])
 })
 
-it('takes the unreadable logs from their own field, whatever their text is', () => {
+it('kdr takes the list of unreadable node logs from its own field in a newer journal, whatever the wording of the entries', () => {
   const unreadable = ['kafka2.log (empty)']
   expect(listUnreadableLogs({ missing: ['kafka1.log (no lines)', ...unreadable], unreadable })).toEqual(unreadable)
 })

@@ -91,7 +91,7 @@ describe.each([
   })
 })
 
-it('ends the recovery time at the first verification despite a later optional change, successful test write or failed change', async () => {
+it('the recovery time ends at the first successful verification, even if optional changes, test writes or a failed change follow it', async () => {
   const { here: room, resume } = await untilTomorrow()
   room.lamps.set('torch', 'off')
   failOnce(room, 'porch')
@@ -101,7 +101,7 @@ it('ends the recovery time at the first verification despite a later optional ch
 })
 
 it.each(['on', 'off'])(
-  'reports the verification at which the recovery time ends, if the simulated resource is %s the next day',
+  "the report gives the end of the recovery time as the time of resolution, if the test's simulated resource is %s when the run is resumed a day later",
   async (hall) => {
     const { here: room, resume, report } = await untilTomorrow()
     room.lamps.set('hall', hall)

@@ -116,7 +116,7 @@ describe('user-defined steps', () => {
     makeStep('begin', 'before run'),
   ]
 
-  it('run before and after the whole run, a phase, and each iteration of a repeated step', async () => {
+  it('can run before and after the whole run, a phase, or each iteration of a repeated step', async () => {
     const house = createHouse(everywhere)
     expect(await house.start()).toMatchObject({ outcome: 'recovered', exit: 'ok' })
     expect(house.log.join(' ')).toBe('begin look light prea a posta preb b postb proof phase end')
@@ -152,7 +152,7 @@ describe('user-defined steps', () => {
 })
 
 describe('the approval of a user-defined step', () => {
-  it('depends on the kind of change that the step declares, and without a terminal the missing flags are named before any change', async () => {
+  it('requires the flag for the kind of change that the step declares, and an unattended run names the missing flags before any change', async () => {
     const house = createHouse([
       makeStep('wipe', 'after light', { effect: 'delete' }),
       makeStep('call', 'after light', MANUAL),
@@ -177,7 +177,7 @@ describe('the approval of a user-defined step', () => {
     expect([result.gates.map(({ ask }) => ask), house.log]).toEqual([['yes', 'type'], []])
   })
 
-  it('shows a manual instruction with its placeholders filled in, and says if it was shown before', async () => {
+  it('shows the instruction of a manual step with its placeholders filled in, and says on a resume that it was shown before', async () => {
     const house = createHouse([makeStep('call', 'before run', MANUAL)])
     const { gates } = await house.start({ answer: () => false })
     expect(gates).toMatchObject([
@@ -200,7 +200,7 @@ describe('the approval of a user-defined step', () => {
     })
   })
 
-  it('refuses --step for a step that the run does not have', async () => {
+  it('is refused if --step names a step that the run does not have', async () => {
     await expect(createHouse([]).start({ answers: { dns: 'skip' } })).rejects.toMatchObject({ exit: 'usage' })
   })
 })
@@ -282,7 +282,7 @@ describe('user-defined steps that are configured to run after the recovery', () 
     expect(house.log.join(' ')).toBe('silence a alarm end')
   })
 
-  it('are listed as NOT DONE on a separate line, together with steps that the run did not reach', async () => {
+  it('are listed as NOT DONE in the summary if the run stops early, together with other user-defined steps that it did not reach', async () => {
     const house = createHouse([...steps.slice(0, 2), makeStep('undo', 'after light')])
     const { deps, events } = house.prepare({ answer: () => false })
     await executeRun(deps)
@@ -290,7 +290,7 @@ describe('user-defined steps that are configured to run after the recovery', () 
     expect(finished && formatRunEnding(finished, null)).toContain('NOT DONE: Do undo; Do dns')
   })
 
-  it('treat an incomplete restore as a failure', async () => {
+  it('run as they would after a failure if the restore was incomplete', async () => {
     const house = createHouse(steps)
     const { scenario } = house.prepare().deps
     const lacking = { ...verifyLight('a'), id: 'count', shortfalls: () => [shortfall('not-restored', 'one bulb')] }
@@ -321,21 +321,21 @@ describe('a resume after kdr crashed in a user-defined step', () => {
     },
   )
 
-  it("applies the operator's answer to the interrupted loop iteration, even if the loop no longer lists that item", async () => {
+  it("applies the operator's answer to the interrupted iteration of a repeated step, even if that iteration is no longer needed", async () => {
     const house = createHouse([makeStep('post', 'after switch')])
     await house.crashIn('post')
     expect(await house.resume({ answers: { post: 'done' } })).toMatchObject({ exit: 'ok' })
     expect(house.log.join(' ')).toBe('a posta b postb')
   })
 
-  it('still runs a later user-defined step for the loop item that was interrupted', async () => {
+  it('still runs the remaining user-defined steps of the interrupted iteration of a repeated step', async () => {
     const house = createHouse([makeStep('first', 'after switch'), makeStep('second', 'after switch')])
     await house.crashIn('first')
     await house.resume({ choices: [{ choice: 'done' }] })
     expect(house.log.join(' ')).toBe('a firsta b firstb secondb seconda')
   })
 
-  it('treats a step that was removed from the configuration as a manual step, and does not run a newly configured one', async () => {
+  it('asks the operator to do a step by hand if it has been removed from the configuration, and does not run a step that has been added', async () => {
     const house = createHouse([...steps, makeStep('end', 'after run')])
     await house.crashIn('dns')
     const other = { steps: [...steps, makeStep('new', 'after light')], answers: { dns: 'done' } } as const

@@ -69,7 +69,7 @@ const called = (sent: readonly Sent[]) => sent.map(({ role, page }) => `${role}:
 const opened = (sent: readonly Sent[]) => sent.flatMap(({ page }) => page.alert ?? [])
 const resolved = (sent: readonly Sent[]) => sent.flatMap(({ page }) => page.resolves)
 
-it('pages each escalation level when its share of the RTO is used, and notifies all of them when the run ends', async () => {
+it("a run pages each escalation level when that level's percentage of the RTO has passed, and tells all of them when the run ends", async () => {
   const room = createRoom('hall')
   const { notifier, sent } = phones(accepted)
   const at: LampRun = prepareLampRun(room, slow(room))
@@ -155,7 +155,7 @@ it('pages no one in a drill, and shows what it would send', async () => {
   expect(notes[0]).toBe('not sent in a drill: to level 50, phone: Lights out on simulated has used 50 % of its 8 s')
 })
 
-it('tells the escalation levels that were paged before a crash that the resumed run has ended', async () => {
+it('a resumed run announces its end to the escalation levels that were paged before kdr crashed', async () => {
   const room = createRoom('hall')
   const first: LampRun = prepareLampRun(room, slow(room))
   warmsSlowly(room, () => first)
@@ -220,7 +220,7 @@ describe('the pager alert of a run', () => {
     )
   })
 
-  it('stays open if the verification has examined nothing', async () => {
+  it('stays open if the final verification had nothing to check, so that the recovery is not proven', async () => {
     const room = createRoom('hall')
     const at = asking(room, () => true)
     const scenario = makeLampRunbook(switchOn(room, 'hall'), { ...verifyLight('hall'), examined: () => null })
@@ -284,7 +284,7 @@ describe('a pager message that the service rejects as overloaded', () => {
     expect(ended).toEqual([null, null])
   })
 
-  it('is retried after the time of Retry-After, even after the run has ended, and is resolved only then', async () => {
+  it('is retried after the Retry-After delay even if the run has ended, and its alert is resolved only after that delivery', async () => {
     const { seconds, ended, sent } = await attemptsOf([overloaded(9000)], 2500)
     expect(seconds).toEqual([0, 9])
     expect(called(sent)).toEqual(['level 50: waiting', 'level 50: waiting', 'level 50: over'])

@@ -95,7 +95,7 @@ describe('the redaction of a secret that a server repeats', () => {
     expect(createRedactor([secret])(`a&amp;b ${repeated} c%20d`)).toBe(`a&amp;b ${REDACTED} c%20d`)
   })
 
-  it('keeps the host and the plain words of a secret URL, and the words of a passphrase', () => {
+  it('does not hide the host name or ordinary words just because they also occur in a secret URL or a passphrase', () => {
     const text = 'hooks.example has no services for the topic orders'
 
     expect(createRedactor([url, 'standing orders'])(text)).toBe(text)
@@ -264,13 +264,13 @@ describe('cluster names and advised commands', () => {
     )
   })
 
-  it('are not redacted if one of their words is also the password, which is still hidden where it appears as a password', () => {
+  it('stay readable even if the password is one of their words, such as "kafka", while that word is still hidden where it is used as a password', () => {
     const redact = createRedactor(['kafka'], { names })
     expect(redact(commands)).toBe(commands)
     expect(redact(`password=kafka password:1234 ${btoa('kafka')}`)).not.toMatch(/kafka|1234|a2Fma2/)
   })
 
-  it('do not prevent the redaction of other secrets, or of suspected secrets in a log', () => {
+  it('are exempt from redaction without exempting real secrets, or suspected secrets that appear in a log', () => {
     const redact = createRedactor(['swordfish'], { guesses: ['orders', 'x7Kq2p'], names })
     expect(redact('swordfish x7Kq2p orders')).toBe(`${REDACTED} ${REDACTED} orders`)
     expect(redact('login with orders', { isLog: true })).toBe(`login with ${REDACTED}`)

@@ -13,7 +13,7 @@ import {
 } from '../../helpers/lamps.ts'
 
 describe('a dry run', () => {
-  it('continues to the last step from the expected result of each step, and changes nothing', async () => {
+  it('previews every step by assuming that the earlier steps succeed, and changes nothing', async () => {
     const room = createRoom('hall', 'stairs')
     const at = prepareLampRun(
       room,
@@ -70,7 +70,7 @@ describe('a dry run', () => {
     expect(room.switched).toEqual([])
   })
 
-  it('previews only the chosen branch while it has the real cluster state, and every branch once the state is only predicted', async () => {
+  it('previews only the branch of a decision that applies now, but every branch if the decision depends on earlier changes', async () => {
     const room = createRoom('hall', 'a', 'b')
     const which = choose({
       id: 'which',

@@ -34,7 +34,7 @@ const warmingFor = (length: number, at: () => LampRun): void => {
 const marksIn = (at: LampRun, run: string): readonly number[] =>
   readRunJournal(at, run).flatMap((line) => (line.type === 'rto.used' ? [line.percent] : []))
 
-it('reports when 50, 80 and 100 % of the RTO are used while a step waits, continues, and exits with 9', async () => {
+it('a slow recovery warns at 50, 80 and 100 % of the RTO, still finishes, and exits with 9', async () => {
   room = createRoom('hall')
   const at: LampRun = prepareLampRun(room, slow(8000))
   warmingFor(9000, () => at)
@@ -56,7 +56,7 @@ const twiceProven = () => {
   }
 }
 
-it('keeps counting the recovery time after an intermediate verification, until the last verification', async () => {
+it('the recovery time continues past an intermediate verification, until the final verification', async () => {
   room = createRoom('hall', 'porch')
   room.lamps.set('hall', 'on')
   const at: LampRun = prepareLampRun(room, twiceProven())
@@ -66,7 +66,7 @@ it('keeps counting the recovery time after an intermediate verification, until t
   expect(marksIn(at, result.run)).toEqual([50, 80, 100])
 })
 
-it('reports no recovery time for a run that fails after an intermediate verification', async () => {
+it('a run that fails after an intermediate verification reports no recovery time', async () => {
   room = createRoom('hall', 'porch')
   room.lamps.set('hall', 'on')
   room.hooks.instead = () => {}
@@ -76,7 +76,7 @@ it('reports no recovery time for a run that fails after an intermediate verifica
   })
 })
 
-it('reports no RTO warnings after the recovery was verified', async () => {
+it('a run gives no more RTO warnings once the recovery has been verified', async () => {
   room = createRoom('hall')
   const at: LampRun = prepareLampRun(room, slow(8000))
   const { run } = await executeRun(at.deps)
@@ -84,7 +84,7 @@ it('reports no RTO warnings after the recovery was verified', async () => {
   expect(marksIn(at, run)).toEqual([])
 })
 
-it('reports the remaining RTO warnings in a resumed run, and repeats none', async () => {
+it('a resumed run gives the remaining RTO warnings, and does not repeat those from before the crash', async () => {
   room = createRoom('hall')
   const first: LampRun = prepareLampRun(room, slow(8000))
   warmingFor(60_000, () => first)
@@ -100,7 +100,7 @@ it('reports the remaining RTO warnings in a resumed run, and repeats none', asyn
   expect(marksIn(again, run)).toEqual([50, 80])
 })
 
-it('keeps the recovery time of the last verification through two resumes that repeat earlier verifications', async () => {
+it('the recovery time does not grow if a verified run is resumed twice, a day later, and repeats its verifications', async () => {
   room = createRoom('hall', 'porch', 'stairs')
   const data = { ...verifyLight('hall'), id: 'verify-data' } as ReturnType<typeof verifyLight>
   const parts = [switchOn(room, 'hall'), data, switchOn(room, 'porch'), verifyLight('porch'), switchOn(room, 'stairs')]
@@ -132,7 +132,7 @@ const untilTomorrow = async (choices: NonNullable<Parameters<typeof prepareLampR
   return { again, run }
 }
 
-it('ends the recovery time at the first verification, even if the run continues a day later', async () => {
+it('the recovery time ends when the cluster is verified, even if the remaining steps are resumed a day later', async () => {
   const { again, run } = await untilTomorrow()
   const result = await executeRun(again.deps, run)
   expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
@@ -140,7 +140,7 @@ it('ends the recovery time at the first verification, even if the run continues 
   expect(marksIn(again, run)).toEqual([])
 })
 
-it('extends the recovery time to the next verification if the first one no longer holds', async () => {
+it('the recovery time extends to the next successful verification if a resumed run finds the verified cluster broken again', async () => {
   const { again, run } = await untilTomorrow([{ choice: 'retry' }])
   room.lamps.set('hall', 'off')
   void again.simulation.clock.sleep(7000).then(() => room.lamps.set('hall', 'on'))

@@ -117,7 +117,7 @@ describe('a recovery run', () => {
     expect(room.switched).toEqual([])
   })
 
-  it('requires the name of the target to be typed before a stop, and names the flags for unattended use', async () => {
+  it("requires the operator to type a node's name before it stops that node, and names the flags that approve this without a terminal", async () => {
     const room = createRoom('hall')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { effect: 'stop' }), verifyLight('hall')))
     await executeRun(at.deps)
@@ -311,7 +311,7 @@ describe('a recovery run', () => {
     expect(JSON.stringify([at.events, readRunJournal(at, result.run)])).not.toContain('hunter2')
   })
 
-  it('runs only the chosen branch, and recomputes the items of a loop after each item', async () => {
+  it('runs only the chosen branch of a decision, and recomputes the remaining items of a loop after each item', async () => {
     const room = createRoom('a', 'b', 'fuse')
     const each = forEach({
       id: 'each',
@@ -488,7 +488,7 @@ describe('a recovery run on an unreliable system', () => {
     ['recovered', 'on'],
     ['refused', 'off'],
   ] as const)(
-    'ends as %s if a safety check refuses after a wait, and the resource to switch on is %s by then',
+    "ends as %s if a safety check refuses after a wait, and the test's simulated resource, which the step would switch on, is %s by then",
     async (outcome, state) => {
       const room = createRoom('hall')
       let looks = 0

@@ -80,7 +80,7 @@ describe('a run that is resumed by a kdr version with different steps', () => {
     expect(notes).toEqual(['another version of kdr began this run: kdr runs new steps and skips removed ones'])
   })
 
-  it('exits with 7 and names a change that a removed step had begun, and continues on the next resume', async () => {
+  it('stops with exit 7 and names the unfinished change if the step that began it no longer exists, and continues on the next resume', async () => {
     const room = createRoom('hall', 'stairs')
     const parts = [switchOn(room, 'stairs'), verifyLight('stairs')]
     const { result, again } = await lives(room, [switchOn(room, 'hall'), verifyLight('hall')], 4, parts)
@@ -179,7 +179,7 @@ describe('a decision that a different kdr version wrote to the journal', () => {
     expect(notes.at(-1)).toContain('another version of kdr took this decision')
   })
 
-  it('leaves the data loss unknown if the decision had to be made again after the cluster was changed', async () => {
+  it('is made again if it is unusable, and the data loss is then reported as unknown if the cluster had already been changed', async () => {
     const room = createRoom('hall', 'stairs')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const light = verifyLight('hall')

@@ -56,15 +56,18 @@ describe('the lab fault lose-everything', () => {
     ])
   })
 
-  it.skipIf(!canMountTmpfs())('also removes a disk that a fault has mounted and filled', async () => {
-    const [, broker] = nodes
-    if (broker === undefined) throw new Error('the fixture has no broker')
-    await killNodeProcess(broker, NO_ABORT)
-    await mountLabDisks(broker.name, broker.dataDirs)
-    await open({ disks: 'folders' }).inject('lose-everything', {}, NO_ABORT)
-    expect(broker.dataDirs.map((path) => existsSync(path))).toEqual([false])
-    expect(readFileSync('/proc/self/mounts', 'utf8')).not.toContain(one.folder)
-  })
+  it.skipIf(!canMountTmpfs())(
+    'also unmounts and removes a small disk that an earlier disk-full fault has mounted',
+    async () => {
+      const [, broker] = nodes
+      if (broker === undefined) throw new Error('the fixture has no broker')
+      await killNodeProcess(broker, NO_ABORT)
+      await mountLabDisks(broker.name, broker.dataDirs)
+      await open({ disks: 'folders' }).inject('lose-everything', {}, NO_ABORT)
+      expect(broker.dataDirs.map((path) => existsSync(path))).toEqual([false])
+      expect(readFileSync('/proc/self/mounts', 'utf8')).not.toContain(one.folder)
+    },
+  )
 
   it('empties a mount point, but does not remove it', async () => {
     await open({ tools: '/opt/kafka/bin' }).inject('lose-everything', {}, NO_ABORT)

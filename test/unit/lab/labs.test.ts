@@ -24,7 +24,7 @@ it('lists a lab whose state file is a folder, but refuses to open it', () => {
   expect(() => findLab('x', home)).toThrow(expect.objectContaining({ code: 'state-file-unreadable', exit: 'usage' }))
 })
 
-it('treats two labs as a failover pair only if both have a pair file, whatever their names', () => {
+it('two lab clusters count as a failover pair only if both have a pair.json, not because their names match', () => {
   const create = (name: string, paired: boolean) => {
     mkdirSync(join(home, name))
     if (paired) writeFileSync(join(home, name, 'pair.json'), 'damaged')

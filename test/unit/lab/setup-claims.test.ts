@@ -44,7 +44,7 @@ it('skips a block of ports in which one port is in use', async () => {
   }
 })
 
-it('keeps the ports of the first kdr process when two processes set up the same lab', async () => {
+it('if two kdr processes set up the same lab cluster at once, the second fails and the ports stay reserved for the first', async () => {
   const folder = join(temporary, 'raced')
   const write = (own: string) => writeFileSync(join(own, 'lab.json'), '{}')
   const winner = await claimLabPorts(folder, [1])

@@ -27,7 +27,7 @@ const current = (name: string) =>
 const NOTHING = { host: null, context: null }
 const found = (env: Readonly<Record<string, string>> = {}) => resolveDockerEndpoint(NOTHING, { HOME: home, ...env })
 
-it("stores a Docker lab's context name if the context has TLS certificates", () => {
+it('a lab cluster in Docker remembers its engine by the name of the Docker context if that context has TLS certificates', () => {
   context('far', 'tcp://far.example:2376', true)
   current('far')
   for (const env of [{}, { DOCKER_CONTEXT: 'far' }]) {
@@ -41,7 +41,7 @@ it("stores a Docker lab's context name if the context has TLS certificates", () 
   }
 })
 
-it("stores a Docker lab's engine address if it needs no certificates, or takes them from the environment", () => {
+it('a lab cluster in Docker remembers its engine by address if the engine needs no certificates, or if they come from the environment', () => {
   context('near', 'unix:///run/near.sock', false)
   current('near')
   expect(toDockerLabLocation('p', found())).toEqual({ project: 'p', host: 'unix:///run/near.sock', context: null })

@@ -98,7 +98,7 @@ describe('planning a Docker lab', () => {
     )
   })
 
-  it("uses the runbook's container names in the default lab, and a prefix in other labs", () => {
+  it("uses plain container names in the default lab, and prefixes them with the lab's name in other labs", () => {
     expect([plan('4', 'lab').variables['KDR_PREFIX'], plan('4', 'old').variables['KDR_PREFIX']]).toEqual(['', 'old-'])
     expect(toLabProjectName('Old.3')).toBe('kdr-old-3')
   })

@@ -22,7 +22,7 @@ import {
 const STAGING = { cluster: { name: 'staging' } }
 const LOOK_AGAIN = advise`look again: ${kdrNext('diagnose')}, or ask ${kdrOn('west', 'doctor')}`
 
-it('rejects turning advice into a string at compile time, and stays readable if that happens anyway', () => {
+it('using an advice message with commands as a plain string is a compile error, but still gives readable text at run time', () => {
   const hint: Message = advise`run ${kdr('doctor')}`
   // @ts-expect-error: a plain template
   const template = `${hint}`
@@ -35,12 +35,12 @@ it('rejects turning advice into a string at compile time, and stays readable if 
     expect(text === 'run kdr doctor').toBe(true)
 })
 
-it('gives a plain string for advice without a command', () => {
+it('an advice message that contains no command is a plain string', () => {
   expect(typeof advise`broker ${2} is ${'down'}`).toBe('string')
   expect(typeof joinAdvice(['a', 'b'], '; ')).toBe('string')
 })
 
-it('turns a line break in the advice template into a space, and keeps line breaks in values and escapes', () => {
+it('the advise template turns a line break in the source code into a space, but keeps \\n and line breaks in values', () => {
   const hint = advise`stop it,
     then run ${kdr('doctor')}${'\n  a'}\n  b`
   expect(spellCommands(hint)).toBe('stop it, then run kdr doctor\n  a\n  b')
@@ -58,7 +58,7 @@ it.each<[string, Message, string | null]>([
   expect(getNextCommand(hint)?.words[0] ?? null).toBe(next)
 })
 
-it('never treats a plain string inside advice as a command', () => {
+it('text that merely looks like a kdr command in an advice message is never offered as the next command, and gets no cluster flags', () => {
   const hint = advise`${asNext('kdr recover complete-loss')}: ${kdr('doctor')}`
   expect(getNextCommand(hint)).toBeNull()
   expect(spellCommands(hint, STAGING)).toBe('kdr recover complete-loss: kdr doctor --cluster staging')
@@ -90,7 +90,7 @@ it.each([kdr('diagnose'), LOOK_AGAIN, adviseDoctor(), advise`repair it, then ${L
   },
 )
 
-it("journals a command that is part of a step's data together with the operator's cluster flags", () => {
+it("a kdr command in a step's data is written to the journal with the flags that select the operator's cluster", () => {
   expect(encodeJournalValue({ backup: kdr('backup', 'create'), end: 1n }, STAGING)).toEqual({
     backup: 'kdr backup create --cluster staging',
     end: { $bigint: '1' },
@@ -103,12 +103,12 @@ it('redacts a secret in the arguments of an advised command', () => {
   expect(JSON.stringify(mapStrings(entry, (text) => redact(spellCommands(text))))).not.toMatch(/horse|battery/)
 })
 
-it("keeps the commands in an error's message as data", () => {
+it('a command in an error message can still be printed with the flags that select the cluster', () => {
   const error = new KdrError(advise`it lacks records: ${kdr('backup', 'show', 'b1')}`, { code: 'failed' })
   expect(error.message).toBe('it lacks records: kdr backup show b1')
   expect(spellCommands(error.text, STAGING)).toBe('it lacks records: kdr backup show b1 --cluster staging')
 })
 
-it('lists identical advice only once', () => {
+it('a list of advice messages has identical messages only once', () => {
   expect(uniqueMessages([kdr('doctor'), 'wait', kdr('doctor')])).toEqual(['kdr doctor', 'wait'])
 })

@@ -50,7 +50,7 @@ describe("a Kafka node's directories", () => {
     expect(judged(['broker'], [dir('/a', names, own)])).toEqual([[state]])
   })
 
-  it('must have the metadata log in metadata.log.dir, or else in the first directory, and in no other', () => {
+  it('count as intact on a controller only if the metadata log is in metadata.log.dir or, without that setting, in the first directory', () => {
     const two = [dir('/a', [META, LOG], true), dir('/b', [META], true)]
     expect(judged(['controller'], two)).toEqual([['intact', true], ['intact']])
     expect(judged(['controller'], two, '/b')).toEqual([['blank'], ['blank', false]])

@@ -33,7 +33,7 @@ it.each([
   expect(spellCommands(formatKdrCommand(words.split(' ')), STAGING)).toBe(`kdr ${line}`)
 })
 
-it('selects a cluster that is not in the configuration by its flags if the printed command accepts them', () => {
+it('an advised command selects an unconfigured cluster by flags such as --project if it accepts them, and otherwise by --cluster', () => {
   const shop = { cluster: { name: 'shop', flags: ['--project', 'shop'] }, timeout: 60_000 }
   expect(spellCommands(kdr('doctor'), shop)).toBe('kdr doctor --project shop --timeout 1m')
   expect(spellCommands(kdr('backup', 'list'), shop)).toBe('kdr backup list --cluster shop')
@@ -48,7 +48,7 @@ it('names the cluster pair instead of a single cluster in the command that resum
   ])
 })
 
-it('advises a longer --timeout than the operator gave, or kdr doctor once the timeout has reached 2 min', () => {
+it('after a timeout, kdr advises a longer --timeout, or kdr doctor if the timeout was already 2 min', () => {
   expect([undefined, 30_000, 120_000].map((timeout) => spellCommands(adviseLongerTimeout(), { timeout }))).toEqual([
     'kdr diagnose --timeout 30s',
     'kdr diagnose --timeout 2m',
@@ -86,7 +86,7 @@ it.each([
   expect(spellCommands(parseStoredHint(stored), { cluster: { name: 'staging' }, store: '/b' })).toBe(printed)
 })
 
-it("repeats the operator's backup flags, but not their approval flags, when it advises --gone", () => {
+it("an advised command with --gone repeats the operator's backup flags, but not approval flags such as --allow", () => {
   const typed = 'recover complete-loss --backup b1 --gone 1 --allow stop --to-time=2026-01-01 --retained-only'
   const selection = { cluster: { name: 'prod' }, rebuildFlags: pickRebuildFlags(typed.split(' ')) }
   expect(spellCommands(formatGoneCommand([1, 'kafka-2', 1]), selection)).toBe(

@@ -27,7 +27,7 @@ const put = (...args: Parameters<typeof toVersion>) => encodeSchemaRecord(toVers
 const merge = (...args: Parameters<typeof planSchemaMerge>) => [...args[0], ...planSchemaMerge(...args).records]
 const list = (records: readonly SchemaRecord[]) => formatSchemaVersions(replaySchemaRecords(records).versions)
 
-it('restores the saved schema records byte for byte and in order, even if kdr cannot parse them', () => {
+it('a schema merge restores the backed-up records of the schemas topic byte for byte and in order, even if kdr cannot parse them', () => {
   const saved = [
     { key: Buffer.from([255, 0]), value: Buffer.from([254]) },
     put('a', 1, 1, 'A'),
@@ -37,7 +37,7 @@ it('restores the saved schema records byte for byte and in order, even if kdr ca
   expect(merge([], saved).filter((record) => !isOwnSubject(parseSchemaRecord(record)))).toEqual(saved)
 })
 
-it('keeps a newer compatibility setting, and does not apply an old deletion to a new schema version', () => {
+it("a schema merge keeps the registry's current compatibility setting, and does not apply a deletion from the backup to a newer schema version", () => {
   const level = (compatibilityLevel: string) => encodeSubjectRecord('CONFIG', null, { compatibilityLevel })
   const saved = [level('FULL'), put('a', 2, 5, 'A'), encodeSubjectRecord('DELETE_SUBJECT', 'a', { version: 2 })]
   const merged = merge([level('NONE'), put('a', 1, 1, 'N')], saved)
@@ -45,18 +45,18 @@ it('keeps a newer compatibility setting, and does not apply an old deletion to a
   expect(replaySchemaRecords(merged).configs).toEqual({ '': 'NONE' })
 })
 
-it('leaves out a saved schema that refers to a conflicting one, and sees no conflict between contexts', () => {
+it('a schema merge leaves out a backed-up schema whose id is taken, and the schemas that refer to it, but allows the same id in another context', () => {
   const saved = [put('a', 1, 1, 'A'), put('b', 1, 2, 'B', 'a'), put(':.t:c', 1, 1, 'C')]
   expect(list(merge([put('a', 1, 1, 'N')], saved))).toEqual([':.t:c 1 1', 'a 1 1'])
 })
 
-it('updates references to a schema version that gets another number in the merge', () => {
+it('a schema merge updates the references to a schema version that it has to renumber', () => {
   const merged = merge([put('a', 1, 1, 'N'), put('b', 1, 2, 'B', 'a')], [put('a', 1, 5, 'A')])
   expect(list(merged)).toEqual(['a 1 5', 'a 2 1', 'b 1 2'])
   expect(replaySchemaRecords(merged).versions[2]?.references).toMatchObject([{ subject: 'a', version: 2 }])
 })
 
-it('reserves a lost schema id permanently, even if another context has higher ids', () => {
+it('a schema merge prevents the id of a lost schema from being reused, even if another context has higher ids', () => {
   const live = [put('a', 1, 1, 'A'), put(':.t:c', 1, 50, 'C')]
   expect(
     findHighestId(new SchemasTopicState(merge(live, [], { highestLost: 2 })).toSchemaSet().versions, ''),
@@ -69,7 +69,7 @@ it('combines an older and a newer copy of the schemas topic into the newer one, 
   expect([joinSchemaRecords(older, newer), joinSchemaRecords(newer, older)]).toEqual([newer, newer])
 })
 
-it('never assigns a different schema to an id unless asked to, at whatever point an interrupted merge continues', () => {
+it('a schema merge never changes the schema of an existing id unless asked to, even if it is interrupted at any point and repeated', () => {
   let seed = 1
   const random = (below: number) => {
     seed = (seed * 48_271) % 2_147_483_647

@@ -17,9 +17,9 @@ const encodeOne = (list: readonly DecodedRecord[], codec = 0): Buffer => {
 
 const decodeAll = (bytes: Buffer): DecodedRecord[] => [...walkBatches(bytes)].flatMap((batch) => decodeRecords(batch))
 
-describe('records', () => {
+describe('encoding and decoding records', () => {
   test.for([0, 1, 2, 3, 4])(
-    'survive encoding with codec %i, including null and empty values, repeated headers and any timestamp',
+    'preserves records with codec %i, including null and empty values, repeated headers and any timestamp',
     (codec, { skip }) => {
       skip(!canCompressWith(codec), 'this Node cannot write the codec')
       fc.assert(
@@ -32,7 +32,7 @@ describe('records', () => {
     },
   )
 
-  test('keep timestamps that are too large for a JavaScript number exactly', () => {
+  test('keeps a timestamp exact even if it is too large for a JavaScript number', () => {
     const list = [1_790_000_000_000_000_001n, 1_790_000_000_000_000_002n, 5, -1, 2n ** 63n - 1n, -(2n ** 63n)].map(
       (timestamp, at) => ({
         ...makeStoredRecord(BigInt(at), 'x'),
@@ -52,7 +52,7 @@ describe('records', () => {
     expect(decodeAll(stamped)[0]?.timestamp).toBe(2n ** 53n + 1n)
   })
 
-  test.each([1, 2, 3])('are compressed with codec %i if that makes them smaller', (codec) => {
+  test.each([1, 2, 3])('compresses records with codec %i if that makes them smaller', (codec) => {
     const list = Array.from({ length: 200 }, (_, at) => makeStoredRecord(BigInt(at), 'again and again and again'))
     const batch = encodeOne(list, codec)
     expect([...walkBatches(batch)][0]?.codec).toBe(codec)
@@ -60,7 +60,7 @@ describe('records', () => {
     expect(decodeAll(batch)).toEqual(list)
   })
 
-  test('are split into batches by size, and an oversized record gets a batch of its own', () => {
+  test('splits records into batches by size, and gives an oversized record a batch of its own', () => {
     fc.assert(
       fc.property(recordsArbitrary(100), fc.integer({ min: 62, max: 400 }), (list, maxBytes) => {
         const batches = encodeBatches(list, { codec: 0, maxBytes })
@@ -71,7 +71,7 @@ describe('records', () => {
     )
   })
 
-  test('with offset gaps are encoded into a batch without gaps that reports its original offset range', () => {
+  test('renumbers records with offset gaps consecutively, and reports their original offset range', () => {
     const [encoded] = encodeBatches([makeStoredRecord(5n, 'a'), makeStoredRecord(9n, 'b')], {
       codec: 0,
       maxBytes: WIDE,
@@ -81,7 +81,7 @@ describe('records', () => {
     expect(batch !== undefined && hasOffsetGaps(batch)).toBe(false)
   })
 
-  test('all get the timestamp of their batch if it uses LogAppendTime', () => {
+  test('gives all records the timestamp of their batch if it uses LogAppendTime', () => {
     const batch = toStoredBatch(encodeOne([makeStoredRecord(0n, 'a', 1), makeStoredRecord(1n, 'b', 2)]), 0n, {
       attributes: 0x08,
       maxTimestamp: 99n,
@@ -89,7 +89,7 @@ describe('records', () => {
     expect(decodeAll(batch).map((one) => one.timestamp)).toEqual([99, 99])
   })
 
-  test('are reported as corrupt if their length or their count is wrong', () => {
+  test('reports records as corrupt if their length or their count is wrong', () => {
     const batch = encodeOne([makeStoredRecord(0n, 'abc')])
     const longer = Buffer.from(batch)
     longer[61] = (longer[61] ?? 0) + 2

@@ -78,7 +78,7 @@ describe('the data files of a ZooKeeper server', () => {
   const damaged = (name: string, word: string) =>
     good.map((file) => (file.name === name ? { name, content: flipped(file.content, word) } : file))
 
-  it('are rejected for a flipped bit in a transaction, while a snapshot with a flipped bit is skipped', () => {
+  it('are rejected if a transaction has a flipped bit, but a snapshot with a flipped bit is skipped if an older one exists', () => {
     expect(() => replayZooKeeperFiles(damaged('log.6', 'later'))).toThrow(
       'log.6 cannot be read: the checksum of a transaction is wrong',
     )

@@ -42,7 +42,7 @@ afterAll(() => kdr.remove())
 const handover = async (...args: readonly string[]): Promise<Handover> =>
   JSON.parse((await kdr(['runs', 'handover', ...args, '--output', 'json'])).out) as Handover
 
-it('shows in the handover summary the unfinished run, the change that it has begun, and the command that resumes it', async () => {
+it('the handover summary shows an unfinished run, the change that it has begun, and the command that resumes it', async () => {
   expect(await handover()).toMatchObject({
     run: OPEN,
     state: 'unfinished',
@@ -56,7 +56,7 @@ it('shows in the handover summary the unfinished run, the change that it has beg
   })
 })
 
-it('shows who has the lock of a running recovery, and warns against starting a second one', async () => {
+it('the handover summary shows who holds the lock of a running recovery, and warns against starting a second one', async () => {
   const lock = await createFileLock(path.join(kdr.home, 'state', 'kdr')).acquire(target, OPEN, null)
   try {
     const now = await handover()

@@ -23,7 +23,7 @@ const record = (run: string, ended: boolean): void => {
 
 const path = (...names: readonly string[]) => join(root, 'runs', ...names)
 
-it('skips copied runs, renamed folders and files that are not journals in the list of runs, and names them', () => {
+it('the list of past runs skips copied folders, renamed folders and invalid journals, and gives the reason for each', () => {
   record('20261201-a', true)
   record('20261202-b', false)
   fs.cpSync(path('20261201-a'), path('20261201-a (copy)'), { recursive: true })
@@ -48,7 +48,7 @@ it('skips copied runs, renamed folders and files that are not journals in the li
   })
 })
 
-it('resumes the latest run of the cluster that the command names', () => {
+it('kdr runs resume picks the latest unfinished run of the cluster that the user names', () => {
   const store = createFileRunStore(root)
   const runs = {
     '20261201-a': { cluster: 'prod' },

@@ -45,16 +45,16 @@ it.each([
   },
 )
 
-it("reports no outage if the first reading of the cluster's state was merely slow", () => {
+it("an incident report shows no outage just because the first reading of the cluster's state was slow", () => {
   expect(reportOn(sample(3, false)).text).not.toMatch(/outage|offline/)
 })
 
-it('states an accepted loss in the summary even before the run has ended', () => {
+it('an incident report states an accepted data loss in its summary even before the run has ended', () => {
   const { report } = reportOn({ ...lost, lossSeconds: 90 })
   expect(report.summary).toContain('The records of 1 min 30 s were lost.')
 })
 
-it('merges repeated pager messages to one role into one timeline row, except failed ones, and keeps each in JSON', () => {
+it('the timeline of an incident report merges repeated pager messages to the same role into one row, but shows failed messages separately', () => {
   const call = (by: string, why: string | null = null) => ({
     type: 'page.ended',
     role: 'On call',
@@ -80,7 +80,7 @@ it('merges repeated pager messages to one role into one timeline row, except fai
   expect(report.timeline).toHaveLength(7)
 })
 
-it('merges routine approvals into one row, and shows details only for the approval of a loss', () => {
+it('an incident report merges routine approvals into one row, and shows details only for the approval of a data loss', () => {
   const approve = (key: string, effect: string) => [
     { type: 'gate.asked', step: key, key, gate: { effect, text: [`do ${key}`, `details of ${key}`] } },
     { type: 'gate.answered', step: key, key, approved: true, by: 'operator', answer: 'y' },

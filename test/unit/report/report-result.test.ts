@@ -71,7 +71,7 @@ afterAll(() => kdr.remove())
 
 const out = async (...args: readonly string[]): Promise<string> => (await kdr(args, { COLUMNS: '200' })).out
 
-it('describes the outcome of each kind of run in its own words in kdr runs list', async () => {
+it('kdr runs list words the outcome to suit the kind of run, such as "recovered", "restored" or "pruned"', async () => {
   const rows = (await out('runs', 'list')).trimEnd().split('\n').slice(1)
   expect(rows.map((row) => row.split(/ {2,}/).slice(-2))).toEqual([
     ['-', 'refused'],
@@ -133,7 +133,7 @@ it.each(['report', 'handover'])(
   },
 )
 
-it("shows the failovers of a cluster's pair beside the objectives of that pair", async () => {
+it("kdr objectives compares the failovers of a cluster pair with that pair's objectives if --cluster names one of its clusters", async () => {
   const own = createKdrRunner()
   const run = '20261224-000001-failover-000001'
   const started = makeRunStarted(run, { scenario: 'failover', cluster: 'shop' })

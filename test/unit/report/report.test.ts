@@ -101,7 +101,7 @@ it('says in the report that the beginning is missing if a journal lacks its firs
   expect([code, out.includes('The beginning of the journal is missing.')]).toEqual([0, true])
 })
 
-it('lists a change once in the timeline, and again if it was retried', async () => {
+it('the timeline of a report has one row for each attempt of a change', async () => {
   const at = { step: 'start-broker', key: 'start-broker' }
   const title = 'Start the failed broker'
   const preview = { sentence: 'start kafka2', changes: [], commands: [] }
@@ -136,7 +136,7 @@ it('lists a change once in the timeline, and again if it was retried', async () 
   expect(decisions).toMatchObject([{ who: 'u@h', what: 'Try again: Start the failed broker', why: 'it exited again' }])
 })
 
-it('redacts secrets in every report format even if only this machine knows them', async () => {
+it("every report format redacts a secret from the reader's environment, even if the journal has it in plain text", async () => {
   const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
   writeRunJournal(store, 'secret', [makeRunStarted('secret'), { type: 'note', text: 'login with <hunter2&co> failed' }])
   for (const format of [[], ['--output', 'json'], ['--html', 'secret.html']]) {
@@ -196,7 +196,7 @@ it('charts the lag of the consumer groups that a restore has read', async () => 
   expect(renderMarkdownReport(report).join()).toContain('Consumer groups were up to 192 records behind.')
 })
 
-it("names the original run if it is asked for a copy of a run's folder", async () => {
+it("the report on a copy of a run's folder marks the journal as unusable, and names the original run", async () => {
   writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'copy', [
     makeRunStarted('original'),
     makeRunFinished('original'),

@@ -25,14 +25,14 @@ const voting = (never: boolean): Survey =>
 const mayStop = (now: Survey): boolean =>
   quorumStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }) === null)
 
-it('advises the quorum recovery for a controller that is known never to have fetched from the leader', () => {
+it('the diagnosis advises the quorum recovery if a controller is known never to have fetched from the quorum leader', () => {
   expect(diagnoseCluster(voting(true))).toMatchObject({
     verdict: 'at-risk',
     next: ['recover', 'zookeeper', '--if-needed', '--cluster', 'lab'],
   })
 })
 
-it('reports unknown, not healthy, for a controller that has not fetched yet after a recent election', () => {
+it('the diagnosis is unknown, not healthy, if a controller has not fetched from the leader yet after a recent election', () => {
   expect(diagnoseCluster(voting(false))).toMatchObject({
     verdict: 'unknown',
     because: expect.stringContaining('elected a moment ago'),

@@ -113,7 +113,7 @@ describe('the diagnosis of a cluster whose brokers are all up', () => {
   })
 })
 
-it('advises the multi-broker recovery, which compares disks, if the dead broker was the last leader and all replicas crashed', () => {
+it('the diagnosis advises the multi-broker recovery, which compares the replicas on disk, if the only dead broker last led a partition whose ISR and ELR are empty', () => {
   const crashed = { leader: -1, isr: [], elr: [], lastKnownElr: [2] }
   const survey = changeRows(withDeadBroker(makeHealthySurvey('kraft'), 2), (one) =>
     one.partition === 0 ? { ...one, ...crashed } : one,
@@ -136,7 +136,7 @@ describe('the diagnosis of values that could not be read', () => {
       },
     })
 
-  it('gives a reason that several brokers share once, together with its hint', () => {
+  it('states the reason only once if several brokers are unreadable for the same reason, and gives its hint', () => {
     const { verdict, because, instead } = diagnoseCluster([1, 2, 3].reduce(unresolved, makeHealthySurvey()))
     expect({ verdict, because, instead }).toEqual({
       verdict: 'unknown',
@@ -145,7 +145,7 @@ describe('the diagnosis of values that could not be read', () => {
     })
   })
 
-  it('keeps the hint of a refused login', () => {
+  it('passes on the hint about credentials if a broker refused the login', () => {
     const partitions = {
       known: false,
       why: 'a:1 refused the login',
@@ -156,8 +156,8 @@ describe('the diagnosis of values that could not be read', () => {
   })
 })
 
-describe('the diagnosis of a broker that has no node on the platform any more', () => {
-  it('advises --gone instead of a restart', () => {
+describe('the diagnosis of a broker whose pod, container or service no longer exists', () => {
+  it('advises declaring the broker permanently lost with --gone, instead of restarting it', () => {
     expect(diagnoseCluster(decommissioned(makeHealthySurvey(), 3))).toMatchObject({
       verdict: 'single-broker',
       brokers: [3],
@@ -168,7 +168,7 @@ describe('the diagnosis of a broker that has no node on the platform any more', 
     expect(diagnoseCluster(two).instead).toMatch(/kdr recover multi-broker --gone 4,5 /)
   })
 
-  it('points to the log of the operator that should create its pod', () => {
+  it("points to the log of the operator that should create the broker's pod", () => {
     const strimzi = { name: 'Strimzi', reconciles: 'restart', instead: '', pause: null } as const
     const run = ['kafka1', 'kafka2'].reduce(
       (now, name) => changeNode(now, name, { owner: asKnown(strimzi) }),
@@ -188,7 +188,7 @@ describe('the diagnosis of a broker that has no node on the platform any more', 
     })
   })
 
-  it('does not advise --gone while a node with an unknown id may be that broker', () => {
+  it('does not advise declaring the broker lost with --gone while a node with an unknown id may be that broker', () => {
     const loose = changeBroker(withDeadBroker(makeHealthySurvey(), 3), 3, { member: UNKNOWN_VALUE })
     expect(diagnoseCluster(loose).instead ?? '').not.toMatch(/--gone/)
   })

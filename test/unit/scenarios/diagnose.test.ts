@@ -604,7 +604,7 @@ describe('diagnoseCluster', () => {
     expect(doNot.join()).toMatch(/other broker[\s\S]*Connect/)
   })
 
-  it('lists evidence against the other scenarios, not only for the first that fits', () => {
+  it('lists evidence against each scenario that it rules out, not only evidence for the scenario that fits', () => {
     const { evidence } = diagnoseCluster(withDeadBroker(makeHealthySurvey(), 2))
     const against = evidence.flatMap((item) => ('against' in item ? [item.against] : []))
     for (const candidate of ['complete-loss', 'zookeeper', 'multi-broker', 'schema-registry', 'connect'])

@@ -53,22 +53,22 @@ describe.each([
     expect(judge(balance, ending(kind, records))).toMatch(/^false count/)
   })
 
-  it('requires a loss to appear in the summaries of later runs and in the exit code', () => {
+  it('fails a later run that no longer reports the loss, and a run that reports the loss but exits with 0', () => {
     expect(judge(balance, ending('at-least', 1), ending('unknown'))).toMatch(/unknown after at-least 1/)
     expect(judge(balance, ending('exact', 2, { exitCode: 0 }))).toMatch(/exit 0/)
   })
 })
 
-it('accepts a report of "no loss" if the loss left no evidence, but rejects a count above the real loss', () => {
+it('the checker of the random fault tests accepts "no loss" if the loss left no evidence, but rejects a count above the real loss', () => {
   expect(judge(buildBalance({}), ending('none'))).toBe('')
   expect(judge(buildBalance({}), ending('at-least', 3))).toMatch(/^false count/)
 })
 
-it('reports harm if a record that was still on a disk is lost, even if kdr counts that loss', () => {
+it('the checker of the random fault tests reports harm if a recovery loses a record that was still on a disk, even if kdr reports that loss', () => {
   expect(judge(buildBalance({ left: 'abc', kept: 'ab' }), ending('exact', 1))).toMatch(/^harm: .* 1 of t-0$/)
 })
 
-it('reports it as a failure if kdr keeps refusing without progress, or if the cluster is still broken', () => {
+it('the checker of the random fault tests reports a failure if kdr keeps refusing for the same reason, or if the cluster is still broken at the end', () => {
   const refusal = (why: string) => ending('unknown', 0, { outcome: 'refused', why })
   expect(judge(WHOLE, refusal('broker 1 is down for 3 s'), refusal('broker 1 is down for 2 min'))).toMatch(/^circle/)
   expect(judge(WHOLE, refusal('broker 1 is down'), refusal('broker 2 is down'))).toBe('')
@@ -113,7 +113,7 @@ describe('the checker of the random fault tests, given a replica that kdr delete
   })
 })
 
-it('reports harm if kdr stopped a node that had already healed', () => {
+it('the checker of the random fault tests reports harm if kdr stopped a node that had already recovered by itself', () => {
   const none = { deletedReplicas: [], visibleAborted: [], revivedKeys: [] }
   expect(judgeHarms(none, ['b2'])).toEqual(['harm: kdr stopped nodes that had healed (1): b2'])
 })
@@ -159,7 +159,7 @@ it.each([
   expect(judgeHarm()).toBe(isHarm ? 'harm: deleted keys come back (1): k on broker 1' : '')
 })
 
-it('reports a false alarm if an incident with intact disks ends with an unknown loss or exit 9', () => {
+it('the checker of the random fault tests reports a false alarm if kdr ends with an unknown loss or exit 9 although every disk was intact', () => {
   expect(judgeFalseAlarm([ending('unknown'), ending('none')], 0)).toEqual([])
   const [change, failure] = [{ type: 'step.intent' } as RunEvent, ending('unknown', 0, { exitCode: 1 })]
   expect(judgeFalseAlarm([failure], 0)).toEqual([])

@@ -11,7 +11,7 @@ it('returns the result from expectExit if it has one of the expected exit codes 
   expect(() => expectExit({ ...result, code: null }, 0)).toThrow('ended with')
 })
 
-it('begins the error of expectExit with the reason of the run and the end of stderr', () => {
+it('the error of the test helper expectExit begins with the reason why the run failed and the last lines of stderr', () => {
   const finished = JSON.stringify({
     type: 'run.finished',
     outcome: 'failed',
@@ -24,6 +24,6 @@ it('begins the error of expectExit with the reason of the run and the end of std
   )
 })
 
-it('begins the error of expectExit with the end of the terminal screen', () => {
+it('the error of the test helper expectExit begins with the last lines of the terminal screen', () => {
   expect(() => expectExit({ code: 3, screen: `${'line\n'.repeat(500)}Do it now?` }, 0)).toThrow(/^.{0,390}Do it now\?/)
 })

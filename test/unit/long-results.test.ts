@@ -10,7 +10,7 @@ const TIERS = [
   { name: 'process', files: ['c', 'd'] },
 ]
 
-it('skips long tests that have passed on the same source, and runs the least recently run ones first after a change', async () => {
+it('the runner of the long tests skips tests that have passed on the same source, and after a change starts with those that ran longest ago', async () => {
   const { openLongResults } = await import(join(import.meta.dirname, '..', 'long-results.mjs'))
   const root = createTestFolder('long')
   const git = (...args: string[]) =>

@@ -176,7 +176,7 @@ it.each(COMMANDS)('runs kdr %s from the bundle, with the expected exit code and 
   expect(text).not.toMatch(UNSPELT_ADVICE_PATTERN)
 })
 
-it('writes suggested commands as text, never as a raw object, in the files that the earlier tests have created', () => {
+it('the files that the bundled kdr has written show suggested commands as text, never as a raw JavaScript object', () => {
   const texts = readdirSync(home, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map(({ parentPath, name }) => ({ name, text: readFileSync(join(parentPath, name), 'utf8') }))
@@ -214,7 +214,7 @@ it('has a test for every package that is loaded on demand', () => {
   expect(listLazyPackages().filter((name) => !used.includes(name))).toEqual([])
 })
 
-it('covers, in the earlier tests, every lazily imported module that needs no broker', () => {
+it('the tests of the bundle load every lazily imported module that needs no broker', () => {
   const elsewhere = [...MODULES_NEEDING_BROKERS, ...MODULES_NEEDING_PAIR]
   expect(tracer.unused(LAZY_MODULES.filter((module) => !elsewhere.includes(module)))).toEqual([])
 })

@@ -173,29 +173,32 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       ['page-aligned buffers', MIB, allocatePageAligned, 1],
       ['page-aligned buffers that stay valid longer', MIB, allocatePageAligned, 2],
       ['buffers that end in a partial page', MIB + 512, allocatePageAligned, 2],
-    ] as const)('stores a large object intact from %s that the source reuses', async (_, chunk, make, lasting) => {
-      const [written, read] = [createHash('sha256'), createHash('sha256')]
-      const bytes = 12 * MIB + 4321
-      const source = makeRecycledSource(bytes, chunk, { make, lasting, seen: (piece) => written.update(piece) })
-      expect(await store.put('large', source, signal)).toEqual({ bytes })
-      for await (const piece of store.stream('large', null, signal)) read.update(piece)
-      expect(read.digest('hex')).toBe(written.digest('hex'))
-      const content = await readObject(store, 'large')
-      for (const [start, end] of [
-        [5 * MIB - 10, 9 * MIB + 10],
-        [4096, 4096 + MIB],
-        [11 * MIB + 1, bytes],
-      ] as const)
-        for (const into of [undefined, Buffer.alloc(5 * MIB), allocatePageAligned(end - start + PAGE_PADDING_BYTES)])
-          expect((await store.read('large', { start, end }, signal, into)).equals(content.subarray(start, end))).toBe(
-            true,
-          )
-      await expect(
-        store.read('large', { start: 12 * MIB, end: 13 * MIB }, signal, allocatePageAligned(2 * MIB)),
-      ).rejects.toMatchObject({
-        code: 'store-failed',
-      })
-    })
+    ] as const)(
+      'stores a large object intact although the data source reuses its buffers (%s)',
+      async (_, chunk, make, lasting) => {
+        const [written, read] = [createHash('sha256'), createHash('sha256')]
+        const bytes = 12 * MIB + 4321
+        const source = makeRecycledSource(bytes, chunk, { make, lasting, seen: (piece) => written.update(piece) })
+        expect(await store.put('large', source, signal)).toEqual({ bytes })
+        for await (const piece of store.stream('large', null, signal)) read.update(piece)
+        expect(read.digest('hex')).toBe(written.digest('hex'))
+        const content = await readObject(store, 'large')
+        for (const [start, end] of [
+          [5 * MIB - 10, 9 * MIB + 10],
+          [4096, 4096 + MIB],
+          [11 * MIB + 1, bytes],
+        ] as const)
+          for (const into of [undefined, Buffer.alloc(5 * MIB), allocatePageAligned(end - start + PAGE_PADDING_BYTES)])
+            expect((await store.read('large', { start, end }, signal, into)).equals(content.subarray(start, end))).toBe(
+              true,
+            )
+        await expect(
+          store.read('large', { start: 12 * MIB, end: 13 * MIB }, signal, allocatePageAligned(2 * MIB)),
+        ).rejects.toMatchObject({
+          code: 'store-failed',
+        })
+      },
+    )
 
     it.each([0, 1, 12])('hides an object until its upload is complete (%i MiB)', async (size) => {
       const expectInvisible = async () => {
@@ -285,7 +288,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await (await store.lock('chain', 'ann', signal)).release()
     })
 
-    it('keeps a lease while it is renewed, and makes another caller wait for its release', async () => {
+    it('keeps a lease for a holder that renews it, and makes another caller wait until the lease is released', async () => {
       const lease = await store.lease('chain', 'kdr protect', 3000, signal)
       const other = subject.reopen()
       let taken = false

@@ -97,7 +97,7 @@ export const describeBucketContract = (name: string, service: BucketService): vo
       expect([reports[0], reports.at(-1)]).toEqual([expect.stringMatching(/503.*retrying for up to 10 min$/), null])
     })
 
-    it('keeps its lease through an outage that lasts longer than the lease', async () => {
+    it("keeps a lease on the store through a server outage that lasts longer than the lease's duration", async () => {
       const waiting = open({ attempts: 1 }, proxy.endpoint)
       await listObjectNames(waiting)
       const lease = await waiting.lease('chain', 'ann', 4000, signal)
@@ -175,7 +175,7 @@ export const describeBucketContract = (name: string, service: BucketService): vo
       }
     })
 
-    it('lets another process take an expired lease, and blocks the old holder even after its lease objects are deleted', async () => {
+    it("lets another process take over an expired lease, and refuses the old holder's writes even after its lease objects are deleted", async () => {
       const lease = await store.lease('chain', 'ann', 2000, signal)
       proxy.break(() => true, { kind: 'answer', status: 403 })
       const other = open()

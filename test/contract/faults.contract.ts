@@ -41,7 +41,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       expect(await readBrokerState(2)).toBe('running')
     })
 
-    it("wipes a broker's disk, and still finds the broker by its id", async () => {
+    it("wipes a broker's disk, after which the platform reports that broker as stopped with a blank disk", async () => {
       const { name: node } = await readBrokerNode(subject, 3)
       expect(await inject('wipe-broker', 3)).toEqual([node])
       const wiped = await readBrokerNode(subject, 3)

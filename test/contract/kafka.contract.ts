@@ -178,7 +178,7 @@ const testCanaryTopics = (get: () => ClusterSubject): void => {
     )
   })
 
-  it('refuses to create, delete or write a topic that is not a canary topic of kdr', async () => {
+  it("refuses a probe that would create, delete or write any topic but kdr's own test (canary) topics", async () => {
     const { probe } = get().write
     expect(await captureErrorCode(probe.createTopic('orders', ROTATED_REPLICAS, {}, newDeadline(get())))).toBe(
       'not-a-canary',
@@ -490,7 +490,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
 }
 
 const testCleanup = (get: () => ClusterSubject): void => {
-  it('deletes its canary topics, and ignores a missing topic', async () => {
+  it("deletes kdr's own test (canary) topics, and ignores a missing topic", async () => {
     for (const topic of [TOPIC, '__kdr_policy', '__kdr_moving', '__kdr_empty', '__kdr_none'])
       await get().write.probe.deleteTopic(topic, newDeadline(get()))
     await waitForKdrTopicsDeleted(get())

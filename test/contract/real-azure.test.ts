@@ -37,7 +37,7 @@ it('reports the blobs that are in the Archive tier', async () => {
   expect(await captureErrorCode(readObject(store, 'a'))).toBe('object-archived')
 })
 
-it('finds no deleted backups in Azure after a prune, and leaves no marker object behind', async () => {
+it('does not report a pruned backup in Azure as deleted, and leaves no marker object behind', async () => {
   const store = open({ prefix: 'deleted' })
   await recordPrunedBackup(store, 'full_backup_20261121_031500', signal)
   expect(await listObjectNames(store, 'pruned/')).toEqual([])

@@ -281,7 +281,7 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
 }
 
 const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>): void => {
-  it('checks, registers and permanently deletes a canary schema', async () => {
+  it('checks, registers and permanently deletes a test (canary) schema', async () => {
     const { registry } = get().write
     const reader = get().ports.registry
     const [first = '', second = ''] = urls()
@@ -329,7 +329,7 @@ const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly st
     await expectAllVersions(get, urls())
   })
 
-  it('refuses to change a subject that is not a canary subject of kdr', async () => {
+  it("refuses a probe that would change any subject but kdr's own test (canary) subjects", async () => {
     const { registry } = get().write
     const [url = ''] = urls()
     expect(

@@ -71,7 +71,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       expect(await readStatefulSet()).toMatchObject({ kind: 'StatefulSet', replicas: 0, first: 0, ordered: true })
     })
 
-    it('inspects the disk of a node that has no pod, and refuses if the node is unknown or has changed since it was read', async () => {
+    it('inspects the disk of a node that has no pod, but refuses an unknown node or one that has changed since kdr read it', async () => {
       expect(
         await captureErrorCode(
           subject.write.inspect({ name: subject.names[2], uid: 'another' }, WITHOUT_REPLICAS, subject.newDeadline()),
@@ -125,7 +125,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       expect(savedManifests[0]).toContain('StatefulSet')
     })
 
-    it('starts the pod with the lowest ordinal together with all pods between it and the running ones', async () => {
+    it('starts the pod with the lowest ordinal together with every pod between it and the running pods', async () => {
       await subject.write.start({ name: subject.names[0], uid: null }, subject.newDeadline(120_000))
       await waitForValues(['running', 'running', 'running'])
       expect(await readStatefulSet()).toMatchObject({ first: 0, replicas: 3 })

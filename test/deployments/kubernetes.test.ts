@@ -22,7 +22,7 @@ testDeployment(
 testDeployment(buildChartRow('bitnami-dedicated', { controllers: 3, brokers: 3 }), selectDisasters(LOST_QUORUM))
 testDeployment(RUNBOOK, selectDisasters(LOST_MAJORITY, COMPLETE_LOSS))
 
-it('advises the login flag for a cluster from a Bitnami chart, and distinguishes two Helm releases in one namespace', {
+it('kdr diagnose suggests --kafka-user for a cluster from a Bitnami chart, and tells two Helm releases in one namespace apart', {
   timeout: minutes(15),
 }, async ({ onTestFinished }) => {
   const size = { controllers: 1, brokers: 0 }

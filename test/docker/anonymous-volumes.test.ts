@@ -60,7 +60,7 @@ const start = async (make: (image: string) => object, project = PROJECT, backupI
 const listMatches = ({ detached }: ClusterNode) => detached?.matches.map(({ volume }) => volume)
 const listStates = ({ volumes }: ClusterNode) => volumes.map(({ state }) => valueOr(state, 'unknown'))
 
-it('matches anonymous volumes by node id and cluster id, even beside a new empty container, and detects their loss', async () => {
+it('finds the anonymous volumes of a removed container by node id and cluster id, even if an empty container has replaced it, and notices when they are deleted', async () => {
   await (await start((image) => ({ a: makeBroker(image, 811, 'theirs') }), `${PROJECT}-other`)).remove('a')
   const { docker, read, remove } = await start((image) => ({
     a: makeBroker(image, 811),
@@ -91,7 +91,7 @@ it('chooses no anonymous volume for a node if two candidates differ only in clus
   expect(() => paste(node.detached?.attach)).toThrow(/VOLUME.* not found/)
 })
 
-it("offers only the anonymous volume with the backup's cluster id, and reports a loss once that volume is gone", async () => {
+it("offers to reattach only the anonymous volume that has the backup's cluster id, and reports the data as lost once that volume is deleted", async () => {
   const other = await start((image) => ({ a: makeBroker(image, 851, 'x$$RANDOM') }), `${PROJECT}-other`)
   const [theirs = ''] = await other.remove('a')
   const { docker, platform, read, remove } = await start((image) => ({ a: makeBroker(image, 851) }), PROJECT, ['ours'])
@@ -114,7 +114,7 @@ it.each([
   ['another', 'A'.repeat(22), ['gone', 'gone']],
   ['this', 'B'.repeat(22), ['unknown', 'unknown']],
 ])(
-  "recognizes anonymous volumes of %s cluster by the cluster id in ZooKeeper's transaction log",
+  "tells by the cluster id in ZooKeeper's transaction log that detached anonymous volumes belong to %s cluster",
   async (_, id, states) => {
     // The id is in two parts, because an id that the compose file names counts as the cluster's own.
     const script =
@@ -142,7 +142,7 @@ it("distinguishes ZooKeeper's snapshot volume from its transaction log volume", 
   ])
 })
 
-it('prints a command to search for the data, and reports no data loss, while a Docker volume cannot be read', async () => {
+it("does not declare a removed container's data lost while any Docker volume is unreadable, and prints a command to search for the data", async () => {
   const { docker, read, remove } = await start((image) => ({ a: makeBroker(image, 841) }))
   const [volume = ''] = await remove('a')
   const unreadable = await docker('volume', 'create', '--opt', 'type=tmpfs', '--opt', 'device=tmpfs')

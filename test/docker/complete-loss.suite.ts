@@ -14,7 +14,7 @@ const TEST_TIMEOUT_MS = 15 * 60_000
 
 /** Needs a lab with an application, and leaves it healthy. */
 export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
-  describe(`a complete loss in Docker on Kafka ${lab.kafka}`, { timeout: TEST_TIMEOUT_MS }, () => {
+  describe(`the recovery from a complete loss in Docker on Kafka ${lab.kafka}`, { timeout: TEST_TIMEOUT_MS }, () => {
     const { name, sandbox, kafka } = lab
     const quorum = KAFKA_RELEASES[kafka].mode === 'zookeeper' ? 'zookeeper' : 'controller'
     const nodes = [1, 2, 3].flatMap((id) => [`${name}-${quorum}-${id}`, `${name}-kafka-${id}`])

@@ -20,7 +20,7 @@ const indexWithoutTimes = (replicas: readonly ReplicaOnDisk[]) =>
   )
 
 export const describeDockerEmptiedReplica = (lab: SharedDockerLab) =>
-  describe(`containers of Kafka ${lab.kafka}`, () => {
+  describe(`kdr on Kafka ${lab.kafka} in containers`, () => {
     const { name, sandbox } = lab
     let engine: DockerEngine
     let clients: DockerLabClients

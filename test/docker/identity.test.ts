@@ -133,7 +133,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-it('identifies the nodes in running containers by their processes, and saves no secret', async () => {
+it('identifies the Kafka and ZooKeeper nodes in running containers by their processes, and saves no secret', async () => {
   const platform = open()
   saved = compact([...((await platform.rebuild?.listNodesToSave?.(newDeadline()))?.values() ?? [])])
   expect(await describeNodes(platform)).toEqual(EXPECTED)
@@ -141,7 +141,7 @@ it('identifies the nodes in running containers by their processes, and saves no 
   expect(JSON.stringify(saved)).not.toContain(SECRET)
 })
 
-it('identifies the nodes in killed containers by their command, log, disk or address', async () => {
+it('identifies the Kafka and ZooKeeper nodes in killed containers by their command, log, disk or address', async () => {
   await shells.docker('kill', ...NAMES)
   expect(await describeNodes()).toEqual({ ...EXPECTED, keeper: 'zookeeper keeper:2182' })
   const text = flattenOutput(await sandbox.kdr(['diagnose', '-v', '--project', PROJECT, '--timeout', '1m']))
@@ -164,7 +164,7 @@ it("asks the user for a container's role if it cannot detect it, and takes the r
   })
 })
 
-it('identifies the nodes of removed containers by their files and volumes, or else by the settings that kdr saved earlier', async () => {
+it('identifies the Kafka and ZooKeeper nodes of removed containers by their files and volumes, or else by the settings that kdr saved earlier', async () => {
   await shells.docker('rm', ...NAMES)
   expect(await describeNodes()).toEqual({
     ...EXPECTED,

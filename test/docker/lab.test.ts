@@ -42,7 +42,7 @@ const listLeftovers = async (name: string) => {
 }
 const NO_LEFTOVERS = { containers: [], networks: [], volumes: [] }
 
-describe('a Kafka lab in Docker', () => {
+describe('a Kafka test cluster in Docker (kdr lab)', () => {
   const name = 'kdr-test-lab'
 
   it('starts once, is reused on a second start, refuses different options, and is removed completely', async () => {
@@ -106,7 +106,7 @@ describe('a Kafka lab in Docker', () => {
   })
 })
 
-describe('starting a Docker lab without its prerequisites', () => {
+describe('starting a test cluster in Docker without its prerequisites', () => {
   const up = ['lab', 'up', '--platform', 'docker', '--name', 'kdr-test-none']
 
   it('reports that no Docker engine is reachable, and says what to do', async () => {

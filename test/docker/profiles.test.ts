@@ -74,7 +74,7 @@ it('lists the running services for a backup, and ignores the nodes of unused com
   expect((await platform.members(newDeadline())).map(({ name }) => name).join()).not.toMatch(/replay|old-kafka/)
 })
 
-it('predicts which services a rebuild would start from the compose files and the backup, not from the containers', async () => {
+it('uses the compose files and the backup, not the current containers, to predict which services a rebuild would start', async () => {
   const forecast = (running: readonly string[]) =>
     open(running).services.forecast({ applications: [], deployment: [] }, newDeadline())
   expect(await forecast(RUNNING)).toEqual({ names: ['billing'], obstacles: [] })
@@ -95,7 +95,7 @@ it('asks for the compose profile if the compose files define two clusters and th
   )
 })
 
-it('lists the services of compose profiles without starting them if the backup does not record which ones were running', async () => {
+it('a rebuild lists the services of compose profiles but does not start them if the backup does not record which ones were running', async () => {
   const { rebuild, services, listNames } = open(null, { COMPOSE_PROFILES: 'current' })
   services.useForRebuild({ running: null, named: [] })
   expect(await listNames()).toEqual(['paused'])
@@ -107,7 +107,7 @@ it('lists the services of compose profiles without starting them if the backup d
   expect(await listNames('replay')).toEqual(['replay'])
 })
 
-it('starts the compose services that were running at the time of the backup, and lists the others without starting them', async () => {
+it('a rebuild starts the compose services that were running at the time of the backup, and lists the others without starting them', async () => {
   const { rebuild, services, builder, listNames } = open(RUNNING)
   services.useForRebuild({ running: [...RUNNING, 'unreadable'], named: [] })
   expect(await listNames()).toEqual(['billing'])

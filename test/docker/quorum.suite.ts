@@ -17,7 +17,7 @@ const copyZooKeeperData = async ({ clients, sandbox, nodeName }: TestLab): Promi
 }
 
 export const describeDockerQuorum = (lab: SharedDockerLab) =>
-  describe(`Kafka ${lab.kafka} in Docker`, () => {
+  describe(`kdr on Kafka ${lab.kafka} in Docker`, () => {
     const getLab = useLab(() => openDockerTestLab(lab))
     testQuorumRecovery(getLab, { copyZooKeeperData })
   })

@@ -108,7 +108,7 @@ describe('the rebuild of a compose project', () => {
     ])
   })
 
-  it('names an application that kdr stopped but that would start as a dependency of another application', async () => {
+  it('detects that starting one application would also start a dependency that kdr has stopped on purpose', async () => {
     const find = async (name: string) =>
       (await builder().applications([name], newDeadline())).find((each) => each.name === name) as KafkaApplication
     await builder().hold(await find('database'), newDeadline())

@@ -145,7 +145,7 @@ const testContainerFaults = (getLab: () => DockerRegistryLab): void => {
 }
 
 export const describeDockerRegistry = (kafka: LabVersion) =>
-  describe(`Kafka ${kafka} in Docker`, () => {
+  describe(`kdr on Kafka ${kafka} in Docker`, () => {
     const sandbox = createDockerSandbox()
     afterAll(() => sandbox.clear())
     const getLab = useLab(() => openDrilledLab(sandbox, kafka))

@@ -79,7 +79,7 @@ const testContainerFaults = (getLab: () => DockerTestLab): void => {
 }
 
 export const describeDockerSingleBroker = (lab: SharedDockerLab) =>
-  describe(`Kafka ${lab.kafka} in Docker`, () => {
+  describe(`kdr on Kafka ${lab.kafka} in Docker`, () => {
     const getLab = useLab(() => openDockerTestLab(lab))
     testSingleBrokerRecovery(getLab, { minRecords: 100, testPlatform: () => testContainerFaults(getLab) })
   })

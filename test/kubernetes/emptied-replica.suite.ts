@@ -50,7 +50,7 @@ export const runOnClaim = async (
  * records.
  */
 export const describeKubernetesEmptiedReplica = (kind: ClusterSubject['mode'], getDeployment: () => DeployedCluster) =>
-  describe(`pods of Kafka on ${kind}`, () => {
+  describe(`kdr on Kubernetes, for Kafka with ${kind}`, () => {
     let opened: ReturnType<typeof openKubernetesSubject>
     beforeAll(() => {
       opened = openKubernetesSubject(kind, getDeployment().namespace)

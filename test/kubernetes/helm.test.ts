@@ -101,7 +101,7 @@ beforeAll(async () => {
 })
 afterAll(() => Promise.all([platform.close(), space.remove(), sandbox.clear()]))
 
-it('prints a command with which Helm adopts the rebuilt objects and can upgrade them afterwards', async () => {
+it('a rebuild from the output of helm template prints a command after which Helm owns the rebuilt objects and can upgrade them', async () => {
   const { rebuild, builder } = platform
   assert(rebuild !== null && builder !== null)
   await run('helm template one CHART --values VALUES > kafka.yaml')
@@ -138,7 +138,7 @@ it('lets helm upgrade succeed after kdr has scaled, recreated, started and stopp
   expect(await readBilling()).toMatchObject({ replicas: 2, savedReplicas: 1 })
 })
 
-it('prints the rollback command for a rollout with a missing image, and then replaces the stuck pod', async () => {
+it('kdr prints the rollback command for a Helm rollout with a missing image, and replaces the stuck pod after the rollback', async () => {
   await space.ready('kafka-1')
   await upgrade('image=kdr.local/tools:none')
   const { rollout } = await waitForRevision('kafka-1', 'new')
@@ -177,7 +177,7 @@ it('plans to scale a StatefulSet back up even if its Helm manifest sets no repli
   expect(plan?.changes.flatMap(({ diff }) => diff)).toContain('+ StatefulSet kafka spec.replicas: 2')
 })
 
-it('detects both KEDA and Flux on one application, and pauses Flux first', async () => {
+it('kdr advises pausing Flux first and KEDA second for an application that both of them manage', async () => {
   kubectl('-n', NAMESPACE, 'label', 'deployment/billing', 'helm.toolkit.fluxcd.io/name=shop')
   const ownerReferences = [{ apiVersion: 'keda.sh/v1alpha1', kind: 'ScaledObject', name: 'lag', uid: '1' }]
   await space.apply({

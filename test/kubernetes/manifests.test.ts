@@ -117,7 +117,7 @@ it('creates the same objects from manifests as kubectl apply', async () => {
   expect(readField('statefulset/kafka', '.spec.template.spec.volumes[0].configMap.defaultMode')).toBe('493')
 })
 
-it('updates objects as kubectl apply does, keeps manual additions, and shows every change without secrets', async () => {
+it('kdr updates objects as kubectl apply does, keeping fields that were added by hand, and lists each change without showing secrets', async () => {
   for (const side of [BY_KDR, BY_KUBECTL]) {
     kubectl('-n', side, 'set', 'env', 'statefulset/kafka', '-c', 'kafka', 'BY_HAND=1', 'KAFKA_HEAP_OPTS=-Xmx9g')
     kubectl('-n', side, 'label', 'service/kafka', 'by=hand')
@@ -130,7 +130,7 @@ it('updates objects as kubectl apply does, keeps manual additions, and shows eve
   expect(JSON.stringify(changes)).not.toMatch(new RegExp(`battery-staple|${btoa('battery-staple')}`))
 })
 
-it('changes one of two environment variables with the same name', async () => {
+it('applying a manifest changes the right environment variable if a container has two with the same name', async () => {
   const files = writeManifests('second', BY_KDR)
   const text = readFileSync(path.join(files, 'changed.yaml'), 'utf8').replace(
     'SET_TWICE, value: b',

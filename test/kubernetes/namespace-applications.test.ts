@@ -77,7 +77,7 @@ afterAll(async () => {
   await sandbox.clear()
 })
 
-it("makes kdr doctor name the permissions missing in an application's namespace, and print a Role for them", async () => {
+it("kdr doctor names the permissions that kdr lacks in an application's namespace, and prints a Role that grants them", async () => {
   const config = join(sandbox.home, 'pattern.yaml')
   const cluster = {
     platform: { kubernetes: { kubeconfig, namespace: NAMESPACE } },
@@ -91,7 +91,7 @@ it("makes kdr doctor name the permissions missing in an application's namespace,
   expect(out).toMatch(new RegExp(`kind: Role.*namespace: ${SHOP}`))
 })
 
-it("needs only deploy/rbac-applications.yaml in an application's namespace", async () => {
+it("the Role in deploy/rbac-applications.yaml grants every permission that kdr needs in an application's namespace", async () => {
   const role = readShippedManifest('rbac-applications.yaml', NAMESPACE).replaceAll(
     'namespace: shop',
     `namespace: ${SHOP}`,

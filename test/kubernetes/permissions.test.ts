@@ -74,7 +74,7 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
     expect(dry.out).toContain('kafka-2')
   })
 
-  it('stops a real recovery before the first approval, and names the missing permissions', async () => {
+  it('is refused a real recovery before the first approval prompt, and is told which permissions are missing', async () => {
     const before = await snapshotPods(all)
     const result = await sandbox.kdr([
       'recover',

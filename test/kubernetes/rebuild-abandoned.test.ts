@@ -66,7 +66,7 @@ afterAll(async () => {
   await testNamespace.remove()
 })
 
-it('continues an abandoned rebuild on the disks that it created, and refuses if a disk of the old cluster comes back', async () => {
+it('a rebuild continues on the disks that an abandoned rebuild created, but refuses if a disk of the lost cluster comes back', async () => {
   const old = JSON.parse(kubectl('get', 'pv', readVolumeName('kafka'), '-o', 'json'))
   for (const set of STATEFUL_SETS) {
     await stopStatefulSet(set)

@@ -14,9 +14,12 @@ it.each([
   // The lab gives node N the range 10.244.N.0/24, and no object of the API shows that while no pod runs.
   ['pods', () => ['10.244.1.7', '10.244.2.7', '10.244.3.7']],
   ['services', () => listValues('services', 'spec.clusterIP')],
-])("makes the lab's addresses of %s unroutable on this machine", (_, listAddresses) => {
-  const addresses = listAddresses()
-  expect(addresses).not.toEqual([])
-  for (const address of addresses)
-    expect(spawnSync('ip', ['route', 'get', address], { encoding: 'utf8' }).stderr, address).toContain('unreachable')
-})
+])(
+  'the addresses of the %s of the Kubernetes test cluster cannot be reached directly from the machine that runs the tests',
+  (_, listAddresses) => {
+    const addresses = listAddresses()
+    expect(addresses).not.toEqual([])
+    for (const address of addresses)
+      expect(spawnSync('ip', ['route', 'get', address], { encoding: 'utf8' }).stderr, address).toContain('unreachable')
+  },
+)

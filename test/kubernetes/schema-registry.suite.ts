@@ -70,11 +70,11 @@ const openRegistryDeployment = async (mode: QuorumMode): Promise<RegistryTestLab
 }
 
 export const describeKubernetesRegistry = (mode: QuorumMode) =>
-  describe(`Kafka with ${mode} on Kubernetes`, () => {
+  describe(`kdr on Kubernetes, for Kafka with ${mode}`, () => {
     const getLab = useLab(() => openRegistryDeployment(mode))
     testRegistryRecovery(getLab)
 
-    it("accepts writes through the Schema Registry's Service again", async () => {
+    it('the Schema Registry is reachable through its Service, and in READWRITE mode, after the recoveries', async () => {
       expect(await openRegistryClient(getLab()).mode(SERVICE_URL, null, newDeadline())).toBe('READWRITE')
     })
   })

@@ -82,7 +82,7 @@ describe("the test replacement for Strimzi's Cluster Operator", () => {
     await waitForNew(`pod/${second}`, old)
   })
 
-  it('hangs on a frozen node that stays Ready, and ignores even a pause until the operator restarts (K2, K9)', async () => {
+  it('hangs on a frozen Kafka node whose pod stays Ready, and does not notice a pause annotation until it is restarted (K2, K9)', async () => {
     const old = readPodUid(third)
     lab.signalNode(third, 'STOP')
     startTurn()
@@ -103,7 +103,7 @@ describe("the test replacement for Strimzi's Cluster Operator", () => {
     expect([lab.read(KAFKA, '.status.clusterId'), lab.read(KAFKA, '.status.listeners')]).toEqual([clusterId, ''])
   })
 
-  it('fails to resize a Lost volume claim, and replaces claim and pod on delete-pod-and-pvc (K6, K7)', async () => {
+  it('fails to resize a Lost volume claim, and replaces the claim and its pod when the pod is annotated with delete-pod-and-pvc (K6, K7)', async () => {
     const claim = `pvc/data-0-${first}`
     const old = lab.readUid(claim)
     await lab.pause()
@@ -118,7 +118,7 @@ describe("the test replacement for Strimzi's Cluster Operator", () => {
     expect(lab.read(claim, '.spec.resources.requests.storage')).toBe('2Gi')
   })
 
-  it('deletes the CAs but not the claims with a Kafka resource, and reuses a cluster id only from its status (K8)', async () => {
+  it("keeps the volume claims but deletes the CA Secrets when a Kafka resource is deleted, and reuses a cluster id only if the resource's status has it (K8)", async () => {
     const [clusterId, claims] = [lab.read(KAFKA, '.status.clusterId'), lab.read('pvc', '.items[*].metadata.uid')]
     const [pool, kafka] = JSON.parse(lab.kubectl('get', 'kafkanodepool/mixed', KAFKA, '-o', 'json')).items
     const recreate = async (annotations: object) => {

@@ -46,7 +46,7 @@ export const testDrills = (getTarget: () => DrillTarget, ids?: readonly string[]
   for (const id of ids ?? IN_PLACE_SCENARIO_IDS) {
     const expectRecovers = () => expectDrillRecovers(getTarget(), id, { lost: 0, unread: {} })
     it.skipIf(impossible.includes(id))(
-      `diagnoses and recovers the fault of the drill ${id} without losing a record`,
+      `a drill of ${id} gets the right diagnosis, and recovers the cluster without losing a record`,
       expectRecovers,
       TEST_TIMEOUT_MS,
     )
@@ -55,7 +55,7 @@ export const testDrills = (getTarget: () => DrillTarget, ids?: readonly string[]
 
 export const testRebuildDrills = (getTarget: () => DrillTarget): void => {
   it.each(REBUILD_SCENARIO_IDS)(
-    'diagnoses the fault of the drill %s, and rebuilds the cluster with every backed-up record exactly once',
+    'a drill of %s gets the right diagnosis, and rebuilds the cluster with every backed-up record exactly once',
     (id) => expectDrillRecovers(getTarget(), id, { lostSaved: 0, duplicated: 0, unread: {} }),
     TEST_TIMEOUT_MS,
   )

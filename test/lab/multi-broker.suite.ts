@@ -42,7 +42,7 @@ const PAIRS = [
 /** Needs the topic of `createOrdersTopic`, and no topic with min ISR 1. It stops the ledger. */
 export const testMultiBrokerRecovery = (getLab: () => TestLab): void => {
   describe('recovery of several brokers', () => {
-    it('starts the brokers in an order that needs no unclean election, when their ISRs differ', async () => {
+    it('starts the brokers in an order that needs no unclean election, when different partitions wait for different brokers', async () => {
       const lab = getLab()
       await createTestTopics(lab.clients, { __kdr_pairs: { assignments: PAIRS, minIsr: 1 } })
       await waitForHealthyLab(lab)

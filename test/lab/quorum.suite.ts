@@ -104,7 +104,7 @@ const testEmptyDisks = <Lab extends TestLab>(
   getLab: () => Lab,
   { copyZooKeeperData, formatController }: QuorumOptions<Lab>,
 ): void => {
-  it('copies the data of the surviving ZooKeeper server, and starts that server before the servers with empty disks', async ({
+  it("saves a copy of the only ZooKeeper server's data that survived, and starts that server before the servers with empty disks", async ({
     skip,
   }) => {
     const lab = getLab()
@@ -127,7 +127,7 @@ const testEmptyDisks = <Lab extends TestLab>(
     expect(readFileSync(path.join(runs, archive)).subarray(0, 2).toString('hex')).toBe('1f8b')
   })
 
-  it('starts only the wiped controller, once its disk is formatted', async ({ skip }) => {
+  it('starts a wiped controller once its disk is formatted, and starts no other node', async ({ skip }) => {
     const lab = getLab()
     skip(lab.mode !== 'kraft', 'needs KRaft')
     expect(await lab.injectFault('wipe-controller')).toEqual([lab.nodeName('controller', 3)])
@@ -136,7 +136,7 @@ const testEmptyDisks = <Lab extends TestLab>(
   })
 
   it.skipIf(copyZooKeeperData === undefined)(
-    'restores ZooKeeper from a copy while the brokers are stopped',
+    'restores lost ZooKeeper data from a copy given with --snapshot, and keeps the brokers stopped meanwhile',
     async ({ skip }) => {
       const lab = getLab()
       skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)

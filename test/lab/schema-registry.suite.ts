@@ -191,7 +191,7 @@ const testStoppedInstances = (getLab: () => RegistryTestLab): void => {
     expect({ ...(await lab.snapshot()), [killed]: '' }).toEqual({ ...before, [killed]: '' })
   })
 
-  it('marks a schema export as incomplete while all Schema Registry instances are stopped, and starts them in order', async () => {
+  it('marks a schema export as incomplete if every Schema Registry instance is stopped, and then starts the instances one by one', async () => {
     const lab = getLab()
     await lab.injectFault('stop-registry')
     await expectDiagnosis(lab, 'schema-registry')
@@ -256,7 +256,7 @@ export const testImportAndKafkaFailures = (getLab: () => RegistryTestLab): void 
 
 /** `testPlatform` adds the tests of one platform, which run while the ledger still writes. */
 export const testRegistryRecovery = (getLab: () => RegistryTestLab, testPlatform?: () => void): void => {
-  describe('Schema Registry', { timeout: 900_000 }, () => {
+  describe('the recovery of Schema Registry', { timeout: 900_000 }, () => {
     testExport(getLab)
     testStoppedInstances(getLab)
     testLostTopic(getLab)

@@ -47,7 +47,7 @@ const testStoppedBroker = (getLab: () => TestLab): void => {
     ['CI=1', [], { CI: '1' }],
     ['only some of the required --allow values', ['--non-interactive', '--allow', 'restart'], {}],
   ])(
-    'names the missing approval flags, changes nothing and exits with 4 without approval (%s)',
+    'changes nothing without approval, names the missing approval flags, and exits with 4 (%s)',
     async (_, flags, env) => {
       const lab = getLab()
       const result = await expectUntouched(lab, () =>
@@ -57,7 +57,7 @@ const testStoppedBroker = (getLab: () => TestLab): void => {
     },
   )
 
-  it('starts only the stopped broker, and leaves no canary topic behind', async () => {
+  it('starts only the stopped broker, and deletes the test topic with which it verifies the recovery', async () => {
     const lab = getLab()
     const node = lab.nodeName('broker', 3)
     const junit = path.join(lab.sandbox.home, 'junit.xml')

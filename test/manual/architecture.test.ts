@@ -7,13 +7,13 @@ const ROOT = path.join(import.meta.dirname, '..', '..')
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8')
 const PAGES = ['docs/architecture.md', 'CONTRIBUTING.md']
 
-it.each(PAGES)('finds every file and folder that %s names', (page) => {
+it.each(PAGES)('every file and folder that %s names exists', (page) => {
   const paths = [...read(page).matchAll(/`((?:src|test|deploy|bin)\/[a-z0-9/.-]+)`/g)].map(([, name = '']) => name)
   expect(paths.length).toBeGreaterThan(3)
   expect(paths.filter((name) => !existsSync(path.join(ROOT, name)))).toEqual([])
 })
 
-it.each(PAGES)('finds every function and type that %s names', (page) => {
+it.each(PAGES)('every function and type that %s names exists in the source', (page) => {
   const files = readdirSync(path.join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
   const source = files.flatMap((file) => (file.endsWith('.ts') ? [read(path.join('src', file))] : []))
   const words = new Set(source.join('\n').match(/\w+/g))

@@ -44,7 +44,7 @@ const refusal = async (line: string): Promise<string | null> => {
   }
 }
 
-it('detects an unknown flag in a command line', async () => {
+it("the check of the manual's command lines detects an unknown flag", async () => {
   expect(await refusal('kdr diagnose --no-such-flag')).toContain('--no-such-flag')
 })
 

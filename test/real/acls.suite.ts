@@ -105,7 +105,7 @@ const formatAcls = (acls: readonly AclBinding[]) =>
   acls.map((each) => JSON.stringify(Object.entries(each).sort())).sort()
 
 export const describeAcls = (kafka: LabVersion): void => {
-  describe(`Kafka ${kafka} with an authorizer`, () => {
+  describe(`kdr's Kafka client on Kafka ${kafka} with an authorizer`, () => {
     let lab: RealLab
     let admin: KafkaClient
     let limited: KafkaClient
@@ -404,7 +404,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       const restore = () => run('limited', 'restore', 'latest', 'all', '--topic-prefix', 'dr.', ...RESTORE_GRANTS)
       afterAll(() => sandbox.clear())
 
-      it('is refused before anything is created, names the missing permissions, and works after the printed ACL commands have run', async () => {
+      it('is refused before anything is created, and succeeds after the ACL commands that it prints have been run', async () => {
         writeFileSync(join(sandbox.home, 'password'), LIMITED_USER.password)
         const login = `sasl: { mechanism: plain, username: limited, password: { file: "${join(sandbox.home, 'password')}" } }`
         const cluster = (bootstrap: readonly string[], more = ''): string =>

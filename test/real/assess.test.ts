@@ -113,7 +113,7 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     )
   })
 
-  it('counts all records of a deleted topic as lost, and after its restore only the records written after the backup', async () => {
+  it('counts all records of a deleted topic as lost, but once the topic is restored only those that were written after the backup', async () => {
     await lab.clients.kafka.deleteTopics([ORDERS], newDeadline())
     const gone = await assess(24, '--against', survey)
     expect(lostIn(gone)).toEqual({ 'orders-0': 'missing 130', 'orders-1': 'missing 100', 'orders-2': 'missing 107' })
@@ -133,7 +133,7 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     expect(alone.window?.seconds).toBeGreaterThan(0)
   })
 
-  it('counts a second loss of records that were written after the first recovery', async () => {
+  it('counts the lost records of a topic that is deleted and restored a second time', async () => {
     const second = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
     await write(ORDERS, 1, 3)
     const latest = await done('assess', '--save')

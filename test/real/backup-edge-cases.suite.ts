@@ -109,7 +109,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
       expect(await committed('pacing', 'paced.paced')).toBe(1500n)
     })
 
-    it('detects a recreated topic with fewer records, and records a gap in a topic whose log start offset has moved', async () => {
+    it('makes a full backup instead of an incremental one if a topic was recreated with fewer records, and records a gap if the log start offset has moved', async () => {
       await producer.createTopic('again')
       await producer.writeValues('again', ['old 0', 'old 1', 'old 2'])
       await create('again')
@@ -190,7 +190,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
       expect(result.out + result.err).toContain('it has 2 partitions')
     })
 
-    it('caps min ISR at a lower replication factor, and reports that', async () => {
+    it('lowers min.insync.replicas in a restore with a smaller replication factor, and reports that', async () => {
       await producer.createTopic('capped', { 'min.insync.replicas': '2' })
       await producer.writeValues('capped', ['x'])
       const { name: full } = await create('capped')
@@ -222,7 +222,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
       expect(await restore(full, 0, '--topic-prefix', 'old.')).toMatchObject({ records: 2 })
     })
 
-    it('skips a consumer group that has members, reports the restore as incomplete, and completes it once the group is empty', async () => {
+    it("reports a restore as incomplete while a consumer group has members, and restores that group's offsets once it is empty", async () => {
       await producer.createTopic('busy')
       await producer.writeValues('busy', ['a', 'b', 'c'])
       await commit('busy-group', 'busy', 2n)
@@ -249,7 +249,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
       expect(await committed('busy-group', 'busy.busy')).toBe(2n)
     })
 
-    it('restores an archive of the old backup script only as text, and only with --lossy', async () => {
+    it('restores an archive of the shell script that kdr replaces only with --lossy, because that archive has only text', async () => {
       const old = 'full_backup_20250102_030405'
       const at = path.join(lab.sandbox.home, old, 'legacy')
       for (const folder of [store, at]) mkdirSync(folder, { recursive: true })
@@ -329,7 +329,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
       expect(await producer.readValues('last.alone')).toEqual(await producer.readValues('alone'))
     }
     it(
-      "names a dead broker that has a partition's only replica within 10 s, waits for it, and continues the restore",
+      "names a dead broker that has a partition's only replica within 10 s, and continues the restore when that broker is back",
       testOnlyReplica,
     )
 

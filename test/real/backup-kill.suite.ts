@@ -33,7 +33,7 @@ const createSeededRandom = (seed: number) => {
 }
 
 export const describeBackupKills = (kafka: LabVersion, { creates, restores, broker }: KillCounts) =>
-  describe(`kdr killed in backups, Kafka ${kafka}, KDR_SEED=${SEED}`, () => {
+  describe(`backups and restores in which kdr is killed, Kafka ${kafka}, KDR_SEED=${SEED}`, () => {
     const name = `killed${kafka.replace('.', '')}`
     const random = createSeededRandom(SEED)
     let backups: BackupHarness

@@ -60,7 +60,7 @@ describe('a backup store in a directory', () => {
     await store.put('small', toSource('fits'), signal)
   })
 
-  it('can be pruned while the disk is full, and takes its lock as soon as there is room', async (context) => {
+  it('can be pruned although the disk is too full for a lock file, and is locked as soon as there is room', async (context) => {
     const folder = mounted(['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs'])
     if (folder === null) return context.skip('nothing can be mounted here')
     const store = openDirectoryStore({ path: folder })

@@ -86,7 +86,7 @@ export const describeBackups = (kafka: LabVersion) =>
       }
     })
 
-    it("writes an archive whose manifest the runbook's tar and jq commands can read", () => {
+    it('writes an archive whose manifest can be read with plain tar and jq', () => {
       const folder = path.join(backups.sandbox.home, 'shell')
       const lines = [
         `mkdir ${folder} && cd ${folder} && cp '${archive(full)}' latest_backup.tar.gz`,
@@ -134,7 +134,7 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(await backups.names()).toEqual([full, second])
     })
 
-    it('backs up a recreated topic from its beginning, although it is longer than before', async () => {
+    it('backs up a recreated topic from its beginning in an incremental backup, even if it now has more records than the old topic', async () => {
       await backups.write('recreate', source, '35')
       const created = await backups.create(source, '--incremental')
       expect(created).toMatchObject({
@@ -192,7 +192,7 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('changes nothing in a second restore', async () => {
+    it('changes nothing if the same backup is restored a second time', async () => {
       const result = await backups.backup([
         'restore',
         full,

@@ -8,7 +8,7 @@ import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
 import { expectExit } from './kdr-run.ts'
 
 export const describeProcessEmptiedReplica = (kafka: LabVersion) =>
-  describe(`processes of Kafka ${kafka}`, () => {
+  describe(`kdr on Kafka ${kafka} as local processes`, () => {
     const name = `emptied-${kafka}`
     let lab: ProcessLab
     beforeAll(async () => {

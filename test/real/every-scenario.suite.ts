@@ -43,7 +43,7 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
         const { id, drill } = scenario
         const fault = kafka === '3.5' ? drill.usual : (drill.kraft ?? drill.usual)
 
-        it("is diagnosed within ten seconds of injecting the scenario's fault", async () => {
+        it('is diagnosed in less than ten seconds once its fault has been injected', async () => {
           await waitForHealthy()
           const broken = await lab.sandbox.kdr(['lab', 'break', fault, '--name', name])
           expectExit(broken, 0)

@@ -164,7 +164,7 @@ export const describeGuards = (kafka: LabVersion): void => {
     })
     afterAll(() => stopProcessLab(lab))
 
-    it('lets --force G1 override the min ISR check for single-replica partitions only if the loss of each one is accepted', async () => {
+    it('overrides the min ISR check (--force G1) for single-replica partitions only if the operator accepts the loss of each one', async () => {
       const { sandbox, clients, name } = lab
       await createTestTopics(clients, { __kdr_alone: { assignments: [[1], [1]], minIsr: 1 } })
       const uids = await clients.uids()

@@ -134,7 +134,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       })
     })
 
-    it('is reused by a second kdr lab up, which is refused for another Kafka version', async () => {
+    it('is reused by a second kdr lab up with the same options, but not for another Kafka version', async () => {
       const before = await readLabStatus(lab.name, lab.home)
       expect(await startLab(lab.options)).toEqual(before)
       const other = kafka === '4' ? '3.5' : '4'
@@ -238,7 +238,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       await waitForLogLine(lab, 'kafka3', STARTED_LOG_LINES[mode])
     })
 
-    it('kills the named broker, and the other broker with the highest id, for the fault kill-two', async () => {
+    it('kills the named broker and, of the others, the one with the highest id when the fault kill-two is injected', async () => {
       expect(await openLabFaults(lab.stateFile).inject('kill-two', { broker: 1 }, NO_ABORT)).toEqual([
         'kafka1',
         'kafka3',
@@ -260,7 +260,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       ])
     })
 
-    it('stops all quorum nodes, and refuses a ZooKeeper fault on KRaft and the reverse', async () => {
+    it('stops all ZooKeeper servers or controllers on request, and refuses a fault that is meant for the other kind of quorum', async () => {
       const [right, wrong] =
         mode === 'zookeeper'
           ? (['stop-zookeeper', 'stop-controllers'] as const)

@@ -73,7 +73,7 @@ describe('a lab (a local test cluster) that fails to start', () => {
     },
   )
 
-  it('refuses a half-started lab while the kdr that starts it is alive, and recreates the lab otherwise', async () => {
+  it('is not touched by a second start while the first kdr process is alive, and is recreated once that process is gone', async () => {
     const lab = prepareRealLab('3.9', { kafka: '3.9', controllers: 'combined' })
     try {
       const first = await startLab(lab.options)

@@ -13,7 +13,7 @@ const KILL_PRELOAD = path.join(import.meta.dirname, 'kill-at.mjs')
 const THROTTLE_KEYS = ['leader.replication.throttled.rate', 'follower.replication.throttled.rate']
 
 export const describeProcessMultiBroker = (kafka: LabVersion) =>
-  describe(`processes of Kafka ${kafka}`, () => {
+  describe(`kdr on Kafka ${kafka} as local processes`, () => {
     const getLab = useLab(() => openProcessTestLab(`multi-${kafka}`, kafka))
     // ZooKeeper: multi-broker-docker.
     if (kafka === '4') testMultiBrokerRecovery(getLab)
@@ -21,7 +21,7 @@ export const describeProcessMultiBroker = (kafka: LabVersion) =>
     const readRows = async (topic: string) => (await getLab().clients.rows()).filter((row) => row.topic === topic)
     const listBrokers = async () => (await getLab().clients.kafka.metadata(newDeadline())).brokers.map(({ id }) => id)
 
-    it('elects the replica with the most records, although the controller would take another, and restores the replica order', async () => {
+    it('elects the replica with the most records, although the controller would choose another, and then restores the original replica order', async () => {
       const lab = getLab()
       const { clients } = lab
       await lab.ledger.stop()

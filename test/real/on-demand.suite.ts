@@ -9,7 +9,7 @@ import { expectExit, flattenOutput } from './kdr-run.ts'
 
 /** The lab has records in topics called shop.*. */
 export const testLazyModules = (lab: () => ProcessLab): void =>
-  it('covers every lazily imported module that needs brokers', async () => {
+  it('the commands of this test load every lazily imported module that needs brokers', async () => {
     const { sandbox, name } = lab()
     const tracer = createModuleTracer(sandbox.home)
     const kdr = (line: string, store: string, env: Readonly<Record<string, string>> = {}) =>

@@ -91,7 +91,7 @@ it('recovers a recreated topic from its earlier backup, although kdr is killed a
   expect(await listUnread()).toEqual(NEW.slice(15).sort())
 })
 
-it('restores the earlier offsets of a group, although the newest backup has the offsets after the reset', async () => {
+it("restores a group's offsets from before an accidental reset, although the newest backup was made after the reset", async () => {
   await backUp()
   expectExit(await lab.sandbox.kdr(['lab', 'break', 'reset-offsets', '--group', 'billing', '--name', lab.name]), 0)
   await backUp()

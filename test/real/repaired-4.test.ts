@@ -40,7 +40,7 @@ beforeAll(async () => {
 afterAll(() => stopProcessLab(lab), 120_000)
 
 describe('a broker that died of a wrong configuration', { timeout: 300_000 }, () => {
-  it('is started only with approval, fails with its log line quoted while the setting is wrong, and recovers once it is corrected', async () => {
+  it('stays down with the error from its log quoted while the setting is wrong, and is recovered once the setting is corrected', async () => {
     await kill(3)
     appendFileSync(properties('kafka3'), 'num.io.threads=abc\n')
     await start('kafka3')
@@ -70,7 +70,7 @@ describe('a broker with a second log directory', { timeout: 400_000 }, () => {
     expect(readFileSync(path.join(second(), 'meta.properties'), 'utf8')).toContain('cluster.id=')
   })
 
-  it('is not restarted while its failed directory is missing, and is recovered once the directory is back', async () => {
+  it('is not restarted while its failed second directory is missing, and is recovered once that directory is back', async () => {
     const around = Array.from({ length: 6 }, () => [1, 2, 3])
     await lab.clients.kafka.createTopic('__kdr_spread', around, {}, newDeadline())
     await whole()

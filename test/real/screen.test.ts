@@ -162,7 +162,7 @@ describe('an approval prompt that waits for an answer', () => {
   })
 })
 
-it('shows the remaining planned changes in a resumed run, and lets one answer approve them', async () => {
+it('shows the remaining planned changes in a resumed run, and lets one answer approve them all', async () => {
   const loss = await openLostCluster()
   const first = await runAtTerminal(composeRebuild(loss).deps)
   for (const change of ['restore', 'stop']) {

@@ -49,7 +49,7 @@ export const describeTransactionalBackups = (kafka: LabVersion, count: number) =
     })
     afterAll(() => backups?.clear())
 
-    it(`restores exact word counts and whole transfers from ${count} backups, and to an earlier time`, {
+    it(`restores consistent data of transactional applications (exact word counts, no half-done transfer) from ${count} backups, also to an earlier time`, {
       timeout: 3_600_000,
     }, async () => {
       const folder = path.join(backups.sandbox.home, 'applications')

@@ -95,13 +95,13 @@ const expectGoodAdvice = async (
 describe.each([
   ['zookeeper', { name: 'staging' }],
   ['kraft', { name: 'shop', flags: ['--project', 'shop'] }],
-] as const)('printed commands in a %s cluster that was selected as %j', (mode, cluster) => {
+] as const)("kdr's advice in a %s cluster that was selected with the options %j", (mode, cluster) => {
   const selection = { cluster, config, store, timeout }
   const open = () => openSimulation({ mode, registries: 2, partitions: 3 })
   const faults = open().faults.supported.filter((fault) => getFaultRecipe(fault).hits !== 'data')
 
   it.each([...faults.entries()])(
-    'prints only commands that select the same cluster after fault %i, %s',
+    'names the same cluster in every command that it prints after fault %i, %s',
     async (row, fault) => {
       const simulation = open()
       // A cluster that cannot have the fault stays healthy, and is refused too.
@@ -139,7 +139,7 @@ describe.each([
     await expectCommandsToSelect(cluster.name, events)
   })
 
-  it('still shows the advice of the step that refused to continue when the diagnosis advises another command', async () => {
+  it('includes the advice of the step that refused to continue, even if the diagnosis advises another command', async () => {
     const simulation = open()
     await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
     await simulation.clock.sleep(seconds(30))
@@ -160,6 +160,6 @@ describe.each([
     expect(events).toContainEqual(expect.objectContaining({ text: 'the step that refused advises: add --gone 2' }))
   })
 
-  it('makes the test helper fail for a printed command that does not name the cluster', () =>
+  it('fails the check of these tests if a printed command does not name the cluster', () =>
     expect(expectCommandsToSelect(cluster.name, `run kdr verify --config ${config}`)).rejects.toThrow(/'prod'/))
 })

@@ -140,7 +140,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(followUps).toEqual([BILLING])
     })
 
-    it('names the affected group after the disks went back to an older state, although the operator was never asked to accept that loss', async () => {
+    it('names the affected group after the disks were rolled back to an older state, although no prompt asked to accept that loss', async () => {
       expect((await recover(await openLoss('older disks', mode))).followUps).toEqual([BILLING])
     })
 
@@ -187,7 +187,7 @@ it('warns about a running group, which may have read further than it has committ
   expect((await recover(simulation)).question?.text.at(-1)).toContain('billing may have read lost records')
 })
 
-it('reports the log end offsets after the loss instead of the affected groups if it cannot read the consumer groups', async () => {
+it('gives the offsets at which the shortened logs ended, instead of naming groups, if it cannot read the consumer groups', async () => {
   const simulation = await openLoss('a deleted folder')
   const groupOffsets = () => Promise.reject(new KdrError('not allowed', { code: 'groups-incomplete' }))
   const ports = { ...simulation.ports, backup: { ...simulation.ports.backup, groupOffsets } }

@@ -75,7 +75,7 @@ describe('kdr assess', () => {
     expect(found.records).toEqual({ lost: 320, sure: true })
   })
 
-  it('counts the records written after the backup if it has a saved cluster state, and reports only a time window if it has just the backup', async () => {
+  it('counts the lost records exactly from a saved cluster state, but reports only a time window if it has only the backup', async () => {
     const store = createMemoryStore()
     const first = await openSourceCluster()
     const name = await backUpSimulation(first, store)

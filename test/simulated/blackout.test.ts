@@ -135,7 +135,7 @@ describe('the recovery from a power cut on Kubernetes with ZooKeeper', () => {
 })
 
 it.each([{ combined: 3 }, {}])(
-  'first stops a broker that runs and waits for its quorum after a power cut: %j',
+  'first stops a broker that has restarted by itself and is waiting for its quorum: %j',
   async (options) => {
     const simulation = await afterPowerCut({ mode: 'kraft', ...options })
     getDisasters(simulation).revive('kafka1')
@@ -170,7 +170,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
 describe('a recovery in which copying a replica between brokers fails', () => {
   const failToCopy = () => Promise.reject(new KdrError('no space left', { code: 'data-unreachable' }))
 
-  it('refuses to go on, names the cause and the folders, and copies only the remaining folders on resume', async () => {
+  it('stops and names the cause, and on resume copies only the partition folders that are still missing', async () => {
     const simulation = await afterPowerCut({ mode: 'zookeeper' })
     const { copyReplicas } = simulation.write.platform
     const first = await recover(simulation, {

@@ -9,7 +9,7 @@ import { composeRun, openSimulation } from './harness.ts'
 it.each([
   ['no loss if the leaders have every record that the disks had before', 0, 0],
   ['an unknown loss if the leaders have fewer records than a disk had before', 5, null],
-])('reports %s, on combined nodes after a power cut', async (_, more, lost) => {
+])('a recovery of combined broker and controller nodes after a power cut reports %s', async (_, more, lost) => {
   const simulation = openSimulation({ mode: 'kraft', combined: 3 })
   await simulation.write.kafka.append(
     { topic: 'orders', partition: 0 },

@@ -73,7 +73,7 @@ describe('a complete-loss recovery that was killed', () => {
     },
   )
 
-  it("recognises its own half-restored cluster by the backup's records if there are no applications, and refuses any other cluster", async () => {
+  it("is continued by a new run only if the half-restored cluster has the backup's cluster id and no records but the backup's", async () => {
     const none = { applications: [] }
     const { clusterId } = await (await openBackedUpCluster(none)).simulation.ports.kafka.metadata(NO_ABORT)
     const again = async (backupOf: string | null, written: number) => {
@@ -209,7 +209,7 @@ describe("a complete-loss recovery from backed-up records that are older than th
     expect(await retentionOf(loss.simulation)).toBe('-1')
   })
 
-  it('keeps the records if only a broker default, not a topic setting, limits the size of a partition', async () => {
+  it('switches retention off too if the size limit that would delete records comes from a broker default, not from a topic setting', async () => {
     const { simulation, store, ...loss } = await openBackedUpCluster({
       faults: { files: { 'log.retention.bytes': '10000' } },
     })

@@ -14,7 +14,7 @@ const composeAmended = async (amend: (now: Survey) => Partial<Survey>, rebuild: 
   return { deps: { ...deps, observe }, events, world: loss.simulation.world }
 }
 
-it('stops no application in a complete-loss recovery if one of them would lose its volume claims', async () => {
+it('a complete-loss recovery refuses before it stops any application if stopping one of them would delete its volume claims', async () => {
   const { deps, world } = await composeAmended(({ applications }) => ({
     applications: mapKnown(applications, (all) =>
       all.map((each) => (each.name === 'billing' ? { ...each, retainCommand: 'kubectl patch' } : each)),

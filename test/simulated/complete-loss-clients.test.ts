@@ -38,7 +38,7 @@ describe('a producer that writes during a rebuild without ACLs', () => {
     ['load-data', 'survey', 0],
     ['load-data', 'write', 2],
   ])(
-    'delays only the restore of its own topic if it writes in the step %s, before a %s',
+    "delays the restore of its own topic but of no other if it writes in the step %s, before kdr's next %s",
     async (step, moment, partition) => {
       const loss = await openLiveLoss()
       const first = await loss.run({ client: onceAt(step, () => loss.write('orders', partition), moment) })
@@ -89,7 +89,7 @@ describe('a producer that writes during a rebuild without ACLs', () => {
   )
 
   it.each([true, false])(
-    'makes the rebuild stop until it is resumed, unless the operator confirms that the producer is stopped (confirmed: %s)',
+    'stops the rebuild, unless the operator confirms at the prompt that the producer is stopped (confirmed: %s)',
     async (confirms) => {
       const loss = await openLiveLoss()
       const approver: Approver = {
@@ -108,7 +108,7 @@ describe('a producer that writes during a rebuild without ACLs', () => {
     },
   )
 
-  it('has its records restored by a new run if kdr was killed right after it deleted their topic', async () => {
+  it("loses no record if kdr is killed right after it deleted the producer's topic to restore it, and a new run takes over", async () => {
     const loss = await openLiveLoss()
     const { run } = await loss.run({ client: onceAt('check-target', () => loss.write('orders')) })
     await expect(
@@ -121,7 +121,7 @@ describe('a producer that writes during a rebuild without ACLs', () => {
   })
 })
 
-it('rebuilds with one command if ACLs keep the producer out, and leaves no DENY ACL behind', async () => {
+it('a rebuild finishes with one command if ACLs keep the producer out, and leaves no DENY ACL behind', async () => {
   const acls = [parseAcl('ALLOW User:app ALL TOPIC *')]
   const loss = await openLiveLoss({ rights: { acls }, faults: { files: { [ALLOW_EVERYONE_KEY]: 'true' } } })
   const mayWrite = authorizeByAcls(loss.simulation, 'User:app', true)
@@ -137,7 +137,7 @@ it('rebuilds with one command if ACLs keep the producer out, and leaves no DENY 
 })
 
 it.each(['load-data', 'commit-groups'])(
-  'names a consumer group that starts in the step %s, and sets its offsets on resume',
+  "a rebuild names a consumer group that starts too early, in the step %s, and sets that group's offsets on resume",
   async (step) => {
     const loss = await openLiveLoss()
     const first = await loss.run({ client: onceAt(step, () => setBilling(loss.simulation, true)) })
@@ -219,7 +219,7 @@ describe('a rebuild with running clients after a kill of kdr', () => {
 })
 
 describe('a restore that gives chosen topics priority with --first', () => {
-  it('restores the schemas and the chosen topic, and starts the registry, before it restores the other topics', async () => {
+  it('restores the schemas and the chosen topic, and starts the Schema Registry, before it restores the other topics', async () => {
     const loss = await openLiveLoss({ registries: 1 })
     const client = onceAt('preserve-offsets', async () => {
       expect(await dumpPartition(loss.simulation, 'orders', 0)).toEqual(['0 to 0'])
@@ -234,7 +234,7 @@ describe('a restore that gives chosen topics priority with --first', () => {
     await loss.expectAllRecords()
   })
 
-  it('does not start the registry early if that would also start an application', async () => {
+  it('does not start the Schema Registry before the other topics are restored if that would also start an application', async () => {
     const loss = await openLiveLoss({ registries: 1 })
     const hasStarted = () => loss.simulation.world.effects.some(({ what }) => what === 'release')
     const started: boolean[] = []
@@ -249,7 +249,7 @@ describe('a restore that gives chosen topics priority with --first', () => {
     expect([exit, ...started, hasStarted()], why).toEqual(['ok', false, true])
   })
 
-  it("next restores the other topics that the chosen topic's consumer group reads, also in kdr backup restore", async () => {
+  it('restores the chosen topic first, then the other topics that its consumer group reads, and then the rest', async () => {
     const [source, target, store] = [await openSourceCluster(), openSimulation({ topics: [] }), createMemoryStore()]
     await source.write.restore.commitOffsets(
       'billing',

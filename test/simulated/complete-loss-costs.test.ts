@@ -70,7 +70,7 @@ const readRetention = async ({ simulation }: CompleteLossSetup) =>
 const takeSurvey = ({ simulation }: CompleteLossSetup) =>
   composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
 
-it('prints one command that turns retention back on for all topics, and lists them in kdr readiness until that command has run', async () => {
+it('a rebuild that has switched retention off prints one command to turn it back on, and kdr readiness lists the topics until that command has run', async () => {
   const loss = await openLostCluster(CLUSTER)
   const { simulation, store, name } = loss
   const command = `kdr backup restore ${name} retention`
@@ -99,7 +99,7 @@ it('prints one command that turns retention back on for all topics, and lists th
   expect((await restoreRetention(loss)).verdict.cause).toBe('nothing-to-recover')
 })
 
-it('applies the restore flags to a rebuild, forecasts its duration in the first approval prompt, and records its throughput', async () => {
+it('a rebuild applies the restore flags, and forecasts its duration in the first approval prompt from the throughput of earlier restores', async () => {
   const loss = await openLostCluster(CLUSTER)
   const measuredLoads = [
     { run: 'trial', at: '2026-11-23T03:15:00Z', bytes: 1e9, seconds: 1e9, workers: 1, offsetsPerSecond: null },
@@ -122,7 +122,7 @@ it('applies the restore flags to a rebuild, forecasts its duration in the first 
   expect([listLoads('memory'), listLoads('another store')]).toMatchObject([[{ bytes: work.bytes, workers: 1 }], []])
 })
 
-it('advises --retained-only for a backup chain that is larger than the disks, in kdr readiness and in the recovery', async ({
+it("kdr readiness and the recovery advise --retained-only if a backup chain is larger than the brokers' disks", async ({
   onTestFinished,
 }) => {
   const first = await openBackedUpCluster(CLUSTER)

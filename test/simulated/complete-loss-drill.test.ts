@@ -98,7 +98,7 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
     expect(kept).toEqual([3, 3])
   })
 
-  it('counts the same loss as kdr assess if some records were stored but acknowledged too late', async () => {
+  it('counts the same number of lost records as kdr assess, even if some records were stored but acknowledged late', async () => {
     const { report } = await drill(mode, undefined, true)
     expect(report).toMatchObject({ outcome: 'recovered', problems: [], ledger: { lostSaved: 0, duplicated: 0 } })
     expect(report.ledger.lost).toBeGreaterThan(0)
@@ -144,7 +144,7 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
     }
   })
 
-  it('is neither reported as recovered nor made worse by the recovery of any other scenario', async () => {
+  it('is not reported as recovered, and is not made worse, if the operator runs the recovery of another scenario', async () => {
     for (const other of OTHERS) {
       const { simulation } = await openLostCluster({ mode, registries: 2 })
       const result = await executeRun(composeRun(simulation, { scenario: await loadRunbook(other) }).deps)

@@ -52,24 +52,29 @@ describe('a rebuild with a Kafka Streams application', () => {
   it.each([
     ['a changelog topic', 'counter-sums-changelog', ''],
     ['only the metadata of its offsets', 'other', 'AgAAAZvQ7sAA'],
-  ])("unblocks the application's group only after the last topic, recognising it by %s", async (_, topic, metadata) => {
-    const loss = await openLossAfter(commitOffset(metadata), { ...FENCED, topics: withTopic(topic) })
-    const may = authorizeByAcls(loss.simulation, 'User:app')
-    const seen: boolean[] = []
-    const client = onceAt('load-data', () => seen.push(may('TOPIC', 'people', 'READ'), may('GROUP', 'counter', 'READ')))
+  ])(
+    "keeps the application's consumer group blocked until the last topic is restored, and recognises the application by %s",
+    async (_, topic, metadata) => {
+      const loss = await openLossAfter(commitOffset(metadata), { ...FENCED, topics: withTopic(topic) })
+      const may = authorizeByAcls(loss.simulation, 'User:app')
+      const seen: boolean[] = []
+      const client = onceAt('load-data', () =>
+        seen.push(may('TOPIC', 'people', 'READ'), may('GROUP', 'counter', 'READ')),
+      )
 
-    const { exit, why, opened } = await loss.run({ client, backup: { first: ['people'] } })
+      const { exit, why, opened } = await loss.run({ client, backup: { first: ['people'] } })
 
-    expect([exit, ...seen], why).toEqual(['ok', true, false])
-    expect(opened.map((names) => names.split(',').includes('counter'))).toEqual([false, true])
-  })
+      expect([exit, ...seen], why).toEqual(['ok', true, false])
+      expect(opened.map((names) => names.split(',').includes('counter'))).toEqual([false, true])
+    },
+  )
 
-  it('unblocks a plain consumer group together with its topic', async () => {
+  it('unblocks an ordinary consumer group as soon as its topic is restored', async () => {
     const loss = await openLossAfter(commitOffset('plain'), FENCED)
     expect((await loss.run({ backup: { first: ['people'] } })).opened[0]).toBe('counter,people')
   })
 
-  it('tells the operator to empty the local state, both before the restore and at the end', async () => {
+  it("tells the operator to empty the application's local state stores, both before the restore and at the end", async () => {
     const loss = await openLossAfter(commitOffset(''), { topics: withTopic('counter-sums-changelog') })
     const ending = await loss.run()
     const need = { kind: 'empty-streams-state', when: 'before-opening', groups: ['counter'] }
@@ -140,7 +145,7 @@ describe('a rebuild with Kafka Connect workers that kdr does not control', () =>
     },
   )
 
-  it('needs no resume with --connect-stopped, and drops a source offset that was written before the restore', async () => {
+  it('finishes without a stop if --connect-stopped is given, and discards a source offset that a worker wrote before the restore', async () => {
     const loss = await openLoss()
     const client = onceAt('check-target', () => storePosition(loss.simulation, 200))
     const { exit, why, gates } = await loss.run({ client, backup: { connectStopped: true } })
@@ -227,7 +232,7 @@ describe('a rebuild with Kafka Connect workers that kdr does not control', () =>
     expect(exit, why).toBe('ok')
   })
 
-  it('needs confirmation that the workers are stopped if there are two offsets topics, although the platform shows two workers', async () => {
+  it('asks for confirmation that the workers are stopped if there are two Connect offsets topics, even if the platform shows two workers', async () => {
     const loss = await openLoss({
       topics: [...topics, { name: 'connect-offsets', partitions: 1, configs: COMPACTED }],
       applications: ['worker-1', 'worker-2'].map((name) => ({ name, topic: 'bills' })),
@@ -257,7 +262,7 @@ describe('a rebuild with Kafka Connect workers that kdr does not control', () =>
 describe('the DENY ACLs that keep clients out during a rebuild', () => {
   const findFenceQuestion = ({ gates }: Ending) => gates.find(({ text }) => text[0]?.startsWith('deny clients'))
 
-  it('make kdr warn that producers may have dropped records at any time since the brokers started', async () => {
+  it('lead to a warning that producers may have dropped refused records between the start of the brokers and the removal of these ACLs', async () => {
     const ending = await (await openLiveLoss(FENCED)).run()
     const timeOf = (type: string, key: string) =>
       ending.lines.find((line) => line.type === type && 'key' in line && line.key === key)?.at ?? ''
@@ -273,7 +278,7 @@ describe('the DENY ACLs that keep clients out during a rebuild', () => {
     )
   })
 
-  it('make kdr warn of dropped records only for the time in which they existed, if the brokers allow everyone without ACLs', async () => {
+  it('lead to a warning of dropped records only for the time in which they existed, if the brokers allow everyone while no ACL exists', async () => {
     const ending = await (await openLiveLoss({ ...FENCED, faults: { files: { [ALLOW_EVERYONE_KEY]: 'true' } } })).run()
     const planned = ending.lines.find((line) => line.type === 'step.settled' && line.key === 'plan-fence')
     expect(findNeed(ending, 'check-dropped-records')?.period?.from).toSatisfy(
@@ -281,7 +286,7 @@ describe('the DENY ACLs that keep clients out during a rebuild', () => {
     )
   })
 
-  it('are not created with --no-fence, and the summary still names the period in which the cluster had no ACLs', async () => {
+  it('are not created with --no-fence, and the summary still names the period in which clients were refused for lack of ACLs', async () => {
     const loss = await openLiveLoss(FENCED)
     const client = () => expect(listAcls(loss).filter(isFenceMarker)).toEqual([])
     const ending = await loss.run({ client, backup: { fence: false } })
@@ -306,7 +311,7 @@ describe('the DENY ACLs that keep clients out during a rebuild', () => {
     expect(findNeed(ending, 'lift-fence')).toMatchObject({ topics: ['empty', 'orders'], groups: ['billing'] })
   })
 
-  it('are not trusted under an authorizer that may ignore them, so a topic with new records needs a confirmation', async () => {
+  it('are not trusted under an authorizer that may ignore them, so the rebuild stops if a topic has new records', async () => {
     const files = { [ALLOW_EVERYONE_KEY]: 'true', 'authorizer.class.name': 'example.KeycloakAuthorizer' }
     const loss = await openLiveLoss({ ...FENCED, faults: { files } })
     const { exit, why } = await loss.run({ client: onceAt('plan-fence', () => loss.write('orders')) })
@@ -366,7 +371,7 @@ it('names every restored topic in the report, although the screen shows only som
   expect(verdict.followUps?.find(({ kind }) => kind === 'restart-clients')?.topics).toHaveLength(108)
 })
 
-describe('restored partitions that get a leader slowly', () => {
+describe('a rebuild whose restored partitions get their leaders slowly', () => {
   /** Hides the offsets of each partition of orders for `delay` longer than those of the one before it. */
   const runWithDelay = async (delay: number) => {
     const loss = await openLiveLoss()
@@ -388,12 +393,12 @@ describe('restored partitions that get a leader slowly', () => {
     return loss.run({ amend })
   }
 
-  it('are waited for as long as more of them become ready', async () => {
+  it('keeps waiting as long as the number of ready partitions grows', async () => {
     const { exit, why } = await runWithDelay(45_000)
     expect(exit, why).toBe('ok')
   })
 
-  it('end the run with the outcome unknown once the number of ready partitions stops growing', async () => {
+  it('ends with the outcome unknown once the number of ready partitions stops growing', async () => {
     const { exit, why } = await runWithDelay(3_600_000)
     expect([exit, why]).toEqual(['unknown', expect.stringContaining('could not be read')])
   })

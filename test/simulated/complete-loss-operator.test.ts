@@ -63,7 +63,7 @@ it.each([
   ['refused', true, 1],
   ['refused', false, 0],
 ])(
-  'ends as %s if a topic to restore already exists (a Kubernetes operator creates topics: %s; records in it: %i)',
+  'a rebuild ends as %s if a topic to restore already exists (a Kubernetes operator creates topics: %s; records in the topic: %i)',
   async (outcome, declared, records) => {
     const setup = await openLostCluster(CLUSTER)
     const { simulation } = setup
@@ -87,7 +87,7 @@ it.each([
   [[], { outcome: 'stopped', hint: expect.stringContaining('scale it'), hasActed: false }],
   [['OWNER'], { outcome: 'recovered', hasActed: true }],
 ] as const)(
-  'refuses to continue if only a Kubernetes operator can scale Kafka Connect down, unless --force overrides that (forced: %j)',
+  'a rebuild stops if only a Kubernetes operator can scale Kafka Connect down, unless --force overrides that (forced: %j)',
   async (force, expected) => {
     const setup = await openLostCluster(CLUSTER)
     const reader = setup.simulation.ports.platform.rebuild as RebuildReader

@@ -108,7 +108,7 @@ describe.each(MODES)('the recovery from a complete loss in %s', (mode) => {
   })
 
   it.each(['runs', 'is stopped'])(
-    "advises moving the quorum's data aside if only the quorum still has its disks and %s",
+    'refuses, and advises moving the metadata aside, if every broker disk is lost but the quorum still has its disks and %s',
     async (quorum) => {
       const loss = await openBackedUpCluster({ mode })
       const { simulation } = loss
@@ -238,7 +238,7 @@ describe('the recovery from a complete loss', () => {
   })
 
   it.each(['lost', 'built again'])(
-    'does not date the loss from the start of a broker that still runs although its disk is lost (cluster: %s)',
+    'does not mistake the start time of a broker that runs on a lost disk for the time of the loss (cluster: %s)',
     async (state) => {
       const statement = async (change: (now: Survey) => Survey) => {
         const loss = await openLostCluster({ applications: [] })
@@ -265,7 +265,7 @@ describe('the recovery from a complete loss', () => {
     },
   )
 
-  it('accepts --gone for a broker whose disk cannot be read', async () => {
+  it("goes ahead although one broker's disk cannot be read if --gone declares that broker lost", async () => {
     const loss = await openBackedUpCluster()
     getDisasters(loss.simulation).unmount('kafka2')
     getDisasters(loss.simulation).loseEverything()

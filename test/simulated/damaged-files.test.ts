@@ -60,7 +60,7 @@ describe('damaged files in a data directory', () => {
   it.each([
     ['kafka-2', ALL],
     ['ctl2', ['snapshot', 'quorum-state']],
-  ] as const)('may be moved aside on %s although it exits before it logs its id', async (name, kinds) => {
+  ] as const)('may be moved aside on %s although that node exits before it logs its node id', async (name, kinds) => {
     const simulation = openSimulation({ mode: 'kraft', restartPolicy: 'always', set: true })
     damage(simulation, name, kinds)
     await simulation.clock.sleep(minutes(1))
@@ -166,7 +166,7 @@ describe('damaged files that may be the last copy', () => {
   })
 })
 
-describe('a log directory with data, but without meta.properties', () => {
+describe('a log directory with data but without meta.properties', () => {
   /** Until kdr has emptied the disk. */
   const composeUnmarkedRun = async (
     replicas: readonly number[],

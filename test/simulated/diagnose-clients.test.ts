@@ -114,7 +114,7 @@ const withTransaction = (age: Millis) => (survey: Survey) => {
 }
 
 describe('diagnosis of consumer groups', () => {
-  it('reports nothing for a large lag, a leftover offset and an ignored group, and does not wait', async () => {
+  it('reports healthy at once despite a large lag, an offset in a topic that the group no longer reads, and an ignored group', async () => {
     const simulation = await openCluster()
     setGroup(simulation, 'batch', 50n, ['orders'])
     setGroup(simulation, 'moved-on', 10n, ['events'])
@@ -159,7 +159,7 @@ describe('diagnosis of consumer groups', () => {
     await resetting
   })
 
-  it('reports at-risk at once for a running group whose offset is outside the log, and says that the group may just commit rarely', async () => {
+  it('reports at-risk for a running group whose offset is outside the log, and says at the first diagnosis that the group may only commit rarely', async () => {
     const simulation = await openCluster()
     setGroup(simulation, 'billing', 10n, ['orders'])
     const previous = await diagnose(simulation)
@@ -194,7 +194,7 @@ describe('diagnosis of consumer groups', () => {
     expect(await readScreen(withMirror)).toMatch(/--reset-offsets.*restart MirrorMaker/)
   })
 
-  it('does not wait for its requests about consumer groups and transactions while a broker is down', async () => {
+  it('does not wait for answers about consumer groups and transactions while a broker is down', async () => {
     const simulation = await openCluster(50n, { mode: 'zookeeper' })
     await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
     await simulation.clock.sleep(seconds(30))
@@ -274,7 +274,7 @@ describe('diagnosis of internal topics', () => {
     ['3', []],
     ['4', ['internal-topic-not-creatable: __transaction_state']],
   ])(
-    'names a missing internal topic only if its replication factor (%s) exceeds the number of brokers',
+    'names an internal topic that does not exist yet only if its replication factor (%s) exceeds the number of brokers',
     async (factor, findings) => {
       const simulation = await openCluster()
       const configs: KafkaReader['configs'] = async (_, names, keys) =>
@@ -311,7 +311,7 @@ describe('diagnosis of internal topics', () => {
 })
 
 describe('an open transaction', () => {
-  it('is named with its age and its expiry once it is a minute old', async () => {
+  it('is named by the diagnosis, with its age and its expiry, once it is a minute old', async () => {
     const view = await diagnose(await openCluster(), { changeSurvey: withTransaction(minutes(8)) })
     expect(summarize(view)).toEqual(['healthy', 'open-transaction: job-1'])
     expect(await readScreen(view)).toContain(
@@ -320,7 +320,7 @@ describe('an open transaction', () => {
     expect(await readScreen(view)).not.toMatch(/Impact:|nothing to repair/)
   })
 
-  it('is named by its producer id if Kafka does not list transactions', async () => {
+  it('is named by its producer id in the diagnosis if Kafka does not list transactions', async () => {
     const changeSurvey = (survey: Survey): Survey => {
       const open = { partition: 'orders-0', producerId: 7n, openSince: 60n, state: null, hangs: false }
       return { ...survey, transactions: known([{ ...open, lastRecordAt: survey.takenAt - minutes(8) }], 'test') }
@@ -330,7 +330,7 @@ describe('an open transaction', () => {
     )
   })
 
-  it('is not named while it is less than a minute old', async () => {
+  it('is not named by the diagnosis while it is less than a minute old', async () => {
     expect(summarize(await diagnose(await openCluster(), { changeSurvey: withTransaction(seconds(59)) }))).toEqual([
       'healthy',
     ])
@@ -341,7 +341,7 @@ describe('a slow broker', () => {
   it.each([
     [300, 'slow-broker'],
     [seconds(4), 'unresponsive-broker'],
-  ])('is named if every answer takes %s ms', async (delay, kind) => {
+  ])('is named by the diagnosis if every answer takes %s ms', async (delay, kind) => {
     const simulation = await openCluster()
     const view = await diagnose(simulation, { kafka: delayPings(simulation, (id) => (id === 2 ? delay : 0)) })
     expect(summarize(view)).toEqual(['healthy', `${kind}: 2`])
@@ -361,7 +361,7 @@ describe('a slow broker', () => {
     ])
   })
 
-  it('is not named for one late answer', async () => {
+  it('is not named by the diagnosis because of one late answer', async () => {
     const simulation = await openCluster()
     const delays = [seconds(3)]
     const kafka = delayPings(simulation, (id) => (id === 2 ? (delays.pop() ?? 0) : 0))
@@ -371,7 +371,7 @@ describe('a slow broker', () => {
   it.each([
     ['all brokers are slow', (id: number) => 400 + 100 * id],
     ['it has only the latency of another region', (id: number) => (id === 2 ? 150 : 0)],
-  ])('is not named if %s', async (_, getDelay) => {
+  ])('is not named by the diagnosis if %s', async (_, getDelay) => {
     const simulation = await openCluster()
     expect(summarize(await diagnose(simulation, { kafka: delayPings(simulation, getDelay) }))).toEqual(['healthy'])
   })

@@ -126,7 +126,7 @@ it('says why a run has failed, and does not advise a resume that would fail agai
   expect(await readText(view)).not.toContain('runs resume')
 })
 
-it('advises resuming a failed recovery once the cluster is healthy, so that its loss is counted', async () => {
+it('advises resuming a failed recovery even after the cluster has become healthy, so that the run can count the lost records', async () => {
   const simulation = await openBroken()
   const { state } = simulation
   state.hooks.exitAfter = () => 100

@@ -161,7 +161,7 @@ describe('the screen of kdr diagnose', () => {
     expect(found.join('\n')).toBe('')
   })
 
-  it('shows, in at least one of the earlier tests, every warning whose truth the simulation can check', () => {
+  it('has shown, in the earlier tests of this file, every warning whose truth the simulation can check', () => {
     expect(JUDGED_WARNINGS.filter((text) => !warned.has(text))).toEqual([])
   })
 })
@@ -218,7 +218,7 @@ describe('the wording of kdr diagnose', () => {
     `)
   })
 
-  it('prints a long manual repair above the last line', async () => {
+  it('prints long instructions for a manual repair on lines of their own, and ends with a short "Next:" line', async () => {
     expect(await screenAfter({}, 'expire-certificate')).toMatchInlineSnapshot(`
       "Verdict: single-broker, broker 3
                broker 3 (kafka3) runs, but accepts no new connection: its certificate

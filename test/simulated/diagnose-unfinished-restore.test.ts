@@ -71,7 +71,7 @@ describe('a rebuild that was killed while it restored records', () => {
     expect((await readDiagnosisView(cluster)).next).toEqual(['runs', 'resume', run])
   })
 
-  it("is shown on one screen, with its topics and the operator's options, if its journal is missing", async () => {
+  it("is diagnosed on one screen, with the half-restored topics and the operator's options, even if the journal of the run is missing", async () => {
     const view = viewWithoutJournal(await readSurvey((await killRebuild()).cluster))
     const screen = await formatScreen(view)
     const text = screen.join(' ').replaceAll(/ +/g, ' ')
@@ -150,7 +150,7 @@ it("reports at-risk while a restore's DENY ACL still blocks one consumer group",
   })
 })
 
-it("reports healthy for a topic without retention and for the user's own DENY ACLs", async () => {
+it("the diagnosis does not mistake unlimited retention or the user's own DENY ACLs for signs of an unfinished restore", async () => {
   const configs = { 'retention.ms': '-1', 'retention.bytes': '-1', 'cleanup.policy': 'delete' }
   const rights = { acls: [parseAcl('DENY User:* ALL TOPIC orders')] }
   const cluster = openSimulation({ topics: [{ name: 'orders', partitions: 1, configs }], groups: [], rights })
@@ -177,7 +177,7 @@ it('still reports healthy if the login may not read ACLs, and says what it could
   expect(diagnoseCluster({ ...survey, restoreSigns: { loading: ['orders'], fenced } }).verdict).toBe('at-risk')
 })
 
-it("says in the diagnosis of a healthy cluster that the runs in the team's shared store were not read", async () => {
+it("the diagnosis of a healthy cluster says so if kdr could not read the recovery runs in the team's shared store", async () => {
   const view = await readDiagnosisView(openSimulation())
   const unreadRuns = ['kdr could not read the shared runs']
   const screen = await formatScreen({ ...view, diagnosis: { ...view.diagnosis, notSeen: unreadRuns }, unreadRuns })

@@ -170,7 +170,7 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
     expect(result.outcome, result.why).toBe(entry.drill.faults[faultOf(entry, mode)]?.outcome ?? 'recovered')
   })
 
-  it('stops at the approval prompt for a missing --allow flag that the check before the run did not detect', async () => {
+  it('stops at the approval prompt, without a change, if an --allow flag is missing and the check before the run has not noticed that', async () => {
     const simulation = await broken(entry, mode)
     const { ask } = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, 'simulated')
     const result = await executeRun((await depsFor(entry, simulation, { approver: { ask } })).deps)

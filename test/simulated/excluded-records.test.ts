@@ -133,7 +133,7 @@ describe('kdr recover with a backup that excludes the records of a topic', () =>
     expect(await shop.recover(topicScenario)).toMatchObject({ exit: 'refused', why })
   })
 
-  it('recovers the topic from an earlier backup, and counts the whole time since then as lost', async () => {
+  it("chooses an earlier backup that has the topic's records, and counts the whole time since that backup as lost", async () => {
     const shop = new Shop()
     await shop.send(numbered('old', 5))
     const name = await shop.backUp()
@@ -160,7 +160,7 @@ describe('kdr recover with a backup that excludes the records of a topic', () =>
   })
 })
 
-it('keeps kdr protect healthy while topics are excluded, keeps the last backups with their records, and backs them up again later', async () => {
+it('kdr protect stays healthy while topics are excluded from backups, and keeps the last backups that have their records', async () => {
   const process = new ProtectProcess({ keepDays: 1 })
   const logs = { orders: makeFakePartition(), clicks: makeFakePartition(), 'clicks-raw': makeFakePartition() }
   for (const [topic, log] of Object.entries(logs)) process.cluster.topic(topic, log)

@@ -52,7 +52,7 @@ it('fails over and back twice', async () => {
 })
 
 it.each([true, false])(
-  'fails back and then fails over again when a log ends with a record that the mirror had not copied (replay: %s)',
+  'kdr can fail back and then fail over again if the last record of a log on the primary was never mirrored (replay of that record: %s)',
   async (replay) => {
     const pair = await openPair({ forward: REPLAY_FILTER })
     appendRecord(pair.a, 'quiet', 0, 'key', 'mirrored')
@@ -73,7 +73,7 @@ it('refuses to treat the primary as lost while the mirror still copies from it',
   expect(pair.forward.state).toBe('RUNNING')
 })
 
-it("refuses to fail back using only the old primary's outdated state while the standby does not answer", async () => {
+it("a failback refuses to rely on the old primary's outdated record of the failover while the standby does not answer", async () => {
   const pair = await openPair()
   await move(pair, 'failover', {
     force: ['one-writer'],
@@ -115,7 +115,7 @@ it('names the principals that can still write after kdr has blocked writes to th
   expect(report?.open).toContainEqual(expect.stringMatching(/^User:batch can write to BOTH/))
 })
 
-it('leaves the applications running while a group has not read the replayed records', async () => {
+it('a failback stops no application while a consumer group has yet to read the records that were replayed from the old primary', async () => {
   const pair = await failOverAndReturn(await openPair({ applications: ['shop'] }))
   pair.consume('audit')
   expect((await pair.run('failback')).why).toContain('replay-read')
@@ -157,13 +157,13 @@ it('does not report a failover as verified if the stopped primary starts again a
   expect((await pair.run('failover', { onEvent })).why).toContain('is back without a fence')
 })
 
-it("gives the groups an offset in the standby's own topics under MirrorMaker's default replication policy", async () => {
+it("a failover under MirrorMaker's default replication policy also gives the consumer groups offsets in the standby's unprefixed topics", async () => {
   const pair = await (await openPair({ policy: 'default' })).losePrimary()
   await move(pair, 'failover')
   expect(pair.b.groups.get('audit')?.offsets.get('orders-1')?.offset).toBe(0n)
 })
 
-it('sets the offsets of a group that only the primary knows, if the primary still answers', async () => {
+it('a failover sets offsets on the standby for a consumer group that exists only on the primary, if the primary still answers', async () => {
   const pair = await openPair({ bookmarks: false })
   pair.forward.isFrozen = true
   const offsets = new Map(pair.a.groups.get('audit')?.offsets)
@@ -172,7 +172,7 @@ it('sets the offsets of a group that only the primary knows, if the primary stil
   expect(report?.groups).toContainEqual(expect.objectContaining({ name: 'new', method: 'log-start' }))
 })
 
-it('does not copy a partition back that had no leader when kdr set the start offsets of the reverse mirror', async () => {
+it("the reverse mirror duplicates no record of a partition that had no leader when kdr set the mirror's start offsets", async () => {
   const pair = await openPair()
   const orders = pair.a.partition('orders', 1)
   const { leader } = orders ?? {}
@@ -187,7 +187,7 @@ it('does not copy a partition back that had no leader when kdr set the start off
 })
 
 it.each(['failover', 'failover-planned'] as const)(
-  'names and archives a record that was written to the old primary while the reverse mirror ran after a %s',
+  'a failback names and archives a record that a client wrote to the old primary while the reverse mirror ran after a %s',
   async (kind) => {
     const pair = await openPair()
     await (kind === 'failover' ? failOverAndReturn(pair) : move(pair, kind))
@@ -213,7 +213,7 @@ it.each(['failover', 'failover-planned'] as const)(
   },
 )
 
-it('does not report a failover without a backup as complete until the applications may write', async () => {
+it('a failover without a backup of the ACLs is not complete until an ACL on the standby lets the applications write', async () => {
   const pair = await (await openPair()).losePrimary()
   pair.backups.objects.clear()
   expect(await pair.run('failover')).toMatchObject({
@@ -247,7 +247,7 @@ it('archives schemas that the mirror had not copied, and does not replay them', 
   expect(listValues(pair.b, '_schemas')).toEqual(['mirrored'])
 })
 
-it('lifts the block on writes for a topic that was deleted on both clusters', async () => {
+it('a failback removes the DENY ACLs that blocked writes, also for a topic that has since been deleted on both clusters', async () => {
   const pair = await openPair()
   appendRecord(pair.a, 'ord', 0, 'key', 'value')
   await pair.wait(seconds(2))

@@ -44,7 +44,7 @@ it('makes every safety check of a failover refuse while the standby cannot be re
   )
 })
 
-it('refuses to fail over from a primary that still serves, and keeps clients from writing to both if forced', async () => {
+it('kdr refuses an unplanned failover while the primary still serves, and never leaves both clusters writable if the failover is forced', async () => {
   const pair = await openPair()
   expect(await pair.run('failover')).toMatchObject({
     ...refusedBy('one-writer'),
@@ -123,7 +123,7 @@ it.each([
   expect(await pair.run('failback', { onEvent })).toMatchObject(expected)
 })
 
-it('does not switch clusters if a record was written although writes were blocked, and includes that record in a new run', async () => {
+it('a planned failover stops if a record reaches the primary although writes were blocked, and a new run carries that record over', async () => {
   const pair = await openPair()
   const slip = after('record-cut', () => appendRecord(pair.a, 'orders', 0, 'late', 'late'))
   expect(await pair.run('failover-planned', slip)).toMatchObject(refusedBy('drained', 'stopped'))
@@ -176,7 +176,7 @@ it.each([
   ['a producer override that names neither cluster', 'proxy:9092', 'refused'],
   ['a producer override that names its target', 'PLAINTEXT://A:9092, a2:9092', 'ok'],
 ])(
-  "starts a reverse connector on the standby's Connect worker only if it writes to the primary: %s",
+  "a failover starts the reverse MirrorMaker connector on the standby's Connect worker only if that connector would write to the primary: %s",
   async (_, servers, exit) => {
     const reverse = { ...REPLAY_FILTER, ...(servers && { 'producer.override.bootstrap.servers': servers }) }
     const pair = await openPair({ mirror: 'connect', reverse })

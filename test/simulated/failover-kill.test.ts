@@ -45,7 +45,7 @@ describe.each(KINDS)('a killed %s', (kind) => {
     return { end: await describeEnd(pair, kind), lines: pair.sims.b.store.find(run).read().lines.length, events }
   }
 
-  it('ends in the same state after kills before and after each change', async () => {
+  it('ends in the same state as without a kill if it is killed and resumed before and after each change', async () => {
     const { end, events } = await runUnkilled()
     const pair = await prepare(kind)
     const killed = new Set<string>()
@@ -65,7 +65,7 @@ describe.each(KINDS)('a killed %s', (kind) => {
   })
 
   it.runIf(KILLS_ALL)(
-    'ends in the same state after a kill at any journal line',
+    'ends in the same state as without a kill if it is killed at any journal line and resumed',
     async () => {
       const { end, lines } = await runUnkilled()
       for (let line = 1; line < lines; line += 1) {

@@ -31,7 +31,7 @@ it('refuses a failover, before it blocks writes, if the mirror dropped a record 
   expect(await pair.run('failover-planned')).toMatchObject({ ...RECOVERED, rpoRecords: 0 })
 })
 
-it('does not switch clusters if the mirror drops a record after kdr first compared the logs, and counts the loss if forced', async () => {
+it('a planned failover stops if the mirror drops a record after kdr first compared the logs, and counts that record as lost if it is forced', async () => {
   const pair = await openPair()
   const { why } = await pair.run(
     'failover-planned',
@@ -75,7 +75,7 @@ it('refuses to treat the primary as lost while its records still arrive through 
   expect(await pair.run('failover', { unfenced: true })).toMatchObject(RECOVERED)
 })
 
-it('fails back with offset syncs on the target cluster and writes blocked by a message size limit', async () => {
+it('kdr fails back without loss or duplicates if the mirror keeps its offset syncs on the target cluster and a message size limit blocks the writes', async () => {
   const forward = {
     ...NO_HEARTBEATS,
     'offset-syncs.topic.location': 'target',
@@ -106,15 +106,18 @@ it("translates a group's offset in a mirrored topic back to the original topic i
 it.each([
   ['failover', true],
   ['failover-planned', false],
-] as const)('names Kafka Streams applications and renamed topics in a %s', async (kind, isInexact) => {
-  const pair = await openPair()
-  for (const topic of ['billing-sums-changelog', 'device-heartbeats']) appendRecord(pair.a, topic, 0, 'key', 'value')
-  await pair.wait(seconds(2))
-  if (kind === 'failover') await pair.losePrimary()
-  const { report, verdict } = await pair.run(kind)
-  expect(report?.open.join()).toMatch(/read both a.device-heartbeats and device-heartbeats.*state.dir/)
-  expect(JSON.stringify(verdict.coverage).includes('application-reset --application-id billing')).toBe(isInexact)
-})
+] as const)(
+  'the report names the Kafka Streams applications, and the topics that MirrorMaker has renamed, after a %s',
+  async (kind, isInexact) => {
+    const pair = await openPair()
+    for (const topic of ['billing-sums-changelog', 'device-heartbeats']) appendRecord(pair.a, topic, 0, 'key', 'value')
+    await pair.wait(seconds(2))
+    if (kind === 'failover') await pair.losePrimary()
+    const { report, verdict } = await pair.run(kind)
+    expect(report?.open.join()).toMatch(/read both a.device-heartbeats and device-heartbeats.*state.dir/)
+    expect(JSON.stringify(verdict.coverage).includes('application-reset --application-id billing')).toBe(isInexact)
+  },
+)
 
 it('prints a reset command with a placeholder for a Kafka Streams application whose group it does not know', async () => {
   const pair = await openPair()
@@ -132,18 +135,21 @@ it.each([
     'consumers are stuck: a transaction is open in orders-0',
   ],
   ['cannot be read', unknown<bigint>('denied', 'ListOffsets'), 'kdr cannot read orders-0: denied'],
-])('does not verify a planned failover while a last stable offset %s', async (_, offset, text) => {
-  const pair = await openPair()
-  const { kafka } = pair.sims.b.ports
-  const { offsets: read } = kafka
-  const offsets: typeof read = async (query, ...rest) =>
-    (await read(query, ...rest)).map((row) =>
-      query.kind === 'last-stable' && row.topic === 'orders' ? { ...row, offset } : row,
-    )
-  const hang = () => [Object.assign(kafka, { offsets }), Object.assign(pair, { isProducing: false })]
-  const { exit, why } = await pair.run('failover-planned', before('verify-stable-offsets', hang))
-  expect([exit === 'ok', why]).toEqual([false, expect.stringContaining(text)])
-})
+])(
+  'a planned failover is not reported as verified while a last stable offset on the standby %s',
+  async (_, offset, text) => {
+    const pair = await openPair()
+    const { kafka } = pair.sims.b.ports
+    const { offsets: read } = kafka
+    const offsets: typeof read = async (query, ...rest) =>
+      (await read(query, ...rest)).map((row) =>
+        query.kind === 'last-stable' && row.topic === 'orders' ? { ...row, offset } : row,
+      )
+    const hang = () => [Object.assign(kafka, { offsets }), Object.assign(pair, { isProducing: false })]
+    const { exit, why } = await pair.run('failover-planned', before('verify-stable-offsets', hang))
+    expect([exit === 'ok', why]).toEqual([false, expect.stringContaining(text)])
+  },
+)
 
 it('refuses to block writes by a message size limit if a producer has used transactions', async () => {
   const pair = await openPair({
@@ -157,7 +163,7 @@ it('refuses to block writes by a message size limit if a producer has used trans
   expect([exit, why]).toEqual(['refused', expect.stringContaining('transactions in orders hanging')])
 })
 
-it('refuses a failover, before it blocks writes, if the standby lacks the last record, although every group has read it', async () => {
+it("a planned failover refuses before it blocks writes if the standby lacks a partition's last record, even if every group has read that record", async () => {
   const pair = await openPair()
   pair.isProducing = false
   pair.forward.drops = 'dropped'

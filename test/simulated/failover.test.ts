@@ -121,7 +121,7 @@ describe('a failover, given the known pitfalls of MirrorMaker', () => {
     expect(pair.b.groups.get('audit')?.offsets.get('orders-0')?.offset).toBe(5n)
   })
 
-  it('keeps a dedicated mirror that starts with its stored configuration from copying old records', async () => {
+  it('keeps a dedicated mirror from copying old records although it starts with an outdated configuration that it has stored', async () => {
     const pair = new SimPair({ reverse: { ...REPLAY_FILTER, topics: 'orders|prices' } })
     appendRecord(pair.a, 'retired', 0, 'old', 'old')
     await (await pair.warmUp()).losePrimary()
@@ -170,7 +170,7 @@ describe('a failover, given the known pitfalls of MirrorMaker', () => {
     expect(pair.listValues('a', 'orders')).toHaveLength(idle)
   })
 
-  it("writes start offsets in MirrorMaker's own format, and stops a failback while a group has not read the replayed records", async () => {
+  it('stops a failback while a consumer group has not read the records replayed from the old primary, and finishes it with --force', async () => {
     const { pair } = await failOver()
     pair.consume('audit')
     await pair.returnPrimary()

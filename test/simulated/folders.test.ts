@@ -61,7 +61,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       return simulation
     }
 
-    it('starts the broker without an extra approval prompt if its disk is intact, and reads each disk once', async () => {
+    it('starts that broker without asking to accept a loss if its disk is intact, and reads each disk only once', async () => {
       const simulation = await withRecords({ mode })
       await kill(simulation, 3, 2, 1)
       const listed: string[] = []
@@ -79,7 +79,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
     })
 
     it.each<FolderDamage>(mode === 'kraft' ? ['missing', 'shortened', 'foreign'] : ['missing', 'shortened'])(
-      "elects another broker if this broker's partition folder is %s, without asking to accept a loss",
+      'elects another broker, without asking to accept a loss, if the partition folder of the last in-sync broker is %s',
       async (kind) => {
         const simulation = await damaged(kind)
         const { result, gates } = await run(simulation)
@@ -90,7 +90,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       },
     )
 
-    it('keeps the records, but reports the loss as unknown, if its folder is missing and min ISR is 1', async () => {
+    it("keeps the records of the other replicas, but reports the loss as unknown, if that broker's partition folder is missing and min ISR is 1", async () => {
       const simulation = await damaged('missing', 1)
       const { result } = await run(simulation)
       expect(result).toMatchObject({
@@ -122,7 +122,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(copies(simulation)).toEqual([10, 10, 10])
     })
 
-    it('also works with the single-broker scenario if the other brokers already run', async () => {
+    it("keeps every record in a single-broker recovery if that broker's partition folder is missing and the other brokers already run", async () => {
       const simulation = await damaged('missing')
       for (const name of ['kafka2', 'kafka3']) getDisasters(simulation).revive(name)
       await simulation.clock.sleep(seconds(30))
@@ -131,7 +131,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(copies(simulation)).toEqual([10, 10, 10])
     })
 
-    it('also works after a power cut that has stopped the quorum', async () => {
+    it("keeps every record if that broker's partition folder is missing after a power cut that has also stopped the quorum", async () => {
       const simulation = await damaged('missing')
       getDisasters(simulation).cutPower()
       const { result } = await run(simulation, { scenario: quorumRunbook })
@@ -139,7 +139,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(copies(simulation)).toEqual([10, 10, 10])
     })
 
-    it('starts no other replica while this broker already leads with an empty log, and advises how to keep the records', async () => {
+    it('starts no other replica while that broker already leads with an empty log, and advises stopping it to keep the records', async () => {
       const simulation = await damaged('missing', 1)
       getDisasters(simulation).revive('kafka1')
       await simulation.clock.sleep(seconds(30))
@@ -154,7 +154,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(copies(simulation)).toEqual([10, 10, 10])
     })
 
-    it('counts the records lost after --force by their leader epoch, although new records have filled the log again', async () => {
+    it('uses leader epochs to count the records that are lost after --force, although new records have filled the log again', async () => {
       const simulation = await damaged('missing', 1)
       getDisasters(simulation).revive('kafka1')
       await simulation.clock.sleep(seconds(30))
@@ -166,7 +166,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
   },
 )
 
-it('stops at a partition folder with another topic id on ZooKeeper, and resumes once the folder is moved away', async () => {
+it('a recovery on ZooKeeper stops at a partition folder that has another topic id, and resumes once the folder is moved away', async () => {
   const simulation = await withRecords({ mode: 'zookeeper' })
   await kill(simulation, 3, 2, 1)
   getDisasters(simulation).damageFolder('kafka1', AT, 'foreign')
@@ -284,7 +284,7 @@ describe('the recovery of combined nodes without a quorum, where the last in-syn
     expect(copies(simulation)).toEqual(expected)
   }
 
-  it('finds the right topic id from the other partitions of the topic', async () => {
+  it('tells which topic id is right from the other partitions of the topic, and keeps the records', async () => {
     const simulation = await withForeignFolder([
       [1, 2],
       [2, 3],
@@ -293,7 +293,7 @@ describe('the recovery of combined nodes without a quorum, where the last in-syn
     expectRecordsKept(simulation, [10, 10, 0])
   })
 
-  it('keeps the records although the disk that shows the right id does not answer at first', async () => {
+  it('keeps the records although the broker whose disk shows the right topic id does not answer at first', async () => {
     const simulation = await withForeignFolder(
       [
         [1, 3, 4],
@@ -310,7 +310,7 @@ describe('the recovery of combined nodes without a quorum, where the last in-syn
     expectRecordsKept(simulation, [10, 0, 10])
   })
 
-  it('starts neither replica if it cannot tell the right id, and goes on once the wrong folder is moved away', async () => {
+  it('starts neither replica if it cannot tell which topic id is right, and keeps the records once the wrong folder is moved away', async () => {
     const simulation = await withForeignFolder([[1, 2]])
     const { result } = await run(simulation, { scenario: quorumRunbook })
     expect(result.why).toContain('kdr cannot tell which is right')

@@ -105,7 +105,7 @@ it.each([
   ['kraft', 'kill-controller', 'stop-controllers', 1],
   ['kraft', 'kill-controller', 'reformat-controllers', 1],
 ] as const)(
-  'names the repair on a %s cluster if the recovery from the fault %s is interrupted by the second fault %s',
+  'leads to a healthy cluster or to a manual repair on a %s cluster if the recovery from the fault %s is interrupted by the second fault %s',
   async (mode, first, second, moment) => {
     const simulation = await openWithRecords({ mode })
     await inject(simulation, first)

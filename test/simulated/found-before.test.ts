@@ -15,24 +15,27 @@ describe.each(['zookeeper', 'kraft'] as const)(
       ['two other brokers', multiBrokerRunbook, ['kafka1', 'kafka2']],
       ['the quorum', quorumRunbook, DEAD[mode]],
       ['the quorum and another broker', quorumRunbook, [...DEAD[mode], 'kafka1']],
-    ] as const)('does not fail the recovery of %s', async (_, scenario, names) => {
-      const simulation = openSimulation({ mode, brokers: 5, logDirs: 2 })
-      getDisasters(simulation).failDirectory('kafka3', true)
-      await simulation.clock.sleep(5000)
-      getDisasters(simulation).cutPower(names)
-      await simulation.clock.sleep(30_000)
-      const { deps, events } = composeRun(simulation, { scenario })
-      const result = await executeRun(deps)
-      expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-      expect(
-        events.some(
-          (event) =>
-            event.type === 'step.settled' &&
-            event.step === 'verify-recovery' &&
-            event.detail.includes('problems from before the run'),
-        ),
-      ).toBe(true)
-      expect(listViolations(simulation)).toEqual([])
-    })
+    ] as const)(
+      'is reported as an earlier problem, and does not make the recovery of %s fail',
+      async (_, scenario, names) => {
+        const simulation = openSimulation({ mode, brokers: 5, logDirs: 2 })
+        getDisasters(simulation).failDirectory('kafka3', true)
+        await simulation.clock.sleep(5000)
+        getDisasters(simulation).cutPower(names)
+        await simulation.clock.sleep(30_000)
+        const { deps, events } = composeRun(simulation, { scenario })
+        const result = await executeRun(deps)
+        expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+        expect(
+          events.some(
+            (event) =>
+              event.type === 'step.settled' &&
+              event.step === 'verify-recovery' &&
+              event.detail.includes('problems from before the run'),
+          ),
+        ).toBe(true)
+        expect(listViolations(simulation)).toEqual([])
+      },
+    )
   },
 )

@@ -98,12 +98,15 @@ it.each([
   [2, 'zookeeper'],
   [3, 'zookeeper'],
   [3, 'kraft'],
-] as const)('recovers the full second disks of %i brokers that run without them (%s)', async (disks, mode) => {
-  const simulation = await fillDisks({ mode, logDirs: 2 }, Array(disks).fill({ second: true }))
-  const result = await recover(simulation)
-  expect(result, result.text).toMatchObject({ end: 'healthy', exit: 'ok' })
-  expect([...listViolations(simulation), ...simulation.world.harms]).toEqual([])
-})
+] as const)(
+  'recovers %i brokers that keep running although their second log directory is full and offline (%s)',
+  async (disks, mode) => {
+    const simulation = await fillDisks({ mode, logDirs: 2 }, Array(disks).fill({ second: true }))
+    const result = await recover(simulation)
+    expect(result, result.text).toMatchObject({ end: 'healthy', exit: 'ok' })
+    expect([...listViolations(simulation), ...simulation.world.harms]).toEqual([])
+  },
+)
 
 it('grows the nearly full disks of brokers that still serve', async () => {
   const nearlyFull = { leftovers: 0, left: GIB / 4 }
@@ -168,7 +171,7 @@ const answerSlowly = ({ clock }: Simulation): typeof UNATTENDED => ({
   },
 })
 
-describe('pods whose disks have filled up one after the other', () => {
+describe('the recovery of broker pods whose disks have filled up one after the other', () => {
   const CANNOT_GROW = { fixed: NO_ROOM.fixed ?? '' }
 
   it.each([
@@ -176,14 +179,14 @@ describe('pods whose disks have filled up one after the other', () => {
     ['kdr deletes files instead of growing the volumes', ZOOKEEPER_PODS, UNCLEAN_ON, CANNOT_GROW],
     ['the brokers have unclean election on', { ...ZOOKEEPER_PODS, faults: { files: UNCLEAN_ON } }, {}, {}],
     ['KRaft has unclean election on', { mode: 'kraft', set: true }, UNCLEAN_ON, {}],
-  ] as const)('keep every record if %s', async (_, options, configs, fill) => {
+  ] as const)('keeps every record if %s', async (_, options, configs, fill) => {
     const simulation = await fillDisksInTurn(options, configs, [fill, fill, fill])
     const result = await recover(simulation, answerSlowly(simulation))
     expect(listViolations(simulation)).toEqual([])
     expect(result, result.text).toMatchObject({ end: 'healthy', runs: 1 })
   })
 
-  it.each(['zookeeper', 'kraft'] as const)('keep every record if the quorum is lost too (%s)', async (mode) => {
+  it.each(['zookeeper', 'kraft'] as const)('keeps every record if the quorum is lost too (%s)', async (mode) => {
     const simulation = await fillDisksInTurn({ mode, set: true, faults: { files: UNCLEAN_ON } }, {})
     const voters = simulation.world.members().filter(({ role }) => role === 'zookeeper' || role === 'controller')
     for (const { name } of voters) getDisasters(simulation).ail(name, 'bad-keystore')
@@ -195,7 +198,7 @@ describe('pods whose disks have filled up one after the other', () => {
     expect(result, result.text).toMatchObject({ end: 'healthy' })
   })
 
-  it('get no room while the only broker with every record cannot start', async () => {
+  it('makes no room on the disks of stale brokers while the only broker that has every record cannot start', async () => {
     const simulation = await fillDisksInTurn(ZOOKEEPER_PODS, UNCLEAN_ON, [{}, {}, NO_ROOM])
     const { text } = await recover(simulation, answerSlowly(simulation))
     await simulation.clock.sleep(minutes(6))
@@ -203,7 +206,7 @@ describe('pods whose disks have filled up one after the other', () => {
     expect(text).toContain('kdr found no safe way to make enough room: the disk of broker 3 is full')
   })
 
-  it('all get room before the first start if unclean election is off', async () => {
+  it('makes room on every disk before it starts the first broker if unclean election is off', async () => {
     const simulation = await fillDisksInTurn(ZOOKEEPER_PODS, {})
     const result = await recover(simulation)
     expect(result, result.text).toMatchObject({ end: 'healthy', exit: 'ok', runs: 1 })
@@ -213,7 +216,7 @@ describe('pods whose disks have filled up one after the other', () => {
   })
 })
 
-it('makes no room on combined nodes without a quorum while their configuration has unclean election on', async () => {
+it('kdr makes no room on the full disks of combined nodes without a quorum if they would then start by themselves with unclean election on', async () => {
   const options = { mode: 'kraft', combined: 3, set: true, faults: { files: UNCLEAN_ON } } as const
   const simulation = await fillDisks(options, [{}, {}, {}])
   // An approver without `missingFlags` stands for a person. An unattended run would already stop in its dry run.

@@ -52,7 +52,7 @@ const INCIDENTS: readonly (readonly [scenario: string, open: () => Promise<Curab
 ]
 
 describe.each(INCIDENTS)('a failure that ends between the diagnosis and the run of %s', (scenario, open) => {
-  it('is only verified by kdr recover, which starts and stops no node', async () => {
+  it('makes kdr recover only verify the cluster, without starting or stopping a node', async () => {
     const incident = await open()
     let isHealed = false
     const { exit, attempts } = await recoverAlone(incident.simulation, {}, async () => {
@@ -164,7 +164,7 @@ describe('a frozen broker that wakes up just before kdr would stop it', () => {
     expect(listTouchedNodes(simulation)).toEqual([])
   })
 
-  it('gets time to register after the question, although kdr has waited for an answer before it', async () => {
+  it('is not restarted if it wakes up during the approval prompt, although kdr had already waited for it before the prompt', async () => {
     const { simulation, removeCause } = await openFrozenNode('kafka3', {}, {})
     let wokeAt: number | null = null
     const ask: Approver['ask'] = (...question) => {
@@ -294,25 +294,28 @@ describe.each([
   ['ctl1', { scenario: quorumRunbook }],
   ['registry2', { scenario: registryRunbook }],
 ] as const)('a run that did not need to restart %s', (name, given) => {
-  it.each(['restarts', 'hangs'] as const)('fails if the node %s during the stability check', async (failure) => {
-    const simulation = openSimulation({ mode: 'kraft', registries: 2 })
-    const { state } = simulation
-    const node = getSimNode(state, name)
-    const fail = (): void => {
-      if (failure === 'hangs') pauseSimNode(state, node)
-      else {
-        killSimNode(state, node)
-        startSimNode(state, node)
+  it.each(['restarts', 'hangs'] as const)(
+    'fails if that node %s while the run checks that the cluster is stable',
+    async (failure) => {
+      const simulation = openSimulation({ mode: 'kraft', registries: 2 })
+      const { state } = simulation
+      const node = getSimNode(state, name)
+      const fail = (): void => {
+        if (failure === 'hangs') pauseSimNode(state, node)
+        else {
+          killSimNode(state, node)
+          startSimNode(state, node)
+        }
       }
-    }
-    const events = (event: RunEvent) => void (isStabilityCheck(event) && state.time.after(seconds(3), fail))
-    const { exit, why } = await executeRun(composeRun(simulation, { ...given, ifNeeded: true, events }).deps)
-    expect(exit).not.toBe('ok')
-    expect(why).toMatch(/during the check|is paused/)
-  })
+      const events = (event: RunEvent) => void (isStabilityCheck(event) && state.time.after(seconds(3), fail))
+      const { exit, why } = await executeRun(composeRun(simulation, { ...given, ifNeeded: true, events }).deps)
+      expect(exit).not.toBe('ok')
+      expect(why).toMatch(/during the check|is paused/)
+    },
+  )
 })
 
-it('keeps watching a broker that has been crashing for as long as another crash would count as flapping', async () => {
+it('a run fails if a broker that has been crashing crashes again five minutes into the stability check', async () => {
   const simulation = openSimulation({ restartPolicy: 'always' })
   const { state } = simulation
   const { deps } = composeRun(simulation, {

@@ -53,7 +53,7 @@ describe('the last known leader of a partition after a power cut', () => {
     )
   })
 
-  it('is started only after another broker was elected if it lacks records, so that those records are kept', async () => {
+  it('is started only after another broker has been elected if its log lacks records that the other broker has', async () => {
     const simulation = await powerCut(1)
     const { result, detail, steps } = await run(simulation)
     expect(detail('record-replicas')).toContain('orders-0: broker 2 is behind, and lacks 1 record of broker 1')
@@ -65,7 +65,7 @@ describe('the last known leader of a partition after a power cut', () => {
     expect(simulation.world.lost()).toEqual([])
   })
 
-  it('is started only with an accepted loss if the disks cannot be read, and the loss is reported as unknown', async () => {
+  it('is started only if the operator accepts a loss when the disks cannot be read, and the loss is reported as unknown', async () => {
     const simulation = await powerCut(0)
     const { platform } = simulation.ports
     const unread = {
@@ -149,7 +149,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       }
     })
 
-    it('moves the partitions that have other replicas, and then names a topic whose only replica was on that broker', async () => {
+    it('moves the partitions that have other replicas off that broker, and then stops and names a topic whose only replica was there', async () => {
       const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
       const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
       await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)
@@ -174,7 +174,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       })
     })
 
-    it('elects preferred leaders before it stops at a partition that is lost', async () => {
+    it('elects the preferred leaders of the other partitions before it stops because of a partition whose only replica is lost', async () => {
       const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
       const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
       await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)

@@ -149,7 +149,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(await recover(simulation, { scenario: multiBrokerRunbook })).toMatchObject(NONE)
     })
 
-    it('is reported by a run that finds the cluster repaired by hand, which ends the incident', async () => {
+    it('is reported one last time by a run that finds the cluster repaired by hand', async () => {
       const { simulation } = await stopHalfWay()
       await startByHand(simulation, 'kafka3')
       expect((await recover(simulation)).verdict).toMatchObject({ cause: 'nothing-to-recover', loss })
@@ -157,7 +157,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(await recover(simulation)).toMatchObject(NONE)
     })
 
-    it('makes kdr recover exit with 9 on a cluster that was repaired by hand after a refusal', async () => {
+    it('makes kdr recover exit with 9 (data was lost) even if the cluster was repaired by hand after a refused run', async () => {
       const { simulation } = await loseFourRecords()
       await recover(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') })
       for (const node of ['kafka1', 'kafka2', 'kafka3']) await startByHand(simulation, node)
@@ -178,7 +178,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(await recover(simulation)).toMatchObject({ exit: 'breached', verdict })
     })
 
-    it('is zero after two runs if the processes were only killed', async () => {
+    it('is zero if the processes were only killed, even if the recovery takes two runs', async () => {
       const simulation = await openCluster(mode)
       getDisasters(simulation).cutPower()
       expect((await recover(simulation, { scenario: quorumRunbook, approver: WITHOUT_BROKER_3 })).exit).toBe('stopped')

@@ -201,7 +201,7 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     expect(new Set(values)).toEqual(new Set([last]))
   })
 
-  it('elects leaders where it can, and names a partition whose records are only on the intact disk of a stopped broker', async () => {
+  it('elects leaders where it can, and stops at a partition whose records are only on the intact disk of a stopped broker', async () => {
     const simulation = openSimulation({ mode, topics: [PAIRS] })
     await simulation.faults.inject('kill-broker', { broker: 1 }, NO_ABORT)
     await simulation.clock.sleep(15_000)
@@ -388,14 +388,14 @@ describe('the recovery of several brokers when all brokers are down', () => {
     return { simulation, events, result: await executeRun(deps), elected: simulation.world.elections.slice(before) }
   }
 
-  it('recovers although no broker is in every ISR, if every configuration file leaves unclean election off', async () => {
+  it("needs no unclean election although no broker is in every ISR, if every broker's configuration file leaves unclean election off", async () => {
     const { simulation, result, elected } = await apart({})
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(elected.filter(({ unclean }) => unclean)).toEqual([])
     expect(listViolations(simulation)).toEqual([])
   })
 
-  it('starts no stale broker if the configuration files cannot be read, says what to do, and goes on once the loss is accepted', async () => {
+  it('starts no out-of-sync broker until the loss is accepted if it cannot read from the configuration files whether unclean election is on', async () => {
     const { simulation, result } = await apart({ unseenFiles: true })
     expect(result).toMatchObject({
       outcome: 'refused',

@@ -42,15 +42,18 @@ const reportOn = (lines: readonly JournalLine[], finished: Parameters<typeof bui
 }
 
 describe('the numbered steps of a runbook', () => {
-  it.each(RUNBOOKS)('are few for $id, and contain each task once and in order', ({ id, outline, parts }) => {
-    expect(outline.length).toBeLessThanOrEqual(id === 'complete-loss' ? 15 : 10)
-    expect(unique(outline.map((step) => step.id))).toHaveLength(outline.length)
-    expect(unique(outline.map((step) => step.title))).toHaveLength(outline.length)
+  it.each(RUNBOOKS)(
+    'are few for $id, and together contain each of its tasks once and in order',
+    ({ id, outline, parts }) => {
+      expect(outline.length).toBeLessThanOrEqual(id === 'complete-loss' ? 15 : 10)
+      expect(unique(outline.map((step) => step.id))).toHaveLength(outline.length)
+      expect(unique(outline.map((step) => step.title))).toHaveLength(outline.length)
 
-    const tasks = listPlaces(parts).filter(({ kind }) => kind === 'step')
-    const grouped = groupByStep(outline, parts).flatMap((step) => listPlaces(step.parts))
-    expect(grouped.map((task) => task.id)).toEqual(tasks.map((task) => task.id))
-  })
+      const tasks = listPlaces(parts).filter(({ kind }) => kind === 'step')
+      const grouped = groupByStep(outline, parts).flatMap((step) => listPlaces(step.parts))
+      expect(grouped.map((task) => task.id)).toEqual(tasks.map((task) => task.id))
+    },
+  )
 
   it('keep their numbers when a cluster starts on retained volumes without a restore', async () => {
     const { outline, steps } = await loadRunbook(completeLossScenario)
@@ -67,7 +70,7 @@ describe('the numbered steps of a runbook', () => {
     expect(parts.map(({ id }) => id)).toEqual(['look', 'infrastructure', 'verify'])
   })
 
-  it('must include every task', () => {
+  it("cannot be defined so that one of the runbook's tasks is left out", () => {
     const step = defineNumberedSteps<Record<'listed' | 'forgotten', Tasks>>()
     const list = [step('only', 'Only', null, (t) => [t.listed])]
     expect(() => arrangeTasks(list, { listed: verifyLight('a'), forgotten: verifyLight('b') })).toThrow('forgotten')

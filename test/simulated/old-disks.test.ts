@@ -113,7 +113,7 @@ describe('a complete-loss recovery on disks that are older than the backup', () 
     },
   )
 
-  it('moves no data if a node starts while kdr waits for approval', async () => {
+  it('moves no data aside if a node starts while kdr waits for approval', async () => {
     const setup = rollBack(await stop(await openBackedUp()))
     const ask: Approver['ask'] = (gate, ...rest) => {
       if (gate.text[0]?.startsWith('set the old data')) getDisasters(setup.simulation).revive('kafka3')
@@ -125,13 +125,13 @@ describe('a complete-loss recovery on disks that are older than the backup', () 
     expect(countMoves(setup)).toBe(0)
   })
 
-  it('moves no data while one disk cannot be read', async () => {
+  it('moves no data aside while one disk cannot be read', async () => {
     const setup = await openBackedUp()
     getDisasters(setup.simulation).unmount('kafka2')
     expect((await executeRun(composeRebuild(rollBack(await stop(setup)), COMPARING).deps)).exit).toBe('refused')
   })
 
-  it('moves no data if the deployment would start no node', async () => {
+  it('moves no data aside if the deployment files would start no node', async () => {
     const setup = rollBack(await stop(await openBackedUp()))
     const plan = async () => ({ source: 'manifests without replicas', digest: '', changes: [] })
     Object.assign(setup.simulation.ports.platform.rebuild ?? {}, { plan })
@@ -139,7 +139,7 @@ describe('a complete-loss recovery on disks that are older than the backup', () 
     expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('set replicas') })
   })
 
-  it('asks the operator to stop a cluster that runs on the old disks', async () => {
+  it('refuses while the cluster is running on those disks, and asks the operator to stop it', async () => {
     expect(await executeRun(composeRebuild(rollBack(await openBackedUp()), COMPARING).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('lack 60 records of orders'),
@@ -149,7 +149,7 @@ describe('a complete-loss recovery on disks that are older than the backup', () 
 })
 
 describe.each(['zookeeper', 'kraft'] as const)('a recovery from the existing disks of a %s cluster', (mode) => {
-  it('is advised if old disks also have records that the backup lacks, and names the backup for the missing records', async () => {
+  it('is advised instead of a restore if disks that are older than the backup also have records that the backup lacks', async () => {
     const setup = await openBackedUp({ mode })
     await produceSampleRecords(setup.simulation, 'people', 0, 30, 1, 1)
     rollBack(await stop(setup))
@@ -168,12 +168,12 @@ describe.each(['zookeeper', 'kraft'] as const)('a recovery from the existing dis
     expect(exit).toBe('breached')
   })
 
-  it('detects that brokers came back on disks from a snapshot while their quorum kept running', async () => {
+  it("detects that the brokers' disks were rolled back to a snapshot even if the quorum kept running meanwhile", async () => {
     const setup = rollBack(await stop(await openBackedUp({ mode }), ['kafka1', 'kafka2', 'kafka3']))
     expect((await recoverFromDisks(setup, multiBrokerScenario)).why).toContain('lack 60 records of orders')
   })
 
-  it('reports no loss on current disks, which complete-loss refuses to replace', async () => {
+  it('reports no loss if the disks are up to date, and a complete-loss recovery refuses to replace such disks', async () => {
     const setup = await stop(await openBackedUp({ mode }))
     expect((await executeRun(composeRebuild(setup, COMPARING).deps)).exit).toBe('refused')
     expect(await recoverFromDisks(setup)).toMatchObject({ exit: 'ok', rpoRecords: 0, verdict: { coverage: [] } })
@@ -200,7 +200,7 @@ it('recovers although the backup store does not answer, and says what it has not
 })
 
 it.each(['backup', 'no backup'])(
-  'counts the records that old disks lack only once, with a saved cluster state and %s',
+  'a recovery on disks from an older snapshot counts each missing record only once, with a saved cluster state and %s',
   async (other) => {
     const setup = await openBackedUp()
     const { simulation, store } = setup
@@ -216,7 +216,7 @@ it.each(['backup', 'no backup'])(
   },
 )
 
-it('compares the disks with neither a partial backup nor a backup that was made during the run', async () => {
+it('kdr checks the age of the disks against the newest backup of all topics that was made before the run', async () => {
   const { simulation, store, name } = await openBackedUp()
   const { clock, state } = simulation
   await clock.sleep(seconds(5))

@@ -66,7 +66,7 @@ describe('a lost volume of a pod that a Kubernetes operator manages', () => {
     expect(listViolations(simulation)).toEqual([])
   })
 
-  it('is named in the approval prompt for installing a copy of the metadata log on that controller', async () => {
+  it('is named as one that kdr will replace, in the approval prompt for installing a copy of the metadata log on its controller', async () => {
     const controllers = ['ctl1', 'ctl2', 'ctl3']
     const simulation = await withoutPods(controllers, { lost: new Set(controllers) })
     const { gateText, why } = await recover(simulation, { ...REBUILD, approver: declineAt('put ') })
@@ -117,7 +117,7 @@ describe('a paused Kubernetes operator', () => {
     expect(result.outcome, result.why).toBe('recovered')
   })
 
-  it('does not keep an unattended run from starting the Kubernetes operator to recreate missing controller pods', async () => {
+  it('is started by an unattended run if it is stopped and missing controller pods must be recreated', async () => {
     const simulation = await withoutPods(['ctl1', 'ctl2'], { runs: false })
     const result = await recover(simulation, { scenario: quorumRunbook, approver: grant('restart', 'change') })
     expect(result.outcome, result.why).toBe('recovered')
@@ -144,7 +144,7 @@ describe('a Kubernetes operator that does not run', () => {
     expect(result.why).toContain('pod-return refuses: kafka2 would not be created again')
   })
 
-  it('is started while kdr keeps the missing pods stopped, which then start one by one', async () => {
+  it('is started in a paused state, so that kdr can let the missing pods start one by one', async () => {
     const simulation = await withoutPods(['kafka2', 'kafka3'], { runs: false })
     const result = await recover(simulation, { scenario: multiBrokerRunbook, approver: grant('restart', 'change') })
     expect(result.outcome, result.why).toBe('recovered')
@@ -163,7 +163,7 @@ describe('a Kubernetes operator that does not run', () => {
     expect(simulation.operator.pause).toBeNull()
   })
 
-  it('is unpaused after Ctrl-C', async () => {
+  it('is unpaused again if kdr has paused it and the user presses Ctrl-C', async () => {
     const simulation = await withoutPods(['kafka2'], { runs: false })
     const interrupt = new AbortController()
     const approver = declineAt('start kafka2', () => interrupt.abort())
@@ -191,7 +191,7 @@ describe('a run with a Kubernetes operator that ends early', () => {
 })
 
 describe("a Kubernetes operator's reconciliation that is stuck before a rebuild of the quorum", () => {
-  it('is named, and resolved by a restart of the operator', async () => {
+  it('is named in an approval prompt, and is resolved by a restart of the operator', async () => {
     const simulation = await withEmptyControllers()
     const result = await recover(simulation, REBUILD)
     expect(result.outcome, result.why).toBe('recovered')
@@ -199,7 +199,7 @@ describe("a Kubernetes operator's reconciliation that is stuck before a rebuild 
     expect(simulation.operator.calls.join()).toMatch(/^pause,restart(,hold ctl\d){3}(,release ctl\d){3},unpause$/)
   })
 
-  it('is waited for if kdr cannot see the operator, and kdr prints the restart command', async () => {
+  it("is waited for if kdr cannot see the operator's pod, and kdr prints the command that restarts the operator", async () => {
     const simulation = await withEmptyControllers({ isVisible: false })
     simulation.state.time.after(minutes(2), () => Object.assign(simulation.operator, { isStuck: false }))
     const result = await recover(simulation, REBUILD)
@@ -208,7 +208,7 @@ describe("a Kubernetes operator's reconciliation that is stuck before a rebuild 
     expect(simulation.operator.calls).not.toContain('restart')
   })
 
-  it('stays paused after a declined rebuild while the controllers must not start, and is unpaused by a new run', async () => {
+  it('stays paused if the user declines the rebuild, so that the empty controllers do not start, and is unpaused by a new run', async () => {
     const simulation = await withEmptyControllers()
     const declined = await recover(simulation, { ...REBUILD, approver: declineAt('put ') })
     expect(declined.events).toContain('NOT DONE: Give back what kdr has paused or held down: quorum-majority refuses')

@@ -99,7 +99,7 @@ describe('the list of planned changes when the cluster changes during a run', ()
     expect(events.filter(({ type }) => type === 'plan.made')).toHaveLength(2)
   })
 
-  it('leaves out a branch that the run will not take', async () => {
+  it('leaves out the changes of an alternative path that the run will not take', async () => {
     const room = createRoom('a', 'b', 'c')
     const branches = ['b', 'c'].map((id) => ({ id, when: id, parts: [switchOn(room, id)] }))
     const choice = choose({ id: 'which', title: 'Which', pick: () => ({ branch: 'c', because: 'test' }), branches })
@@ -116,7 +116,7 @@ describe('the list of planned changes when the cluster changes during a run', ()
     expect(plans.map(({ endsAt }) => endsAt)).toEqual(['not before a', null])
   })
 
-  it('waits only once for a step whose preview is slow, and lists the later changes after that step has run', async () => {
+  it('waits only once for a step that is slow to plan, and lists the later changes after that step has run', async () => {
     const room = createRoom('a', 'b', 'c', 'd')
     const slow = switchOn(room, 'c')
     let attempts = 0

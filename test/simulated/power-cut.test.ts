@@ -57,7 +57,7 @@ it('reports no loss after a power cut if the last known leader of a partition ha
   })
 })
 
-it('treats one dead combined node of three as a single broker failure, and makes the quorum recovery advise that command', async () => {
+it('kdr treats one dead combined node of three as a single-broker failure, and a quorum recovery refuses and advises the single-broker recovery', async () => {
   const simulation = cut({ mode: 'kraft', combined: 3 }, ['kafka2'])
   await simulation.clock.sleep(30_000)
   const { deps } = composeRun(simulation, { scenario: quorumRunbook })

@@ -121,7 +121,7 @@ it('pauses continuous backups while the cluster is empty or half restored, also 
   expect(restarted.health()).toBe('healthy')
 })
 
-it('backs up the already restored topics to a separate folder during a rebuild, and leaves the latest regular backup unchanged', async () => {
+it('kdr protect backs up the already restored topics to a separate folder during a rebuild, and leaves the latest regular backup unchanged', async () => {
   const folder = createMemoryStore()
   const { simulation, protect, write, types } = await open({ withFolder: (_, use) => use(folder) })
   const countStored = async () => {
@@ -143,7 +143,7 @@ it('backs up the already restored topics to a separate folder during a rebuild, 
   expect([await types(), protect.status.state]).toEqual([['full'], 'paused'])
 })
 
-it('keeps the separate backup that it made during the first rebuild after a second loss, and names its folder', async () => {
+it("kdr protect keeps the separate backup that it made during a rebuild if the cluster is lost again, and names that backup's folder", async () => {
   const folders = new Map<string, MemoryStore>()
   const withFolder: ProtectSetup['withFolder'] = (name, use) => {
     const folder = folders.get(name) ?? Object.assign(createMemoryStore(), { location: `/store/${name}` })
@@ -184,7 +184,7 @@ it('keeps the separate backup that it made during the first rebuild after a seco
   ])
 })
 
-it('continues backing up an emptied cluster once the operator has backed it up by hand', async () => {
+it('kdr protect pauses its backups when the topics were recreated empty, and continues once the operator has made a backup by hand', async () => {
   const { simulation, store, protect } = await open()
   await recreateTopics(simulation, { orders: 3, people: 1 })
   expect(await protect.round()).toMatch(/^paused/)
@@ -288,7 +288,7 @@ it.each([true, false])(
   },
 )
 
-it('prunes old saved cluster states, but keeps the last one before a period in which none was saved', async () => {
+it("kdr protect prunes old snapshots of the cluster's state, but keeps the last one before a period in which it saved none", async () => {
   const store = createMemoryStore()
   const name = (minute: number) => `surveys/survey_20260115_03${String(minute).padStart(2, '0')}00000_prod.json.gz`
   for (const minute of [0, 1, 2, 8, 9, 14, 15]) store.objects.set(name(minute), Buffer.from('x'))

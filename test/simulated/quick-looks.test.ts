@@ -7,7 +7,7 @@ import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { backUpSimulation, composeRestore, findRestoreReport, openSourceCluster } from './restore-setup.ts'
 
-it('polls with partial metadata while it waits for a broker, and ends the wait with full metadata', async () => {
+it('a recovery polls only part of the metadata while it waits for a broker, and reads the full metadata at the end of the wait', async () => {
   const simulation = openSimulation({ mode: 'kraft' })
   await simulation.faults.inject('kill-broker', {}, NO_ABORT)
   const { kafka } = simulation.ports
@@ -50,7 +50,7 @@ const restored = async (existing: 'refuse' | 'recreate') => {
   return { reading, target, report: findRestoreReport(events) }
 }
 
-it('reads the state of the whole cluster during a restore only for planning and for safety checks', async () => {
+it('a restore reads all partitions and log directories only in the steps that need them for planning or for safety checks', async () => {
   const { reading, target, report } = await restored('refuse')
   expect(reading('log-dirs')).toEqual(['check-target', 'create-topics', 'preserve-offsets', 'load-data'])
   expect(reading('partitions')).toEqual([
@@ -65,6 +65,6 @@ it('reads the state of the whole cluster during a restore only for planning and 
   expect(report?.partitions.find(({ topic }) => topic === 'orders')?.topicId).toBe(orders?.id ?? 'an id')
 })
 
-it('reads the partitions in the permission check of a restore that replaces topics', async () => {
+it("a restore that replaces topics reads the cluster's partitions when it checks its permissions", async () => {
   expect((await restored('recreate')).reading('partitions')).toContain('check-permissions')
 })

@@ -77,7 +77,7 @@ describe('a quorum that has lost its metadata', () => {
     )
   })
 
-  it('makes the diagnosis unknown, and no broker may stop or start, if kdr cannot read the metadata log', async () => {
+  it("makes the diagnosis unknown, and keeps kdr from stopping or starting a broker, if kdr may not read the controllers' metadata", async () => {
     const controllerMetadata = () =>
       Promise.reject(new KdrError('CLUSTER_AUTHORIZATION_FAILED', { code: 'kafka-cluster-authorization-failed' }))
     const now = await survey(await forgot('kraft', minutes(30)), { controllerMetadata })
@@ -96,7 +96,7 @@ describe('a quorum that has lost its metadata', () => {
     )
   })
 
-  describe.each(['kraft', 'zookeeper'] as const)('with %s', (mode) => {
+  describe.each(['kraft', 'zookeeper'] as const)('a quorum that has lost its metadata, with %s', (mode) => {
     it('is detected from the partition folders on the disks after every broker has died', async () => {
       const simulation = await forgot(mode)
       getDisasters(simulation).cutPower(['kafka1', 'kafka2', 'kafka3'])
@@ -139,7 +139,7 @@ describe('a quorum that has its metadata', () => {
     }
   })
 
-  it('is not reported as healthy while one broker serves without fetching from it', async () => {
+  it('is not reported as healthy while one broker serves clients without fetching metadata from that quorum', async () => {
     const simulation = openSimulation({ mode: 'kraft' })
     const quorum: KafkaReader['quorum'] = async (controllers, signal) => {
       const state = await simulation.ports.kafka.quorum(controllers, signal)

@@ -69,8 +69,8 @@ describe.each(FAULTS)('the controller quorum after the fault %s', (fault) => {
   })
 })
 
-describe('controllers that came back empty', () => {
-  it('are stopped with their leader last', async () => {
+describe('the recovery of controllers that restarted with empty disks', () => {
+  it('stops the leading controller last', async () => {
     const simulation = await broken('reformat-controllers')
     await executeRun(composeRun(simulation, GRANTED).deps)
     expect(
@@ -83,7 +83,7 @@ describe('controllers that came back empty', () => {
   it.each([
     ['they have been stopped since, and their disks look intact', ['ctl1', 'ctl2', 'ctl3']],
     ['every broker has died', ['kafka1', 'kafka2', 'kafka3']],
-  ])('are rebuilt if %s', async (_, dead) => {
+  ])('rebuilds the quorum also if %s', async (_, dead) => {
     const simulation = await broken('reformat-controllers')
     await simulation.clock.sleep(seconds(30))
     getDisasters(simulation).cutPower(dead)
@@ -105,7 +105,7 @@ it('replaces the empty metadata log of a third controller before starting it, if
   expect(listTouched(simulation).filter((effect) => effect.endsWith('ctl3'))).toEqual(['place ctl3', 'start ctl3'])
 })
 
-it('reads the volume claims of an interrupted rebuild before it starts a controller', async () => {
+it("a quorum rebuild that follows an interrupted one reads the controllers' volume claims before it starts a controller", async () => {
   const simulation = openSimulation({ mode: 'kraft', set: true })
   const { state } = simulation
   for (const [at, node] of state.ensemble.nodes.entries()) Object.assign(node, { name: `ctl-${at}` })
@@ -169,7 +169,7 @@ const stopCombinedPods = async (): Promise<Simulation> => {
   return simulation
 }
 
-it('measures the loss of combined pods that were down when the run began', async () => {
+it('a quorum rebuild can tell that no record was lost even if the combined broker and controller pods were already down when it began', async () => {
   const simulation = await stopCombinedPods()
   const result = await executeRun(composeRun(simulation, GRANTED).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })

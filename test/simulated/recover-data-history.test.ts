@@ -102,7 +102,7 @@ const backUpSlowly = async (shop: Shop, meanwhile: () => Promise<void>): Promise
 }
 
 describe('the recovery of a topic', () => {
-  it("finds the topic's records of three days ago after a killed run has backed up and deleted the recreated topic", async () => {
+  it('finds the records of a topic that was recreated three days ago, although a killed run has since backed up and deleted the new topic', async () => {
     const shop = await recreate(await openBackedUp())
     await shop.simulation.clock.sleep(days(3))
     const takeOver = await killAfter(shop, 'replace-topic')
@@ -111,7 +111,7 @@ describe('the recovery of a topic', () => {
     await expectKeys(shop, OLD, NEW)
   })
 
-  it('restores the state at a --to-time that lies after an earlier recovery, although no backup has that state', async () => {
+  it('restores the topic as it was at a --to-time after an earlier recovery, although no single backup has that state', async () => {
     const shop = await recreate(await openBackedUp())
     await shop.recover(topicScenario)
     const toTime = shop.simulation.clock.now()
@@ -166,7 +166,7 @@ describe('the recovery of a topic', () => {
     await expectKeys(shop, OLD, NEWER, NEW)
   })
 
-  it('removes the records written after --to-time even if their backup began before that time', async () => {
+  it('removes the records written after --to-time even if they are in a backup that began before that time', async () => {
     const shop = await openBackedUp()
     const toTime = await backUpSlowly(shop, () => shop.send(NEW))
     const result = await shop.recover(topicScenario, { toTime })
@@ -185,7 +185,7 @@ describe('the recovery of a topic', () => {
     expect(report.unsaved.map(describeUnsavedPeriod).join()).toContain('no backup that kdr can use')
   })
 
-  it('recognises a restored record although an earlier segment has a later timestamp', async () => {
+  it('recognises that a record is already in a backup even if an earlier segment of that backup has a later timestamp', async () => {
     const shop = new Shop()
     const now = shop.simulation.clock.now()
     await sendAt(shop, 'future', now + 600_000)
@@ -205,7 +205,7 @@ describe('the recovery of a topic', () => {
     ['refused', true],
     ['recovered', false],
   ])(
-    'ends as %s if the safety backup could not read a consumer group (the group reads the topic: %s)',
+    'ends as %s if the backup that it makes before deleting the topic could not read a consumer group (the group reads the topic: %s)',
     async (outcome, reads) => {
       const shop = await recreate(await openBackedUp())
       if (reads) await shop.consume('billing', 4)
@@ -230,7 +230,7 @@ it.each([
   { leader: 1, refusal: expect.objectContaining({ lacksData: true }) },
   { leader: -1, refusal: null },
 ])(
-  'assumes that no producer writes to a partition with unreadable offsets only if it has no leader (leader: $leader)',
+  'assumes that no producer writes to a partition whose offsets it cannot read only if that partition has no leader (leader: $leader)',
   async ({ leader, refusal }) => {
     const { ports } = (await openBackedUp()).simulation
     const contents = await readClusterContents(ports, null, NO_ABORT, () => {})
@@ -254,7 +254,7 @@ it.each([
 )
 
 describe("the recovery of a consumer group's offsets", () => {
-  it('skips a backup that began before --to-time but already has the reset offsets', async () => {
+  it('skips a backup that began before --to-time but saved the offsets after they were reset', async () => {
     const shop = await openBackedUp()
     const unread = await shop.listUnread('billing')
     const toTime = await backUpSlowly(shop, () => shop.break('reset-offsets'))
@@ -262,7 +262,7 @@ describe("the recovery of a consumer group's offsets", () => {
     expect(await shop.listUnread('billing'), result.why).toEqual(unread)
   })
 
-  it('skips a partial backup for a deleted group, and is incomplete if --backup names that backup', async () => {
+  it('restores a deleted group from a backup of all topics, not from a newer partial one, and is incomplete if --backup names the partial one', async () => {
     const shop = await openBackedUp()
     const { write, state } = shop.simulation
     const other = { topic: 'other', partition: 0, offset: 0n, leaderEpoch: -1, metadata: '' }

@@ -16,7 +16,7 @@ const openReading = async (keep: 'backUp' | 'saveSurvey' = 'backUp') => {
 }
 
 it.each(['backUp', 'saveSurvey'] as const)(
-  'undoes an offset reset to the log end only once, although the latest saved offsets (%s) are from after the reset',
+  'kdr undoes an accidental offset reset to the log end, although the latest saved offsets (%s) are from after the reset, and refuses to undo it twice',
   async (keep) => {
     const { shop, unread } = await openReading(keep)
     await shop.break('reset-offsets')

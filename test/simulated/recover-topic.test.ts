@@ -66,7 +66,7 @@ describe('the recovery of a deleted topic', () => {
     expect(await shop.listUnread('slow')).toEqual(unread)
   })
 
-  it("is incomplete if a saved cluster state shows later records, and gives the topic's groups the offsets of that state", async () => {
+  it('is incomplete if a saved cluster state shows records that are newer than the backup, and takes the group offsets from that state', async () => {
     const shop = await openBackedUp()
     await shop.send(NEW)
     await shop.consume('slow')
@@ -104,8 +104,8 @@ describe('the recovery of a deleted topic', () => {
   })
 })
 
-describe('a deleted topic that a client has recreated', () => {
-  it('gets the old records followed by the new ones, and its groups skip no record', async () => {
+describe('the recovery of a deleted topic that a client has recreated', () => {
+  it('writes the old records followed by the new ones, and lets no consumer group skip a record', async () => {
     const shop = await openRecreated()
     const result = await shop.recover(topicScenario)
     expect(result.outcome, result.why).toBe('recovered')
@@ -123,7 +123,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect((await findBackup(shop.store, 'latest', NO_ABORT)).topics, 'the saved copy is not the latest backup').toBe(2)
   })
 
-  it('is not recovered twice, but is recovered again after another deletion', async () => {
+  it('is refused if it is run a second time, but works again after another deletion', async () => {
     const shop = await openRecreated()
     await shop.recover(topicScenario)
     expect(await shop.recover(topicScenario)).toMatchObject({ outcome: 'refused' })
@@ -134,7 +134,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect(await shop.readKeys()).toEqual(placeKeys([...OLD, ...NEW, ...NEWER]))
   })
 
-  it('gets the records of every earlier topic with its name', async () => {
+  it('restores the records of every earlier topic of that name', async () => {
     const shop = await openRecreated()
     await shop.break('recreate-topic')
     await shop.send(NEWER)
@@ -146,7 +146,7 @@ describe('a deleted topic that a client has recreated', () => {
     ['librdkafka', (key: Buffer, count: number) => crc32(key) % count, 'complete'],
     ['a custom partitioner', (key: Buffer, count: number) => (key.at(-1) ?? 0) % count, 'incomplete'],
   ])(
-    'has its new records assigned to partitions as %s does, or kdr says that it cannot do that',
+    'assigns the new records to partitions as %s does, or says that it cannot do that',
     async (_, partitioner, status) => {
       const shop = await openBackedUp(partitioner)
       await shop.break('recreate-topic')
@@ -156,7 +156,7 @@ describe('a deleted topic that a client has recreated', () => {
     },
   )
 
-  it('has its share groups continue at their next unread record', async () => {
+  it('lets share groups continue at their next unread record', async () => {
     const shop = new Shop()
     await shop.send(OLD)
     const ends = placeKeys(OLD).map(({ length }) => length)
@@ -187,7 +187,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect(await shop.readKeys(), result.why).toEqual(placeKeys([...OLD, ...NEW, ...NEWER]))
   })
 
-  it('is not changed by a dry run, and neither is the backup store', async () => {
+  it('changes neither the topic nor the backup store in a dry run', async () => {
     const shop = await openRecreated()
     const files = [...shop.store.objects.keys()]
     const result = await rehearse((await shop.compose(topicScenario)).deps)
@@ -199,7 +199,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect([[...shop.store.objects.keys()], await shop.readKeys()]).toEqual([files, [NEW]])
   })
 
-  it('is not changed while a consumer runs', async () => {
+  it('changes nothing while a consumer runs', async () => {
     const shop = await openRecreated()
     Object.assign(shop.simulation.state.groups.get('billing') ?? {}, { state: 'Stable' })
     expect(await shop.recover(topicScenario)).toMatchObject({
@@ -209,7 +209,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect(await shop.readKeys()).toEqual([NEW])
   })
 
-  it('is not deleted if records have arrived since its safety backup, and the next run includes them', async () => {
+  it('does not delete the new topic if records have arrived since kdr backed it up, and keeps those records in the next run', async () => {
     const shop = await openRecreated()
     const ask = async () => {
       await shop.send(NEWER)
@@ -224,7 +224,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect(await shop.readKeys()).toEqual(placeKeys([...OLD, ...NEW, ...NEWER]))
   })
 
-  it('is not deleted if its safety backup is damaged', async () => {
+  it('does not delete the new topic if the backup that kdr has just made of it is damaged', async () => {
     const shop = await openRecreated()
     const { deps } = await shop.compose(topicScenario)
     const observe: typeof deps.observe = async (...request) => {
@@ -239,7 +239,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect(await shop.readKeys()).toEqual([NEW])
   })
 
-  it('is replaced although a client recreates it once more during the recovery', async () => {
+  it('replaces the topic although a client recreates it once more during the recovery', async () => {
     const shop = await openRecreated()
     const { write } = shop.simulation
     let races = 1
@@ -260,7 +260,7 @@ describe('a deleted topic that a client has recreated', () => {
     expect(await shop.readKeys()).toEqual(placeKeys([...OLD, ...NEW]))
   })
 
-  it('gets the same records if kdr is killed before or after any change, and is then resumed or run again', async () => {
+  it('ends with the same records if kdr is killed before or after any change, and is then resumed or run again', async () => {
     const whole = await openRecreated()
     const { run } = await whole.recover(topicScenario)
     const lines = whole.simulation.store.find(run).read().lines

@@ -144,7 +144,7 @@ describe('restore of a backup', () => {
     { at: 'behind', state: 'Empty', offsets: [1n, 41n, 2n], status: 'incomplete', said: 1 },
     { at: 'ahead', state: 'Empty', offsets: [60n, 61n, 62n], status: 'complete', said: 1 },
   ])(
-    'ends a repeated restore, given a consumer group that is $state and $at, with the status $status',
+    'ends a second restore of the same backup, given a running (Stable) or stopped (Empty) consumer group that is $state and $at, with the status $status',
     async ({ state, offsets, status, said }) => {
       const store = createMemoryStore()
       const name = await backUpSimulation(await openSourceCluster(), store)
@@ -256,7 +256,7 @@ describe('restore of a backup', () => {
     expect(told).toMatchObject({ detail: expect.stringMatching(/\/s$/), total: 1, unit: 'MB' })
   })
 
-  it('reloads nothing if restored records have been deleted since, reports the restore as incomplete, and moves groups past the gap', async () => {
+  it('reports a repeated restore as incomplete, and loads nothing again, if some of the restored records have been deleted since', async () => {
     const store = createMemoryStore()
     const first = await openSourceCluster()
     const name = await backUpSimulation(first, store)
@@ -289,7 +289,7 @@ describe('restore of a backup', () => {
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
-  it('refuses an empty topic with the right log end offset, and replaces it with --existing recreate', async () => {
+  it('refuses an existing topic whose records were deleted although its log end offset matches the backup, and replaces it with --existing recreate', async () => {
     const store = createMemoryStore()
     const first = await openSourceCluster()
     const name = await backUpSimulation(first, store)
@@ -461,7 +461,7 @@ describe('restore of a backup', () => {
     expect((await second.ports.backup.topics(null, NO_ABORT)).topics).toEqual([])
   })
 
-  it('reports offsets that the source partition had beyond its last record, and moves groups at those offsets back to the log end', async () => {
+  it("reports it if the source partition's log ended beyond its last backed-up record, and moves groups at that offset back to the restored log end", async () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, NO_ABORT)

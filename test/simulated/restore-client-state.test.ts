@@ -97,11 +97,14 @@ describe('the settings of groups and client metrics', () => {
     { options: {}, restored: SETTINGS },
     { options: { topics: ['orders'] }, restored: SETTINGS.slice(0, 1) },
     { options: { topicPrefix: 'dr-' }, restored: [] },
-  ])('are restored only for the groups that belong to a restore with $options', async ({ options, restored }) => {
-    const target = openTarget()
-    expect((await transfer(await openSource(), target, options)).report?.status).toBe('complete')
-    expect([...target.state.clientSettings.values()]).toEqual(restored)
-  })
+  ])(
+    'are restored only for the groups that a restore with the options $options covers',
+    async ({ options, restored }) => {
+      const target = openTarget()
+      expect((await transfer(await openSource(), target, options)).report?.status).toBe('complete')
+      expect([...target.state.clientSettings.values()]).toEqual(restored)
+    },
+  )
 
   it('do not overwrite a value that the cluster already has', async () => {
     const target = openTarget()
@@ -206,7 +209,7 @@ describe('the settings of a restored topic', () => {
   )
 
   it.each([true, false])(
-    "include tiered storage from the topic's creation on, only if the target has it (has it: %s)",
+    'turn tiered storage on when the topic is created, but only if the target cluster has tiered storage (has it: %s)',
     async (isTiered) => {
       const tiering = { 'remote.storage.enable': 'true', 'local.retention.ms': '60000' }
       const source = await openSourceCluster()

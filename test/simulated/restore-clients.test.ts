@@ -117,7 +117,7 @@ describe('a consumer group that has read during a restore', () => {
     { is: 'running at the offsets of the backup', topics: ['orders'], offsets: [55n, 56n, 57n] },
     { is: 'stopped at the offsets of the backup', topics: null, offsets: [55n, 56n, 57n] },
     { is: 'stopped at later offsets', topics: null, offsets: [100n, 120n, 140n] },
-  ])('makes the restore incomplete if it is $is', async ({ topics, offsets }) => {
+  ])('makes the restore incomplete if the group is found $is', async ({ topics, offsets }) => {
     const { target, restore } = await prepare()
     const onStep = (step: string) => step === 'compare-records' && setGroup(target, 'billing', topics, offsets)
     expect((await restore({}, { onStep })).report).toMatchObject(INCOMPLETE)
@@ -131,13 +131,13 @@ describe('a consumer group that has read during a restore', () => {
   })
 })
 
-it("notices a consumer group that has reached the backup's offsets by reading, before kdr has set them", async () => {
+it('a restore notices a consumer group that started too early, even if it has read up to exactly the offsets in the backup', async () => {
   const { target, restore } = await prepare()
   const onStep = (step: string) => step === 'commit-groups' && setGroup(target, 'billing', ['orders'], [55n, 56n, 57n])
   expect((await restore({}, { onStep })).why).toContain('billing started before kdr had set its offsets')
 })
 
-it('overwrites the offsets that a stopped group has committed in the empty topic', async () => {
+it('a restore overwrites the offsets that a stopped group had committed while the topic was still empty', async () => {
   const { target, restore } = await prepare(openSimulation({ topics: SOURCE_TOPICS }))
   setGroup(target, 'billing', null, [0n, 0n, 0n])
   expect((await restore()).report).toMatchObject({ status: 'complete', notRestored: [] })

@@ -83,7 +83,7 @@ describe.each([true, false])(
     })
 
     it.each(NAMES.topics)(
-      'can be removed for the topic %s alone, after which a new run removes the rest',
+      'can be removed for the topic %s alone, and a later run removes those of the other topics',
       async (topic) => {
         const cluster = openCluster(acls, { isSuperUser })
         await runFence(cluster, { lifts: { topics: [topic], groups: [] } })
@@ -126,20 +126,20 @@ describe('the DENY ACLs that keep clients out during a restore', () => {
     expect(new Set(listAcls(cluster))).toEqual(new Set(APP.map(parseAcl)))
   })
 
-  it('are removed without removing an equal DENY ACL of the cluster or of the backup', async () => {
+  it("are removed without removing an identical DENY ACL that belongs to the user's cluster or to the backup", async () => {
     const [own, saved] = ['DENY User:* ALL TOPIC orders', 'DENY User:* READ GROUP billing']
     const cluster = openCluster([own])
     await runFence(cluster, { lifts: NAMES, archives: await backUp(openCluster([saved])) })
     expect(listAcls(cluster)).toEqual([own, saved].map(parseAcl))
   })
 
-  it('deny the principals of the backup before their own ACLs are restored', async () => {
+  it("also deny the principals that the backup's ACLs name, before those ACLs are restored", async () => {
     const cluster = openCluster(KDR, { isSuperUser: false })
     await runFence(cluster, { archives: await backUp(openCluster(APP)) })
     expect(listAcls(cluster)).toContainEqual(parseAcl('DENY User:app ALL TOPIC orders'))
   })
 
-  it('are removed by kdr backup restore for the topics and groups that it restores', async () => {
+  it('are removed by a later kdr backup restore, but only for the topics and groups that it restores', async () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const cluster = openSimulation({ topics: [], rights: { acls: APP.map(parseAcl) } })
@@ -151,7 +151,7 @@ describe('the DENY ACLs that keep clients out during a restore', () => {
   })
 
   it.each([[APP], [[]]])(
-    'let clients describe a topic with new partitions before they may write to it: %j',
+    'are removed in two stages for a recreated topic, so that clients can see its new partitions before they may write: %j',
     async (acls) => {
       const cluster = openCluster(acls, { allowsEveryone: true })
       const [app, { restore }] = [authorizeByAcls(cluster, 'User:app', true), cluster.write]
@@ -178,13 +178,13 @@ describe('the DENY ACLs that keep clients out during a restore', () => {
     expect((await (await backUp(cluster))[0]?.metadata(NO_ABORT))?.acls).toEqual(APP.map(parseAcl))
   })
 
-  it('leave DESCRIBE to a broker that is not a super user', async () => {
+  it('still let a broker that is not a super user describe the topics', async () => {
     const cluster = openCluster([...APP, 'ALLOW User:b CLUSTER_ACTION CLUSTER', 'ALLOW User:b DESCRIBE TOPIC *'])
     expect(await runFence(cluster)).toMatchObject({ isFenced: true })
     expect(authorizeByAcls(cluster, 'User:b')('TOPIC', 'orders', 'DESCRIBE')).toBe(true)
   })
 
-  it('block clients that need no ACL, if kdr is a super user', async () => {
+  it('also block clients of a cluster that allows everyone without ACLs, if kdr is a super user', async () => {
     const cluster = openCluster([], { allowsEveryone: true })
     await write(cluster)
     expect(await runFence(cluster)).toMatchObject({ isFenced: true })

@@ -40,8 +40,8 @@ const die = async (simulation: Simulation): Promise<void> => {
 
 const once = { replicationFactor: 1 }
 
-describe('a restore that deletes its empty filler records, but whose brokers crash and forget that deletion', () => {
-  it('deletes the filler records again when it is repeated, and loads no record', async () => {
+describe('a restore that preserves offsets with temporary filler records, when a broker crash undoes their deletion', () => {
+  it('deletes the filler records again when it is run a second time, and loads no record again', async () => {
     const store = createMemoryStore()
     const first = await emptied()
     const wanted = await dumpAllPartitions(first)
@@ -58,7 +58,7 @@ describe('a restore that deletes its empty filler records, but whose brokers cra
     expect(events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))).not.toContain('load-data')
   })
 
-  it('is not reported as verified, and deletes the filler records on resume', async () => {
+  it('is not reported as verified if the crash happens during the restore, and deletes the filler records on resume', async () => {
     const store = createMemoryStore()
     const first = await emptied()
     const wanted = await dumpAllPartitions(first)
@@ -83,7 +83,7 @@ describe('a restore that deletes its empty filler records, but whose brokers cra
     expect(await dumpAllPartitions(second)).toEqual(wanted)
   })
 
-  it("refuses a partition that has real records, and not filler records, below the backup's first offset", async () => {
+  it("does not mistake real records below the backup's first offset for filler records, and refuses that partition", async () => {
     const store = createMemoryStore()
     const first = await emptied()
     const name = await backUpSimulation(first, store)

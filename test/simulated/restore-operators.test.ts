@@ -102,7 +102,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
     expect([again.exit, again.gates]).toEqual(['ok', []])
   })
 
-  it('keep unlimited retention in the printed command for their settings', async () => {
+  it('have unlimited retention (retention.ms=-1) in the command that kdr prints for restoring their settings', async () => {
     const { target, operators } = openTarget()
     operators.declare('people', 1, COMPACT)
     const { deps, events } = compose(target, plain)
@@ -135,7 +135,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
     },
   )
 
-  it('lose their old records only with --accept-loss, also in a later run or a restore of the metadata alone', async () => {
+  it('lose records to a short declared retention only with --accept-loss, even in a repeated restore or a restore of the metadata alone', async () => {
     const { target, operators } = openTarget()
     operators.declare('orders', 3, SHORT)
     await restore(target, plain)
@@ -180,7 +180,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
   })
 
   it.each([[[]], [ORDERS]])(
-    'end in the same state after a kill at each journal line of the operator steps (accepted loss: %j)',
+    'end in the same state if kdr is killed at any point while it marks them as unmanaged or managed, and is resumed (accepted loss: %j)',
     async (loss) => {
       const open = () => {
         const { target, operators } = openTarget()
@@ -208,7 +208,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
     },
   )
 
-  it('keep every record after a complete loss, and are managed again if the backup lacks them', async () => {
+  it('keep every record in a complete-loss recovery despite a short declared retention, and a topic that the backup lacks is managed again', async () => {
     const lost = await openLostCluster()
     const operators = new SimOperators(lost.simulation)
     operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('new', 1, {}, UNMANAGED_BY_KDR)
@@ -239,7 +239,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
     expect(operators.listAnnotations()).toEqual({ new: [] })
   })
 
-  it('stay unmanaged on retained volumes if they declare a shorter retention than the topic has', async () => {
+  it('stay unmanaged in a rebuild on retained volumes if their KafkaTopic declares a shorter retention than the topic has', async () => {
     const simulation = await openSourceCluster()
     const operators = new SimOperators(simulation)
     operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('people', 1, COMPACT, UNMANAGED_BY_KDR)
@@ -283,7 +283,7 @@ describe('restored users that have no KafkaUser resource', () => {
     ['complete', /legacy/],
     ['incomplete', null],
   ])(
-    "make the restore end as %s, depending on whether the User Operator really leaves an ignored user's ACLs alone",
+    'make the restore end as %s, depending on whether the Strimzi User Operator leaves their ACLs alone when it is configured to ignore them',
     async (status, spared) => {
       const { target, operators } = openTarget()
       Object.assign(operators, { ignored: /legacy/, spared })
@@ -291,7 +291,7 @@ describe('restored users that have no KafkaUser resource', () => {
     },
   )
 
-  it('keep a failover from finishing after the switch of clusters until each has a KafkaUser', async () => {
+  it('stop a failover after the switch to the standby, until each of them has a KafkaUser', async () => {
     const pair = await openPair()
     await pair.sims.a.write.restore.createAcls([allowRead('alice')], NO_ABORT)
     const operators = new SimOperators(pair.sims.b)

@@ -57,7 +57,7 @@ const openBackup = async () => {
   }
 }
 
-describe('the reads of a restore from the backup store', () => {
+describe('a restore', () => {
   it.each<[string, boolean, Partial<RestoreOptions>, string, object]>([
     ['the restored topics once if the backup was verified recently', true, {}, 'ok', { clicks: 0, orders: 1 }],
     [
@@ -76,14 +76,14 @@ describe('the reads of a restore from the backup store', () => {
       'refused',
       { clicks: 0, orders: 0 },
     ],
-  ])('reads %s', async (_, isVerified, options, exit, reads) => {
+  ])('reads from the backup store %s', async (_, isVerified, options, exit, reads) => {
     const backup = await openBackup()
     if (isVerified) await backup.record()
     expect((await executeRun(backup.compose(options))).exit).toBe(exit)
     expect(backup.countReads()).toEqual(reads)
   })
 
-  it('checks the records that replace a live topic in advance, although the backup was verified', async () => {
+  it("checks the backup's records before it replaces a live topic with them, even if the backup was verified recently", async () => {
     const backup = await openBackup()
     await backup.record()
     backup.damage('orders')
@@ -94,7 +94,7 @@ describe('the reads of a restore from the backup store', () => {
     expect(await dumpPartition(target, 'orders', 0)).toEqual(before)
   })
 
-  it('loads no segment that was damaged after its verification, and resumes without checking the backup in advance again', async () => {
+  it("loads no segment that was damaged after the backup's verification, and does not verify the whole backup again on resume", async () => {
     const backup = await openBackup()
     await backup.record()
     const intact = Buffer.from(backup.store.objects.get(backup.file) ?? '')
@@ -125,13 +125,16 @@ describe('a dry run of a restore', () => {
     ['that found damage', 1, 0, (backup) => backup.record('corrupt')],
     ['of a file that has been rewritten since', 1, 0, ({ modified, file, now }) => modified.set(file, now + 1)],
     ['in a store that has been copied since', 1, days(1), rewriteAll],
-  ])('after a verification %s, reads the records %i times', async (_, orders, age, change) => {
-    const backup = await openBackup()
-    await backup.record()
-    await change(backup)
-    expect((await rehearse(backup.compose({}, undefined, age))).exit).toBe('ok')
-    expect(backup.countReads()).toEqual({ clicks: 0, orders })
-  })
+  ])(
+    'relies only on a recent, valid verification of the backup: after a verification %s, it reads the records %i times',
+    async (_, orders, age, change) => {
+      const backup = await openBackup()
+      await backup.record()
+      await change(backup)
+      expect((await rehearse(backup.compose({}, undefined, age))).exit).toBe('ok')
+      expect(backup.countReads()).toEqual({ clicks: 0, orders })
+    },
+  )
 
   it('trusts the verification of a later backup of the same chain', async () => {
     const backup = await openBackup()

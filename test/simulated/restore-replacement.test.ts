@@ -30,24 +30,27 @@ it.each<[string, string, (alias: string) => string | null, string | null]>([
     null,
   ],
   ['goes on if kdr may create no topic with another name', EXISTS, () => DENIED, null],
-])('checks that a topic can be recreated before it deletes it, and %s', async (_, own, judgeAlias, refusal) => {
-  const [store, cluster] = [createMemoryStore(), await openSourceCluster()]
-  const name = await backUpSimulation(cluster, store, 'full')
-  await produceSampleRecords(cluster, 'orders', 0, 100, 5, 5)
-  const { deps } = composeRestore(cluster, store, { name, topics: ['orders'], existing: 'recreate' })
-  const validateTopics: typeof deps.ports.backup.validateTopics = async (topics) =>
-    new Map(
-      topics.flatMap((topic) => {
-        const why = topic.name === 'orders' ? own : judgeAlias(topic.name)
-        return why === null ? [] : [[topic.name, why]]
-      }),
+])(
+  'a restore checks that it can recreate a topic before it deletes that topic, and %s',
+  async (_, own, judgeAlias, refusal) => {
+    const [store, cluster] = [createMemoryStore(), await openSourceCluster()]
+    const name = await backUpSimulation(cluster, store, 'full')
+    await produceSampleRecords(cluster, 'orders', 0, 100, 5, 5)
+    const { deps } = composeRestore(cluster, store, { name, topics: ['orders'], existing: 'recreate' })
+    const validateTopics: typeof deps.ports.backup.validateTopics = async (topics) =>
+      new Map(
+        topics.flatMap((topic) => {
+          const why = topic.name === 'orders' ? own : judgeAlias(topic.name)
+          return why === null ? [] : [[topic.name, why]]
+        }),
+      )
+    const result = await executeRun({
+      ...deps,
+      ports: { ...deps.ports, backup: { ...deps.ports.backup, validateTopics } },
+    })
+    expect(result).toMatchObject(
+      refusal === null ? { exit: 'ok' } : { exit: 'refused', why: expect.stringContaining(refusal) },
     )
-  const result = await executeRun({
-    ...deps,
-    ports: { ...deps.ports, backup: { ...deps.ports.backup, validateTopics } },
-  })
-  expect(result).toMatchObject(
-    refusal === null ? { exit: 'ok' } : { exit: 'refused', why: expect.stringContaining(refusal) },
-  )
-  expect((await dumpPartition(cluster, 'orders', 0))[0]).toBe(refusal === null ? '0 to 100' : '0 to 105')
-})
+    expect((await dumpPartition(cluster, 'orders', 0))[0]).toBe(refusal === null ? '0 to 100' : '0 to 105')
+  },
+)

@@ -22,7 +22,7 @@ it.each([
   [{ retainedOnly: true }, '25 to 110', 55n],
   [{ retainedOnly: true, offsets: 'mapped' }, '0 to 85', 30n],
 ] as const)(
-  'counts the records that Kafka had already deleted, and, given the options %o, restores the offsets %s',
+  'a restore counts the backed-up records that Kafka has since deleted, and with the options %o restores the offsets %s',
   async (options, range, position) => {
     const [store, source, target] = [createMemoryStore(), await openSourceCluster(), openSimulation({ topics: [] })]
     await backUpSimulation(source, store)

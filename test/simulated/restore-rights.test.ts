@@ -62,16 +62,19 @@ const asPrincipal = (principal: string, deps: RestoreDeps): RestoreDeps => {
 }
 
 describe('a restore whose principal lacks a permission', () => {
-  it.each(['User:ANONYMOUS', 'User:*'])('asks for a login, and suggests no ACL for %s', async (principal) => {
-    const { store, name } = await backedUp()
-    const target = openSimulation({ topics: [], rights: { may: without('WRITE TOPIC people') } })
+  it.each(['User:ANONYMOUS', 'User:*'])(
+    'advises configuring a login, and suggests no ACL, if the principal is %s',
+    async (principal) => {
+      const { store, name } = await backedUp()
+      const target = openSimulation({ topics: [], rights: { may: without('WRITE TOPIC people') } })
 
-    const { exit, hint } = await executeRun(asPrincipal(principal, composeRestore(target, store, { name }).deps))
+      const { exit, hint } = await executeRun(asPrincipal(principal, composeRestore(target, store, { name }).deps))
 
-    expect(exit).toBe('refused')
-    expect(hint).toMatch(/^give kdr a login: add --command-config.*every client without a login would get them/)
-    expect(hint).not.toContain('--allow-principal')
-  })
+      expect(exit).toBe('refused')
+      expect(hint).toMatch(/^give kdr a login: add --command-config.*every client without a login would get them/)
+      expect(hint).not.toContain('--allow-principal')
+    },
+  )
 
   it.each([
     [

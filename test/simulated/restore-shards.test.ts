@@ -293,7 +293,7 @@ it('lets a new restore stop the coordinator of an earlier parallel restore, whic
   expect(written).toBeGreaterThan(0)
 })
 
-it('stops the workers of a parallel restore, which then wait for the next run', async () => {
+it('the workers of a parallel restore stop loading when the restore is stopped, and wait for it to continue', async () => {
   const all = await prepared()
   const { store, second } = all
   const leads = begun(store)
@@ -306,7 +306,7 @@ it('stops the workers of a parallel restore, which then wait for the next run', 
   await leader
 })
 
-it('lets no worker join a restore that has already loaded all its records, because its coordinator may be dead', async () => {
+it("a new worker does not join a parallel restore that has already loaded all its records, because that restore's coordinator may be dead", async () => {
   const all = await prepared()
   const { store, second } = all
   const leads = begun(store)
@@ -436,7 +436,7 @@ it('starts new worker pods for the other topics if a client writes during a comp
   await loss.expectAllRecords()
 })
 
-it('starts no worker pods for a resumed restore that has replaced a topic and has all its records', async () => {
+it('a resumed restore starts no worker pods if it has already replaced the existing topic and loaded all its records', async () => {
   const all = await prepared()
   const { store, first, name, archives } = all
   const second = openSimulation({ topics: TOPICS, groups: [] })

@@ -118,7 +118,7 @@ describe('the trial write to a temporary topic before a restore', { timeout: 60_
     expect(listTopics(second).sort()).toEqual(['empty', 'orders', 'people'])
   })
 
-  it('is skipped when a run that has begun to load records is resumed, and the run keeps the archives that it had chosen', async () => {
+  it('is skipped on resume if the run has already begun to load records, and the run keeps the backup archives that it had chosen', async () => {
     const first = openSimulation({ topics: [] })
     const { deps } = composeRestore(first, store, { name })
     const events: typeof deps.events = (event) => {

@@ -62,7 +62,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(listStops(simulation)).toEqual(['kafka1', 'kafka2', 'kafka3'])
     })
 
-    it('stops a broker that refuses connections below min ISR only with --force', async () => {
+    it('stops a broker that refuses connections only with --force if that would take a partition below min ISR', async () => {
       const topics = [{ name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '3' } }]
       const simulation = openSimulation({ mode, topics })
       await inject(simulation, 'exhaust-files', 3)
@@ -112,7 +112,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
     })
 
     it.each(['leave-throttle', 'damage-leader-copy', 'fail-follower'] as const)(
-      'ends the verification after the fault %s, and names the repair',
+      'stops verifying if the fault %s appears meanwhile, and names the command that repairs it',
       async (fault) => {
         const simulation = openSimulation({ mode })
         await inject(simulation, 'kill-broker', 3)
@@ -234,7 +234,7 @@ it('advises fixing the cause before a resume for a broker that dies at every sta
 })
 
 it.each(['fenced', 'deadlocked'] as const)(
-  'replaces a controller that is %s, and starts the dead broker',
+  'replaces an active controller that no longer acts (%s), and starts a broker that has died meanwhile',
   async (how) => {
     const simulation = openSimulation({ chroot: '/kafka' })
     simulation.state.controllerStall = how
@@ -257,7 +257,7 @@ describe('a node that has lost its broker id', () => {
     return simulation
   }
 
-  it('is matched to its broker id by --gone', async () => {
+  it('has its replicas moved to other brokers once the operator names its former id with --gone', async () => {
     const simulation = await loseIds(2, 4)
     expect((await run(simulation, 'recover multi-broker')).hint).toContain('--gone')
     const { outcome, why } = await run(simulation, 'recover multi-broker --gone 2,4')
@@ -265,7 +265,7 @@ describe('a node that has lost its broker id', () => {
     expect(simulation.world.partitions().flatMap(({ replicas }) => replicas)).not.toContain(2)
   })
 
-  it('is matched to its broker id by --broker, and is not started before its id is set', async () => {
+  it('is not started if the operator names its former id with --broker, and kdr advises setting broker.id first', async () => {
     const topics = [{ name: 'old', partitions: 1, assignments: [[1, 2, 9]] }]
     const simulation = openSimulation({ topics })
     await inject(simulation, 'lose-broker-id', 2)
@@ -275,7 +275,7 @@ describe('a node that has lost its broker id', () => {
   })
 })
 
-it('does not blame the controller for the stale metadata of a broker that has lost its session', async () => {
+it('kdr does not conclude that the controller is stalled from the stale metadata of a broker that has lost its ZooKeeper session', async () => {
   const simulation = openSimulation()
   const old = await simulation.ports.kafka.metadata(NO_ABORT)
   const rows = [...old.partitions.rows()]

@@ -92,7 +92,7 @@ describe('a schema that was registered after the last schema export', () => {
     },
   )
 
-  it('is named as lost although a producer has reused its id', async () => {
+  it('is named as lost, with the topic that may now decode wrongly, although a new schema has taken its id', async () => {
     const simulation = await openWithSchemas()
     const { file } = await exportManifestFile(simulation)
     await produce(simulation, 'payments', 13)
@@ -104,7 +104,7 @@ describe('a schema that was registered after the last schema export', () => {
   })
 })
 
-it('reserves the schema ids that stored records use, even without a schema export, and does so only once', async () => {
+it('a schema recovery without a schema export keeps the ids that stored records use from being assigned again, and a second run finds nothing to do', async () => {
   const simulation = await openWithSchemas()
   await lose(simulation)
   expect(await recover(simulation, null)).toMatchObject(toIncomplete(/__kdr_orders .* id 7, 9/))
@@ -199,7 +199,7 @@ describe('schemas in backups', () => {
     return backUpSimulation(simulation, store, 'full', [], null, (await exportManifestFile(simulation)).manifest)
   }
 
-  it('finds the last backup from before the loss, and does not treat a deleted schema as lost', async () => {
+  it('are taken from the last backup before their loss, and a schema that was deleted on purpose does not count as lost', async () => {
     const [simulation, store] = [await openWithSchemas(), createMemoryStore()]
     const find = async () => {
       const now = await survey(simulation)
@@ -226,20 +226,23 @@ describe('schemas in backups', () => {
     ['everything', {}, { exit: 'ok' }],
     ['a topic without its schemas', { topics: ['payments'] }, toIncomplete(/payments/)],
     ['only the topic of the registry', { topics: ['_schemas'], existing: 'recreate' }, { exit: 'refused' }],
-  ] as const)('restores %s beside a registry that runs', async (name, options, expected) => {
-    const [source, store] = [await openWithSchemas(), createMemoryStore()]
-    await produce(source, 'payments', 13)
-    const target = openSimulation({ registries: 2, seed: 9 })
-    await produce(target, 'mails', 1)
-    const { deps } = composeRestore(target, store, { name: await backUp(source, store), ...options })
-    // An unattended run plans twice.
-    const approver = { ...deps.approver, missingFlags: () => [] }
-    expect(summarize(await executeRun({ ...deps, approver }))).toMatchObject(expected)
-    expect(await readSchema(target, 13)).toBe(name === 'everything' ? toAvro('payments') : undefined)
-    expect(await readSchema(target, 1)).toBe(toAvro('mails'))
-  })
+  ] as const)(
+    'are restored only if the restore covers them, and never overwrite a schema of the running registry, in a restore of %s',
+    async (name, options, expected) => {
+      const [source, store] = [await openWithSchemas(), createMemoryStore()]
+      await produce(source, 'payments', 13)
+      const target = openSimulation({ registries: 2, seed: 9 })
+      await produce(target, 'mails', 1)
+      const { deps } = composeRestore(target, store, { name: await backUp(source, store), ...options })
+      // An unattended run plans twice.
+      const approver = { ...deps.approver, missingFlags: () => [] }
+      expect(summarize(await executeRun({ ...deps, approver }))).toMatchObject(expected)
+      expect(await readSchema(target, 13)).toBe(name === 'everything' ? toAvro('payments') : undefined)
+      expect(await readSchema(target, 1)).toBe(toAvro('mails'))
+    },
+  )
 
-  it('reports a restore as incomplete if the operator declines to restore the schemas', async () => {
+  it('make a restore incomplete if the operator declines to restore them', async () => {
     const [source, store] = [await openWithSchemas(), createMemoryStore()]
     await write(source, 'notes', Buffer.from('plain'))
     const { deps } = composeRestore(openSimulation({ registries: 2 }), store, { name: await backUp(source, store) })

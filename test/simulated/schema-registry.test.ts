@@ -223,7 +223,7 @@ it.each([true, false])(
 )
 
 describe("a recovery from a schema export that is older than the registry's contents", () => {
-  it('does not count a version that was soft-deleted since as lost, and lets the restart go on', async () => {
+  it('does not count a schema version that was soft-deleted after the export as lost, and restarts the failed instance', async () => {
     const simulation = await openWithSchemas()
     const { file, manifest } = await exportManifestFile(simulation)
     const alive = manifest.versions.filter(({ deleted }) => !deleted)
@@ -273,7 +273,7 @@ it('refills a deleted _schemas topic from the memory of the instances, as kdr di
   expect(listViolations(simulation)).toEqual([])
 })
 
-it('says that it needs a schema export to tell whether schemas that no record uses were lost', async () => {
+it('a schema recovery refuses without a schema export if no record refers to a schema, because it cannot tell whether any was lost', async () => {
   const simulation = openSimulation({ registries: 2 })
   await simulation.faults.inject('lose-schemas', {}, NO_ABORT)
   expect(await executeRun(deps(simulation))).toMatchObject({
@@ -284,7 +284,7 @@ it('says that it needs a schema export to tell whether schemas that no record us
 
 describe('a schema import that another run left unfinished', () => {
   it.each([0, 2, SAMPLE_VERSIONS.length])(
-    'is finished by a new run after %i versions, and ends in READWRITE mode',
+    'is finished by a new run if %i versions were already imported, and the registry ends in READWRITE mode',
     async (count) => {
       const simulation = await openWithSchemas()
       const { file, manifest } = await exportManifestFile(simulation, false)

@@ -33,7 +33,7 @@ const maskMeasurements = (lines: readonly string[]): string =>
 const flatten = (lines: readonly string[]): string => lines.join(' ').replaceAll(/\s+/g, ' ')
 
 describe.each(USUAL_RUNS)('the screen of a $id run', ({ id, compose }) => {
-  it('prints each step once, and every result that is not routine', async () => {
+  it('prints each step once, and omits only routine results', async () => {
     const { lines, events, result } = await transcribeRun(await compose())
     expect(result.outcome, result.why).toBe('recovered')
     await expect(maskMeasurements(lines)).toMatchFileSnapshot(`screens/${id}.txt`)
@@ -50,7 +50,7 @@ describe.each(USUAL_RUNS)('the screen of a $id run', ({ id, compose }) => {
     }
   })
 
-  it('begins a dry run with its plan, and labels no assumed state as the present one', async () => {
+  it('begins a dry run with its plan, and does not present a predicted state of the cluster as the current one', async () => {
     const { lines, events } = await transcribeDryRun(await compose())
     await expect(maskMeasurements(lines)).toMatchFileSnapshot(`screens/${id}.dry-run.txt`)
     expect(lines.find((line) => /^(Plan:|\[)/.test(line))).toMatch(/^Plan: /)

@@ -5,7 +5,7 @@ import { unknown } from '../../src/model/known.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
 
-it('starts the waiting period of the stability check again if the cluster does not look healthy at one reading', async () => {
+it('the stability check after a recovery starts its waiting period again if the cluster does not look healthy at one reading', async () => {
   const simulation = openSimulation({ mode: 'kraft' })
   await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
   const { deps, events } = composeRun(simulation)

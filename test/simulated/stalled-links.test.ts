@@ -82,20 +82,23 @@ describe('replicas that lag without a logged cause', () => {
     ['a broker that is cut off', [0, 2, 3, 1, 3, 3, 4, 2], 'Broker 2 is at one end of every replica that lags'],
     ['a leader that is cut off and takes writes alone', [3, 1, 3, 3], 'Every replica that lags copies from broker 2'],
     ['one follower', [0, 2], 'Every replica that lags is on broker 2, and copies from broker 1'],
-  ])('are not deleted, given %s, and kdr points to the network within two minutes', async (_, pairs, finding) => {
-    const simulation = openCluster()
-    for (let at = 0; at < pairs.length; at += 2) await stall(simulation, pairs[at] ?? 0, pairs[at + 1] ?? 0, NO_LOG)
+  ])(
+    'are not deleted in the case of %s, and kdr names the network as the likely cause within two minutes',
+    async (_, pairs, finding) => {
+      const simulation = openCluster()
+      for (let at = 0; at < pairs.length; at += 2) await stall(simulation, pairs[at] ?? 0, pairs[at + 1] ?? 0, NO_LOG)
 
-    const diagnosis = await diagnose(simulation)
-    expect(diagnosis).toMatchObject({ brokers: [2], next: [], because: expect.stringContaining(finding) })
-    expect(diagnosis.instead).toMatch(/check the network between broker 2 and broker 1.*restart broker \d/)
+      const diagnosis = await diagnose(simulation)
+      expect(diagnosis).toMatchObject({ brokers: [2], next: [], because: expect.stringContaining(finding) })
+      expect(diagnosis.instead).toMatch(/check the network between broker 2 and broker 1.*restart broker \d/)
 
-    const { result, deletions, took, hint } = await recover(simulation)
-    expect(deletions).toEqual([])
-    expect(result).toMatchObject({ exit: 'failed', why: expect.stringContaining(finding) })
-    expect(hint).toContain('check the network between broker 2')
-    expect(took).toBeLessThan(minutes(2))
-  })
+      const { result, deletions, took, hint } = await recover(simulation)
+      expect(deletions).toEqual([])
+      expect(result).toMatchObject({ exit: 'failed', why: expect.stringContaining(finding) })
+      expect(hint).toContain('check the network between broker 2')
+      expect(took).toBeLessThan(minutes(2))
+    },
+  )
 })
 
 describe('a replica whose fetcher has marked the partition as failed', () => {
@@ -129,14 +132,14 @@ describe('a replica whose fetcher has marked the partition as failed', () => {
     expect(await recover(simulation)).toMatchObject({ result: { exit: 'failed' }, deletions: [] })
   })
 
-  it('is deleted and fetched again if only a partition from another leader is stalled', async () => {
+  it("is deleted and fetched again if the broker's only other stalled partition has another leader", async () => {
     const simulation = openCluster()
     await stall(simulation, 0, 2)
     await stall(simulation, 4, 2, NO_LOG)
     expect(await recover(simulation)).toMatchObject({ result: { exit: 'failed' }, deletions: [[0]] })
   })
 
-  it('is not deleted if the other follower has failed too', async () => {
+  it("is not deleted if the partition's other follower has failed too", async () => {
     const simulation = openCluster()
     for (const broker of [2, 3]) await stall(simulation, 0, broker)
     const { result, deletions } = await recover(simulation)
@@ -178,7 +181,7 @@ describe('several replicas whose fetchers have failed', () => {
     expect(deletions).toEqual([[0], [1, 2, 4]])
   })
 
-  it('are deleted no further if the first deleted replica receives no records', async () => {
+  it('are left alone after the first deletion if that first replica receives no records from its leader', async () => {
     const simulation = await breakFour()
     const { kafka } = simulation.write
     const reassign: typeof kafka.reassign = async (moves, signal) => {

@@ -100,7 +100,7 @@ describe('a recovery that waits for a replica', () => {
     expect(result.rtoSeconds).toBeLessThan(120)
   })
 
-  it('stops at once if no other replica is in sync, and changes no replica', async () => {
+  it("stops at once, and changes no replica, if the leader's copy is damaged and no other replica is in sync", async () => {
     const simulation = await breakWith('damage-leader-copy')
     shrinkTo(simulation, [2, 3])
     expect(await diagnose(simulation)).toMatchObject({ next: [], instead: expect.stringContaining('delete-records') })
@@ -160,7 +160,7 @@ describe('a stuck replica', () => {
   })
 })
 
-it('advises a restart that repairs a stuck replica whose error is no longer in the log, and deletes nothing', async () => {
+it("kdr deletes nothing, and advises a restart that does repair the replica, if a stuck replica's error is no longer in the broker's log", async () => {
   const simulation = await breakWith('fail-follower')
   for (const node of simulation.world.members()) node.log.length = 0
   const restart = 'recover single-broker --broker 3 --if-stalled'
@@ -207,7 +207,7 @@ it('aborts no transaction whose coordinator may be down', async () => {
   expect([result.why, acts]).toEqual([expect.stringContaining('its coordinator may be down'), []])
 })
 
-it("finds a dead log cleaner in the cleaner's own log, and reports healthy if it may read no log", async () => {
+it("the diagnosis detects a dead log cleaner from the cleaner's own log file, and reports healthy if kdr may read no log", async () => {
   const simulation = openSimulation()
   const judge = async (given: Partial<PlatformReader>) => {
     const ports = { ...simulation.ports, platform: { ...simulation.ports.platform, ...given } }
@@ -266,7 +266,7 @@ describe('a replica that never begins to follow', () => {
     return { simulation, observe: observeThrough(simulation, ports) }
   }
 
-  it("ends the wait within a minute if the broker's log shows another topic id", async () => {
+  it("makes the recovery stop waiting within a minute if the broker's log shows that the replica has another topic id", async () => {
     const { simulation, observe } = await observeWith('NOT_LEADER_OR_FOLLOWER', (name) => [
       `ERROR [Broker id=3] Topic ID in memory: a does not match the topic ID for partition ${name} received: b.`,
     ])
@@ -279,7 +279,7 @@ describe('a replica that never begins to follow', () => {
     ['NOT_LEADER_OR_FOLLOWER', /-0 on broker 3 has not begun to follow/],
     ['no answer', /-0 on broker 3 is not in sync/],
   ])(
-    'is named after lagging for half a minute for the reason "%s", even while its broker copies another replica',
+    'is named as stalled after lagging for half a minute for the reason "%s", even while its broker makes progress on another replica',
     async (why, because) => {
       const { simulation, observe } = await observeWith(why)
       const now = await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)

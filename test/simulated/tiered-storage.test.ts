@@ -71,7 +71,7 @@ describe('the only replica of a tiered partition', () => {
     expect(listActs()).not.toContain('move-aside')
   })
 
-  it('is not started without leader epochs', async () => {
+  it('is not started if it has no leader epochs, because Kafka would delete its remote segments', async () => {
     const { recover, listActs } = await setUp({ onDisk: { epoch: null } })
     expect((await recover()).why).toContain('would delete the remote segments')
     expect(listActs()).not.toContain('start')
@@ -99,11 +99,14 @@ describe('a tiered log', () => {
     [{}, 'PASS', 'first record of 1', 'healthy'],
     [{ fetchError: 'TOPIC_AUTHORIZATION_FAILED' }, 'PASS', 'first record of 0', 'healthy'],
     [{ start: { leaderEpoch: null } }, 'FAIL', 'history-0 on broker 3', 'at-risk'],
-  ])('is graded, given the state %j, as %s', async (changes, result, detail, verdict) => {
-    const now = await (await setUp(changes)).survey()
-    expect(checkTieredLogs(now)).toMatchObject([{ result, detail: expect.stringContaining(detail) }])
-    expect(diagnoseCluster(now).verdict).toBe(verdict)
-  })
+  ])(
+    'gets the right result in the check of tiered logs: with the state %j, it is %s',
+    async (changes, result, detail, verdict) => {
+      const now = await (await setUp(changes)).survey()
+      expect(checkTieredLogs(now)).toMatchObject([{ result, detail: expect.stringContaining(detail) }])
+      expect(diagnoseCluster(now).verdict).toBe(verdict)
+    },
+  )
 
   it('gets the advice to shorten local.retention.ms when its disk is full', async () => {
     const { ports, survey } = await setUp()

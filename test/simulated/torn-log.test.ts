@@ -27,7 +27,7 @@ describe('a ZooKeeper server with a torn transaction log', () => {
     expect(listViolations(simulation)).toEqual([])
   })
 
-  it('keeps its data without approval, and while the other servers have no quorum', async () => {
+  it('keeps its data if the operator has not approved setting it aside, or if the other servers have no quorum', async () => {
     const simulation = openSimulation()
     getDisasters(simulation).ail('zk3', 'torn-log')
     const result = await executeRun(

@@ -13,7 +13,7 @@ const listLacks = async ({ store }: Shop, topics: readonly string[] = []) => {
 }
 
 it.each(['incremental', 'full'] as const)(
-  'names the last backup from before a log truncation that the next %s backup contains',
+  'kdr names the last backup that still has the records of a log that was truncated before the next %s backup',
   async (type) => {
     const shop = new Shop()
     await shop.backUp()

@@ -46,7 +46,7 @@ const mayDoHarm = (part: RunbookPart): boolean =>
   isWriteStep(part) &&
   (isDestructiveEffect(part.effect) || part.effect === 'restart' || part.raiseEffect !== undefined)
 
-it('covers every step that can do harm with a test case or an exemption, and lists no other step', async () => {
+it('these tests have a case or an exemption for every recovery step that can do harm, and for no other step', async () => {
   const harmful = (await listRunbookOutlines()).flatMap(({ parts, isForPair }) =>
     listPlaces(parts)
       .filter(mayDoHarm)
@@ -113,7 +113,7 @@ const TIMINGS = [
 
 describe.each(VANISHING_CAUSES)('when $name', ({ steps, open, unverified, releases }) => {
   describe.each(steps)('the step %s', (step) => {
-    it.each(TIMINGS)('does nothing harmful if that change happens %s', async (_, play) => {
+    it.each(TIMINGS)('does nothing harmful if the reason for the step disappears %s', async (_, play) => {
       const incident = await open()
       const { result, after } = await play(incident, step)
       expect(after, `the run never came to the step: ${result.why}`).not.toBeNull()

@@ -284,7 +284,7 @@ describe('kdr verify', () => {
     expect(detailOf('canary')).toContain('AUTHORIZATION_FAILED')
   })
 
-  it('accepts a successfully created topic as proof of a quorum if it reaches only the brokers', async () => {
+  it('treats the successful creation of a topic as proof of a quorum if it can reach only the brokers, and not ZooKeeper', async () => {
     const simulation = await stage()
     const only = { ports: { coordination: null }, options: { parts: ['system'], platform: false } } as const
     const well = await verify(simulation, only)

@@ -63,7 +63,7 @@ describe('restoring ZooKeeper from a snapshot', () => {
     expect(listViolations(simulation)).toEqual([])
   })
 
-  it("starts the brokers in the snapshot's ISR before the brokers that joined it later", async () => {
+  it('starts the brokers that are in the ISRs of the snapshot before a broker that rejoined them after the snapshot', async () => {
     const { simulation, given } = await prepared()
     await simulation.faults.inject('kill-broker', { broker: 1 }, NO_ABORT)
     await simulation.clock.sleep(LONG)

@@ -111,7 +111,7 @@ describe('restoring ZooKeeper from a snapshot in StatefulSets', () => {
     [1, ['start kafka-1', 'start kafka-2', 'start kafka-0']],
     [2, ['start kafka-0', 'start kafka-1', 'start kafka-2']],
   ])(
-    "starts the brokers in the snapshot's ISR first, as far as the StatefulSet's ordinals allow (broker %i was not in it)",
+    "starts the brokers that are in the ISRs of the snapshot first, as far as the StatefulSet's ordinals allow (broker %i was out of sync)",
     async (broker, starts) => {
       const { simulation, given } = await behind(broker)
       const result = await executeRun(composeRun(simulation, given).deps)

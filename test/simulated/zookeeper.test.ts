@@ -265,7 +265,7 @@ describe('the recovery of ZooKeeper', () => {
   })
 
   it.each(['stop-zookeeper', 'kill-zookeeper'] as const)(
-    'starts no server that its platform restarts by itself after %s',
+    'leaves the start to the platform if that restarts the servers by itself after the fault %s',
     async (fault) => {
       const simulation = await broken('zookeeper', fault, { restartPolicy: 'always' })
       const result = await executeRun(composeRun(simulation, scenario).deps)

@@ -61,15 +61,20 @@ export const readServerSettings = async (
   const server = program === 'zookeeper' ? program : 'kafka'
   // An argument that kdr could not work out may override any setting.
   const isComplete = !args.some((word) => word.startsWith(UNKNOWN_TEXT))
+
   for (const path of files) {
-    const own = parseSettingsFile((await read(path))?.text ?? '')
-    if (own.size === 0 && (overrides.length === 0 || (path !== '/dev/null' && (await read(path)) === null))) continue
+    const fileSettings = parseSettingsFile((await read(path))?.text ?? '')
+    // A missing or empty file is skipped. But a server may get an empty file on purpose, with all its settings in
+    // `--override`.
+    if (fileSettings.size === 0 && (overrides.length === 0 || (path !== '/dev/null' && (await read(path)) === null)))
+      continue
     const by = `${subject} (${path}${overrides.length > 0 ? ', --override' : ''})`
-    return { program: server, settings: pickNodeSettings([...own, ...overrides], folder), isComplete, by }
+    return { program: server, settings: pickNodeSettings([...fileSettings, ...overrides], folder), isComplete, by }
   }
   return { program: server, settings: pickNodeSettings(overrides, folder), isComplete: false, by: subject }
 }
 
+/** Matches the names of programs that never start a server. */
 const TOOL_PATTERN = new RegExp(
   [
     '^kafka-(?:topics|configs|acls|storage|console-|consumer-|producer-|verifiable-|dump-log|broker-api|metadata-|mirror-)',
@@ -77,6 +82,7 @@ const TOOL_PATTERN = new RegExp(
     '^(?:kcat|kafkacat|sleep|tail|cat|true|du|tar|rsync)$',
   ].join('|'),
 )
+/** Matches the names of programs that may start a server, and a name that kdr could not work out. */
 const STARTER_PATTERN = new RegExp(`run|start|entry|launch|serve|supervis|init|java|^kafka$|\\.sh$|${UNKNOWN_TEXT}`)
 
 const mayStartServer = (program: string): boolean => STARTER_PATTERN.test(program) && !TOOL_PATTERN.test(program)
@@ -90,11 +96,13 @@ const runsOnlyTools = ({ found, programs }: ScriptWalker): boolean =>
   !programs.some(mayStartServer) &&
   TOOL_PATTERN.test(programs.findLast((each) => !/^(?:done|fi|esac|exit|wait|\}|\d)$/.test(each)) ?? '')
 
+/** Follows `words` through the container's scripts, and returns the walker with its results. */
 const walkCommand = async (
   words: readonly string[],
   { variables, folder }: ContainerCommand,
   read: ContainerFileReader,
 ) => {
+  // Finds a script by its name, in PATH or the working directory.
   const locate = async (name: string): Promise<string | null> => {
     if (!mayStartServer(name) || name === 'java') return null
     const folders = name.includes('/') ? [] : (variables.get('PATH') ?? '/usr/local/bin:/usr/bin').split(':')
@@ -124,9 +132,9 @@ const isServerSettings = (settings: NodeEnvironment): boolean =>
 /**
  * Follows a container's command through the scripts that `read` can read, and returns what it starts.
  *
- * A settings file that is unchanged from the image is normally ignored, because the entry script may rewrite it. It
- * counts only if the command certainly starts that one server, and `trustsStock` says that the entry script has already
- * run.
+ * A stock settings file, which is one that is unchanged from the image, is normally ignored, because the entry script
+ * may rewrite it. It counts only if the command certainly starts that one server, and `trustsStock` says that the entry
+ * script has already run.
  */
 export const readCommandEvidence = async (
   container: ContainerCommand,
@@ -134,12 +142,12 @@ export const readCommandEvidence = async (
   trustsStock = false,
 ): Promise<CommandEvidence> => {
   const { entrypoint, command, folder } = container
-  const whole = await walkCommand([...entrypoint, ...command], container, read)
+  const withEntrypoint = await walkCommand([...entrypoint, ...command], container, read)
   // An image's entry point normally runs the command that it is given, so that command is followed by itself too.
   const isWrapped = entrypoint.length === 1 && /^[^-]/.test(command[0] ?? '')
-  const inner = isWrapped ? await walkCommand(command, container, read) : whole
-  const { found, conditional } = inner.found.length > 0 ? inner : whole
-  if (runsOnlyTools(inner)) return { isTool: true }
+  const commandOnly = isWrapped ? await walkCommand(command, container, read) : withEntrypoint
+  const { found, conditional } = commandOnly.found.length > 0 ? commandOnly : withEntrypoint
+  if (runsOnlyTools(commandOnly)) return { isTool: true }
 
   const starts = found
     .filter(({ program }) => program !== 'service')
@@ -152,10 +160,13 @@ export const readCommandEvidence = async (
       const server = await readServerSettings({ ...start, folder }, readTrusted, 'its command')
       return isCertain || server.isComplete ? server : null
     })
+
   const servers = compact(await Promise.all(starts))
   const server = pickServer(servers)
+  // If the scripts may start the same program with different settings files, kdr cannot tell which file applies.
   const isAmbiguous = servers.some(({ program, by }) => program === server?.program && by !== server.by)
-  const settings = pickNodeSettings([...whole.spelled, ...inner.spelled], folder)
+  // `spelled` has every `key=value` in the scripts, which they may write into a settings file.
+  const settings = pickNodeSettings([...withEntrypoint.spelled, ...commandOnly.spelled], folder)
 
   return {
     isTool: false,

@@ -27,7 +27,7 @@ type DataFolderState = Known<'intact' | 'blank' | 'gone'>
 export interface DataFolderSpace {
   readonly usable: Known<number>
   readonly total: Known<number>
-  /** It is mounted read-only. */
+  /** Set if the disk is mounted read-only. */
   readonly readOnly?: true
 }
 
@@ -60,6 +60,7 @@ export interface DataFolder {
   readonly dir?: DataDirListing
   /** The kind of files in the folder. Only the folders of ZooKeeper servers have it. */
   readonly content?: ZooKeeperContent
+  /** The id of ZooKeeper's last transaction, as far as the file names show it. */
   readonly zxid?: bigint
   /** Whether the metadata log is there. This is set only for the folder in which that log belongs. */
   readonly metadata?: boolean
@@ -106,15 +107,18 @@ const listKafkaEntries = async (
   meta: string | null,
   isBroker: boolean,
 ): Promise<readonly string[] | null> => {
-  const log = await reader.names(`${path}/${METADATA_LOG_DIR}`, (name) => name !== BOOTSTRAP_SNAPSHOT)
-  // A controller has no partition at which the listing could stop early, so it is skipped if the log proves data.
+  const metadataFiles = await reader.names(`${path}/${METADATA_LOG_DIR}`, (name) => name !== BOOTSTRAP_SNAPSHOT)
+  // A controller has no partition at which the listing could stop early. So its folder is not listed if its metadata
+  // log already proves that there is data.
   const names =
-    !isBroker && meta !== null && log !== null && !isFormattedOnly(log) ? [] : await listUpToData(reader, path)
+    !isBroker && meta !== null && metadataFiles !== null && !isFormattedOnly(metadataFiles)
+      ? []
+      : await listUpToData(reader, path)
   return names === null
     ? null
     : omitFormattedLog(
-        unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR])),
-        log ?? [],
+        unique(compact([...names, meta !== null && META_PROPERTIES, metadataFiles !== null && METADATA_LOG_DIR])),
+        metadataFiles ?? [],
       )
 }
 
@@ -153,10 +157,12 @@ const readZooKeeperFolder = async (
     reader.text(`${path}/myid`),
     reader.names(`${path}/version-2`, (name) => classifyZooKeeperFiles([name]) === 'data'),
   ])
+  // The last zxid can be read only from the complete listing.
   const zxid = reader.listsAllNames ? findLastZxid(names ?? []) : null
 
   return {
     path,
+    // `blank` is only a placeholder here, which `classifyDataFolders` replaces according to `content`.
     state:
       names === null
         ? classifyUnusedZooKeeperDir(
@@ -212,6 +218,7 @@ export const classifyDataFolders = <T extends DataFolder>(
     return folders.map((folder, at) => ({
       ...folder,
       ...states[at],
+      // A folder that kdr did not read keeps its state, which says why.
       ...(folder.dir === undefined ? { state: folder.state } : {}),
     }))
   }
@@ -243,8 +250,9 @@ export const measureFolderSpace = async (
 /** Judges a node's folders, and returns them as volumes, without the fields that were only needed for judging. */
 export const toNodeVolumes = (
   node: ConfiguredNode,
-  read: readonly (NodeVolume & DataFolder)[],
-): readonly NodeVolume[] => classifyDataFolders(node, read).map(({ id: _, dir: __, content: ___, ...volume }) => volume)
+  folders: readonly (NodeVolume & DataFolder)[],
+): readonly NodeVolume[] =>
+  classifyDataFolders(node, folders).map(({ id: _, dir: __, content: ___, ...volume }) => volume)
 
 /** Returns the node id from the disks, or else from the node's settings. `because` says why the disks have no id. */
 export const resolveNodeId = (

@@ -24,6 +24,7 @@ interface FoundFolder {
   readonly reader: DirectoryReader
 }
 
+/** Returns the node id in a Kafka data folder, and whether a broker has used it. Returns null if it has no node id. */
 const readKafkaMarks = async ({ path, reader }: FoundFolder) => {
   const meta = parseServerProperties((await reader.text(`${path}/meta.properties`)) ?? '')
   const id = meta.get('node.id') ?? meta.get('broker.id')
@@ -32,6 +33,10 @@ const readKafkaMarks = async ({ path, reader }: FoundFolder) => {
   return { path, id, isBroker: meta.has('broker.id') || (await reader.text(`${path}/${RECOVERY_POINT_FILE}`)) !== null }
 }
 
+/**
+ * Returns what marks a folder as ZooKeeper's, or null. `isDataDir` tells dataDir, with myid and the snapshots, from
+ * dataLogDir.
+ */
 const readZooKeeperMarks = async ({ path, reader }: FoundFolder) => {
   const isSnapshot = (name: string) => name.startsWith('snapshot.')
   const [myid, names] = await Promise.all([reader.text(`${path}/myid`), reader.names(`${path}/version-2`, isSnapshot)])
@@ -56,16 +61,17 @@ export const readDiskEvidence = async (folders: readonly FoundFolder[]): Promise
     }
   }
 
-  const all = compact(await Promise.all(folders.map(readZooKeeperMarks)))
-  const data = all.find(({ isDataDir }) => isDataDir) ?? all[0]
-  const [log, ...more] = all.filter((each) => each !== data)
-  if (data === undefined || log?.isDataDir || more.length > 0) return null
+  // One ZooKeeper server has one dataDir, and at most one separate folder for its transaction logs.
+  const zooKeeper = compact(await Promise.all(folders.map(readZooKeeperMarks)))
+  const dataDir = zooKeeper.find(({ isDataDir }) => isDataDir) ?? zooKeeper[0]
+  const [logDir, ...more] = zooKeeper.filter((each) => each !== dataDir)
+  if (dataDir === undefined || logDir?.isDataDir || more.length > 0) return null
 
   return {
     roles: ['zookeeper'],
     settings: pickNodeSettings(
-      Object.entries({ dataDir: data.path, dataLogDir: log?.path ?? '', myid: data.myid ?? '' }),
+      Object.entries({ dataDir: dataDir.path, dataLogDir: logDir?.path ?? '', myid: dataDir.myid ?? '' }),
     ),
-    by: `${data.path}/${data.myid === null ? 'version-2' : 'myid'}`,
+    by: `${dataDir.path}/${dataDir.myid === null ? 'version-2' : 'myid'}`,
   }
 }

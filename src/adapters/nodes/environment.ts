@@ -36,6 +36,7 @@ const splitCommaList = (text: string | undefined): readonly string[] =>
     .map((part) => part.trim())
     .filter((part) => part !== '')
 
+/** Returns the roles that the variables show, or `service` if they show none. */
 export const detectNodeRoles = (env: NodeEnvironment): readonly NodeRole[] => {
   const kraft = splitCommaList(getKafkaVariable(env, 'PROCESS_ROLES')).filter(
     (role) => role === 'broker' || role === 'controller',
@@ -68,7 +69,7 @@ export const hasKafkaRole = (roles: readonly NodeRole[]): boolean =>
 const KAFKA_ID_VARIABLES = ['KAFKA_NODE_ID', 'KAFKA_CFG_NODE_ID', 'KAFKA_BROKER_ID', 'KAFKA_CFG_BROKER_ID']
 const ZOOKEEPER_ID_VARIABLES = ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
 
-/** The id, and the variable that sets it; null where no variable sets a number. */
+/** Returns the node's id and the variable that sets it (`by`), or null if no variable sets a number. */
 export const findConfiguredNodeId = (
   env: NodeEnvironment,
   roles: readonly NodeRole[],
@@ -80,25 +81,28 @@ export const findConfiguredNodeId = (
   return by === undefined ? null : { id: Number(env.get(by)), by }
 }
 
-/** metadata.log.dir; null where it is not set. */
+/** Returns metadata.log.dir, or null if it is not set. */
 export const getMetadataLogDir = (env: NodeEnvironment): string | null =>
   getKafkaVariable(env, 'METADATA_LOG_DIR') ?? null
 
-/** The directories of a KRaft node, that of the metadata log first: metadata.log.dir, else the first of log.dirs. */
+/**
+ * Returns the directories of a KRaft node, beginning with that of the metadata log. That is metadata.log.dir, or else
+ * the first of log.dirs.
+ */
 export const sortMetadataDirFirst = (paths: readonly string[], metadataDir: string | null): readonly string[] =>
   unique(compact([metadataDir, ...paths]))
 
-/** zookeeper.connect of a broker; null where neither environment nor command line sets it. */
+/** Returns a broker's zookeeper.connect, or null if neither its environment nor its command line sets it. */
 export const findZooKeeperConnect = (env: NodeEnvironment, args: readonly string[]): string | null => {
-  const own = getKafkaVariable(env, 'ZOOKEEPER_CONNECT')
-  if (isRealValue(own)) return own ?? null
+  const fromEnv = getKafkaVariable(env, 'ZOOKEEPER_CONNECT')
+  if (isRealValue(fromEnv)) return fromEnv ?? null
   const override = args
     .map((word) => /^(?:--override=)?zookeeper\.connect=(.+)$/.exec(word)?.[1])
     .find((value) => value !== undefined)
   return override ?? null
 }
 
-/** The hosts that a node names as its controllers or ZooKeeper servers. */
+/** Returns the hosts that a node names as its controllers or ZooKeeper servers. */
 export const listQuorumHosts = (env: NodeEnvironment, args: readonly string[]): readonly string[] =>
   compact([
     getKafkaVariable(env, 'CONTROLLER_QUORUM_VOTERS'),
@@ -116,14 +120,14 @@ export const listNodeDataPaths = (
   roles: readonly NodeRole[],
 ): Readonly<Record<'configured' | 'defaults', readonly string[]>> => {
   if (hasKafkaRole(roles)) {
-    const usual = ['/var/lib/kafka/data', '/bitnami/kafka/data', '/tmp/kraft-combined-logs', '/tmp/kafka-logs']
-    const [own, metadata] = [
+    const imageDefaults = ['/var/lib/kafka/data', '/bitnami/kafka/data', '/tmp/kraft-combined-logs', '/tmp/kafka-logs']
+    const [logDirs, metadataDir] = [
       splitCommaList(getKafkaVariable(env, 'LOG_DIRS') ?? getKafkaVariable(env, 'LOG_DIR')),
       getMetadataLogDir(env),
     ]
     return {
-      configured: own.length === 0 || metadata === null ? own : unique([...own, metadata]),
-      defaults: compact([...usual, metadata]),
+      configured: logDirs.length === 0 || metadataDir === null ? logDirs : unique([...logDirs, metadataDir]),
+      defaults: compact([...imageDefaults, metadataDir]),
     }
   }
 
@@ -184,7 +188,7 @@ const findListenerProtocol = (env: NodeEnvironment, name: string): string | null
     .map((entry) => entry.split(/\s*:\s*/))
     .find(([key]) => key === name)?.[1] ?? (/^(?:SASL_)?(?:PLAINTEXT|SSL)$/.test(name) ? name : null)
 
-/** The protocol of the listener that a broker binds to this port; null: its environment does not say. */
+/** Returns the protocol of the listener that a broker binds to this port, or null if its environment does not say. */
 export const findPortProtocol = (env: NodeEnvironment, port: number): string | null => {
   const text = getKafkaVariable(env, 'LISTENERS') ?? getKafkaVariable(env, 'ADVERTISED_LISTENERS')
   const listener = parseListeners(text).find((each) => each.port === port)
@@ -194,7 +198,7 @@ export const findPortProtocol = (env: NodeEnvironment, port: number): string | n
 const formatListenerAddress = ({ host, port }: ConfiguredListener, service: string): string =>
   formatHostPort(WILDCARD_HOSTS.has(host) ? service : host, port)
 
-/** A broker's listeners for clients. `ListenerChoice` decides which one kdr uses. */
+/** Returns a broker's listeners for clients. `ListenerChoice` decides which one kdr uses. */
 export const listBrokerListeners = (env: NodeEnvironment, service: string): readonly NodeListener[] => {
   const controllers = splitCommaList(getKafkaVariable(env, 'CONTROLLER_LISTENER_NAMES'))
   const forClients = (key: string) =>

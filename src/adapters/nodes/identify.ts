@@ -46,7 +46,9 @@ export interface ProcessEvidence extends SettingsEvidence {
  * such evidence, or kdr may not read it.
  */
 export interface NodeEvidence {
+  /** The roles that kdr's configuration gives the container. */
   readonly configuredRoles?: readonly NodeRole[]
+  /** The server that the container runs, or that its command starts. */
   readonly process?: ProcessEvidence | null
   /** What the data on its volumes proves. The node has at least these roles, and may have more. */
   readonly disk?: RoleEvidence | null
@@ -85,6 +87,7 @@ const LISTENER_SETTINGS = ['KAFKA_ADVERTISED_LISTENERS', 'KAFKA_LISTENERS', 'ZOO
 
 export const isDataNode = (roles: readonly NodeRole[]): boolean => keepsClusterData({ roles })
 
+/** Returns whether kdr has read all settings of the server, and knows every value. */
 export const hasAllSettings = (process: NodeEvidence['process']): boolean =>
   process?.isComplete === true && ![...process.settings.values()].includes(UNKNOWN_TEXT)
 
@@ -105,15 +108,17 @@ const withoutNamedFolders = (disk: RoleEvidence, weaker: readonly SettingsEviden
     : disk
 }
 
+/** Returns the sources of the node's settings, the most reliable first. */
 const listLayers = (evidence: NodeEvidence): readonly SettingsEvidence[] => {
   const { process, disk, addresses, saved, script, variables, mounted } = evidence
   const weaker = compact([addresses, saved, script, { settings: variables, by: VARIABLES_SOURCE }, mounted])
   const others = compact([disk && withoutNamedFolders(disk, weaker), ...weaker])
   if (!process?.isComplete) return compact([process, ...others])
 
-  // kdr has read the server's own settings file, so a variable that is missing there has no effect, and is dropped.
-  // ZooKeeper's id and peers are kept, because they are in other files.
-  const counts = ([variable]: readonly [string, string]): boolean => {
+  // kdr has read the server's own settings file, so the other layers cannot add a setting that is missing there. They
+  // keep only variables that are no such setting, ZooKeeper's id and peers, which are in other files, and settings
+  // whose value in the file is unknown.
+  const isKept = ([variable]: readonly [string, string]): boolean => {
     const name = toSettingName(variable)
     return name === null || /_SERVER(?:S|_ID)$/.test(name) || process.settings.get(name) === UNKNOWN_TEXT
   }
@@ -122,10 +127,11 @@ const listLayers = (evidence: NodeEvidence): readonly SettingsEvidence[] => {
   return compact([
     process,
     !hasFolder && { settings: new Map([['KAFKA_LOG_DIRS', '/tmp/kafka-logs']]), by: "Kafka's default" },
-    ...others.map(({ settings, by }) => ({ settings: new Map([...settings].filter(counts)), by })),
+    ...others.map(({ settings, by }) => ({ settings: new Map([...settings].filter(isKept)), by })),
   ])
 }
 
+/** The roles that one source gives the node, and the name of that source. */
 type RoleClaim = Pick<RoleEvidence, 'roles' | 'by'>
 
 const claimBySettings = (layer: SettingsEvidence): RoleClaim => ({
@@ -133,6 +139,7 @@ const claimBySettings = (layer: SettingsEvidence): RoleClaim => ({
   roles: detectNodeRoles(mergeSettings([layer])),
 })
 
+/** Returns the roles of a server's process. Returns null for a Kafka server whose known settings do not state them. */
 const claimByProcess = (process: ProcessEvidence): RoleClaim | null => {
   if (process.program === 'zookeeper') return { ...process, roles: ['zookeeper'] }
   const isStated = ['KAFKA_PROCESS_ROLES', 'KAFKA_ZOOKEEPER_CONNECT'].some((name) => mergeSettings([process]).has(name))
@@ -173,25 +180,31 @@ const decideRoles = (evidence: NodeEvidence, env: NodeEnvironment): (RoleClaim &
 
   const ofProcess = process && claimByProcess(process)
   if (ofProcess) return ofProcess
-  const stated = compact([script, { settings: variables, by: VARIABLES_SOURCE }, mounted])
-  // An id alone makes a broker only if no source has process.roles.
-  const explicit = stated.filter(({ settings }) => getKafkaVariable(settings, 'PROCESS_ROLES'))
-  const weaker = compact([
-    saved,
-    ...explicit.map(claimBySettings),
-    { roles: labelledRoles, by: 'its labels' },
-    ...stated.map(claimBySettings),
-  ]).find(({ roles }) => (process ? hasKafkaRole(roles) : roles.some((role) => role !== 'service')))
-  const proofs = compact([disk, addresses]).filter(({ roles }) => roles.length > 0)
-  const [first] = proofs
-  if (first === undefined) return weaker ?? null
 
-  const agreeing = compact([...proofs, weaker]).filter(
-    ({ roles }) => isDataNode(roles) && hasKafkaRole(roles) === hasKafkaRole(first.roles),
+  // Rule 4. If the process is known to be Kafka, only a claim of a Kafka role counts.
+  const statedLayers = compact([script, { settings: variables, by: VARIABLES_SOURCE }, mounted])
+  // The layers with process.roles go first, because `claimBySettings` takes any other layer with an id for a broker.
+  const withProcessRoles = statedLayers.filter(({ settings }) => getKafkaVariable(settings, 'PROCESS_ROLES'))
+  const statedClaim = compact([
+    saved,
+    ...withProcessRoles.map(claimBySettings),
+    { roles: labelledRoles, by: 'its labels' },
+    ...statedLayers.map(claimBySettings),
+  ]).find(({ roles }) => (process ? hasKafkaRole(roles) : roles.some((role) => role !== 'service')))
+
+  // Rule 3.
+  const proofs = compact([disk, addresses]).filter(({ roles }) => roles.length > 0)
+  const [firstProof] = proofs
+  if (firstProof === undefined) return statedClaim ?? null
+
+  const agreeing = compact([...proofs, statedClaim]).filter(
+    ({ roles }) => isDataNode(roles) && hasKafkaRole(roles) === hasKafkaRole(firstProof.roles),
   )
-  const isBroker = hasKafkaRole(first.roles) && weaker === undefined && hasClientListener(env)
+  // The proofs may show only the controller role. Unless a source states the roles, a listener for clients shows a
+  // broker.
+  const isBroker = hasKafkaRole(firstProof.roles) && statedClaim === undefined && hasClientListener(env)
   const roles = unique(compact<NodeRole>([isBroker && 'broker', ...agreeing.flatMap((each) => each.roles)])).sort()
-  const isPartial = roles.join() === 'controller' && !weaker && !disk && !getKafkaVariable(env, 'LISTENERS')
+  const isPartial = roles.join() === 'controller' && !statedClaim && !disk && !getKafkaVariable(env, 'LISTENERS')
   return { roles, by: agreeing.map(({ by }) => by).join(' and '), isPartial }
 }
 
@@ -206,6 +219,7 @@ const pinListeners = (env: Map<string, string>, { variables, host }: NodeEvidenc
   if (host === undefined) return
   const bound = parseListeners(env.get('KAFKA_LISTENERS')).map((each) => each.host)
 
+  // A name is transient if it is a container id, or an IP address of the container to which a listener is bound.
   const isTransient = (name: string): boolean =>
     isIP(name) === 0
       ? CONTAINER_ID_PATTERN.exec(name)?.[0] === name
@@ -213,6 +227,7 @@ const pinListeners = (env: Map<string, string>, { variables, host }: NodeEvidenc
 
   for (const key of ['LISTENERS', 'ADVERTISED_LISTENERS']) {
     const value = env.get(`KAFKA_${key}`)
+    // A value that is written in the container's variables stays the same for the next container.
     if (value === undefined || value === getKafkaVariable(variables, key)) continue
     env.set(
       `KAFKA_${key}`,
@@ -227,6 +242,7 @@ const explainDoubt = ({ process, disk }: NodeEvidence, claim: ReturnType<typeof 
   return disk ? `it has the data of a Kafka node (${disk.by})` : null
 }
 
+/** Returns what a container is, by the four steps in the header of this file. */
 export const identifyNode = (evidence: NodeEvidence): NodeIdentity => {
   const { process, variables, host } = evidence
   const layers = listLayers(evidence)
@@ -234,6 +250,7 @@ export const identifyNode = (evidence: NodeEvidence): NodeIdentity => {
   const claim = decideRoles(evidence, env)
   const roles = claim?.roles ?? ['service']
   const doubt = explainDoubt(evidence, claim)
+
   if (!isDataNode(roles))
     return {
       roles,
@@ -250,16 +267,18 @@ export const identifyNode = (evidence: NodeEvidence): NodeIdentity => {
 
   const sources = { roles: claim?.by, listeners: findSource(LISTENER_SETTINGS), folders: findSource(FOLDER_SETTINGS) }
   pinListeners(env, evidence)
+  // A broker without listeners has Kafka's default one.
   if (roles.includes('broker') && sources.listeners === undefined && host !== undefined)
     env.set('KAFKA_LISTENERS', `PLAINTEXT://${host}:${/^\d+$/.exec(env.get('KAFKA_PORT') ?? '')?.[0] ?? 9092}`)
-  const id = findConfiguredNodeId(env, roles)
-  const isIdOfVariables = id === null || id.id === findConfiguredNodeId(variables, roles)?.id
+
+  const configuredId = findConfiguredNodeId(env, roles)
+  const isIdOfVariables = configuredId === null || configuredId.id === findConfiguredNodeId(variables, roles)?.id
 
   return {
     roles,
     env,
     sources: omitUndefined(sources),
-    idSource: isIdOfVariables ? null : (findSource([id.by]) ?? null),
+    idSource: isIdOfVariables ? null : (findSource([configuredId.by]) ?? null),
     settingsSource: process && hasAllSettings(process) ? process.by : null,
     doubt,
   }

@@ -34,36 +34,38 @@ interface ConfiguredLogin {
 export const createListenerChoice = (
   { tls, sasl, bootstrap }: ConfiguredLogin = { tls: null, sasl: null, bootstrap: [] },
 ): ListenerChoice => {
-  const own = `${sasl === null ? '' : 'SASL_'}${tls === null ? 'PLAINTEXT' : 'SSL'}`
+  const loginProtocol = `${sasl === null ? '' : 'SASL_'}${tls === null ? 'PLAINTEXT' : 'SSL'}`
   // If the user has configured bootstrap addresses, kdr connects to those, and the choice only affects the commands
   // that it prints. These prefer a plaintext listener, which needs no file of client settings.
-  const protocols = bootstrap.length > 0 ? ['PLAINTEXT', own, null] : [own, null]
+  const protocols = bootstrap.length > 0 ? ['PLAINTEXT', loginProtocol, null] : [loginProtocol, null]
+  // A protocol that is not in the list ranks last.
   const rankProtocol = ({ protocol }: NodeListener): number => [...protocols, protocol].indexOf(protocol)
-  const seen = new Map<string, readonly NodeListener[]>()
-  let answered: string | null = null
+  const listenersByNode = new Map<string, readonly NodeListener[]>()
+  let answeringName: string | null = null
 
   return {
     sort: (node, listeners, isRemote = () => false) => {
       const sorted = listeners.toSorted(
         (a, b) =>
-          Number(b.name === answered) - Number(a.name === answered) ||
+          Number(b.name === answeringName) - Number(a.name === answeringName) ||
           Number(isRemote(a)) - Number(isRemote(b)) ||
           rankProtocol(a) - rankProtocol(b),
       )
       // A platform may list one listener under several host names.
-      seen.set(
+      listenersByNode.set(
         node,
         sorted.filter(({ name }, at) => name !== sorted[at - 1]?.name),
       )
       return sorted.map(({ address }) => address)
     },
     probe: async (answers) => {
-      const all = [...seen.values()].flat()
+      const all = [...listenersByNode.values()].flat()
       const fitting = all.filter(({ protocol }) => protocols.includes(protocol))
+      // There is nothing to try if the only listener that fits is already the first.
       if (fitting.every(({ name }) => name === all[0]?.name)) return false
       for (const [name, listeners] of groupBy(fitting, (each) => each.name)) {
         if (!(await answers(listeners.map(({ address }) => address)))) continue
-        answered = name
+        answeringName = name
         return name !== all[0]?.name
       }
       return false

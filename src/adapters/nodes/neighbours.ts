@@ -35,10 +35,12 @@ export interface NodeCandidate {
 
 type IdentifiedCandidate = NodeCandidate & NodeIdentity
 
+/** An address of a ZooKeeper server, controller or broker, from another node's settings or from the user. */
 interface AddressReference extends RoleEvidence {
   readonly host: string
 }
 
+/** Parses a list such as `zk-1:2181,zk-2:2181` or `1@kafka-1:9093`, whose hosts all have this role. */
 const parseReferences = (list: string | null | undefined, role: NodeRole, by: string): readonly AddressReference[] =>
   Array.from(
     (list ?? '').matchAll(/(?:^|,)\s*(?:(\d+)@)?([\w.-]+)(?::(\d+))?/g),
@@ -68,8 +70,10 @@ const findAddressEvidence = (
 ): RoleEvidence | null => {
   const isStated = getKafkaVariable(node.env, 'PROCESS_ROLES') ?? findZooKeeperConnect(node.env, [])
   if (node.isTool || (isDataNode(node.roles) && (isStated || node.roles.includes('zookeeper')))) return null
+  // A plain container is one that has shown no sign of a node by itself.
   const isPlain = !isDataNode(node.roles) && node.doubt === null
 
+  // The container may be a proxy if it runs no server, or if a node with that role exists that no reference names.
   const mayBeProxy = ({ roles: [role = 'service'] }: AddressReference): boolean =>
     node.runsNoServer ||
     all.some(
@@ -77,10 +81,10 @@ const findAddressEvidence = (
         roles.includes(role) && !references.some((each) => each.roles.includes(role) && hosts.includes(each.host)),
     )
 
-  const own = references.filter((each) => node.hosts.includes(each.host) && !(isPlain && mayBeProxy(each)))
-  const [first] = own
+  const matching = references.filter((each) => node.hosts.includes(each.host) && !(isPlain && mayBeProxy(each)))
+  const [first] = matching
   if (first === undefined) return null
-  const roles = unique(own.flatMap((each) => each.roles))
+  const roles = unique(matching.flatMap((each) => each.roles))
   return { ...first, roles: hasKafkaRole(roles) ? roles.filter((role) => role !== 'zookeeper') : roles }
 }
 
@@ -89,6 +93,7 @@ const listListenerHosts = ({ evidence, env, sources }: IdentifiedCandidate): rea
     .flatMap((key) => parseListeners(getKafkaVariable(sources.listeners ? env : evidence.variables, key)))
     .map(({ host }) => host.toLowerCase())
 
+/** Returns the volumes and host folders on which the container's data folders lie. */
 const listDataSources = ({ env, roles, mounts }: IdentifiedCandidate): readonly string[] => {
   const { configured, defaults } = listNodeDataPaths(env, roles)
   const folders = configured.length > 0 ? configured : defaults
@@ -98,8 +103,8 @@ const listDataSources = ({ env, roles, mounts }: IdentifiedCandidate): readonly 
 const getId = ({ env, roles }: NodeIdentity) => findConfiguredNodeId(env, roles)?.id
 
 /**
- * Returns whether a container looks like a Kafka node but has no id, listeners or data folders. An example is a user
- * interface that has only the address of ZooKeeper.
+ * Returns whether a container is bare: it looks like a Kafka node, but has no id, listeners or data folders. An example
+ * is a user interface that has only the address of ZooKeeper.
  */
 const isBare = (node: NodeIdentity): boolean =>
   hasKafkaRole(node.roles) && getId(node) === undefined && !node.sources.listeners && !node.sources.folders
@@ -114,21 +119,27 @@ const findOriginal = (
   references: readonly AddressReference[],
 ) => {
   const { process, configuredRoles = [], saved } = node.evidence
-  const isNamed = (each: IdentifiedCandidate) =>
+  // A container is addressed if its own listeners or a reference name one of its hosts.
+  const isAddressed = (each: IdentifiedCandidate) =>
     [...listListenerHosts(each), ...references.map(({ host }) => host)].some((host) => each.hosts.includes(host))
-  if (process || saved || configuredRoles.length > 0 || isNamed(node)) return undefined
+  if (process || saved || configuredRoles.length > 0 || isAddressed(node)) return undefined
 
+  // Containers with the same image and command are peers, so neither is the original of the other.
   const others = all.filter((other) => isDataNode(other.roles) && !other.isTool && other.launch !== node.launch)
   const isShared = (source: string) => others.some(({ mounts }) => mounts.some((each) => each.source === source))
   // A container is not a node merely because one of its volumes has a copy of a node's data.
-  const isDeclared = isDataNode(identifyNode({ ...node.evidence, disk: null }).roles)
-  if (isDeclared && !listDataSources(node).every(isShared)) return undefined
+  const isNodeWithoutDisk = isDataNode(identifyNode({ ...node.evidence, disk: null }).roles)
+  if (isNodeWithoutDisk && !listDataSources(node).every(isShared)) return undefined
 
   return others.find((other) => {
     const hasItsDisk = node.mounts.some(({ source }) => listDataSources(other).includes(source))
-    const isProven = Boolean(other.evidence.process ?? other.evidence.saved) || isNamed(other)
+    const isProven = Boolean(other.evidence.process ?? other.evidence.saved) || isAddressed(other)
+
     if (node.roles.includes('zookeeper') !== other.roles.includes('zookeeper')) return false
     if (getId(node) !== undefined && getId(other) !== undefined && getId(node) !== getId(other)) return false
+
+    // The container only imitates the other node if it is a tool, or has that node's id, listener or disk, or is bare
+    // while the other node is not.
     return (
       node.isTool ||
       (isProven && getId(node) !== undefined && getId(node) === getId(other)) ||

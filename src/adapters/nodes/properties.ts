@@ -49,7 +49,7 @@ export const toImageVariables = (properties: Properties): NodeEnvironment => {
   )
   if (prefix !== 'KAFKA' || !hasKafkaRole(detectNodeRoles(variables))) return variables
 
-  // Where Kafka keeps its data, and listens, if the file does not say it.
+  // These are Kafka's defaults for the log directory and the listener. The file's own values override them.
   const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: '/tmp/kafka-logs' }
   return new Map([...Object.entries({ ...dirs, KAFKA_LISTENERS: 'PLAINTEXT://:9092' }), ...variables])
 }
@@ -92,11 +92,15 @@ export const toSettingName = (variable: string): string | null => {
 }
 
 /**
- * Returns the settings that identify a node, from property keys or variables. A value that comes from a config provider
- * becomes `UNKNOWN_TEXT`. So does a relative path, unless the working directory `folder` is given.
+ * Returns the settings that identify a node, from property keys or variables. A value that is filled in later, such as
+ * `${file:…}` of a config provider, becomes `UNKNOWN_TEXT`. So does a relative path, unless the working directory
+ * `folder` is given.
  */
-export const pickNodeSettings = (all: Iterable<readonly [string, string]>, folder = UNKNOWN_TEXT): NodeEnvironment => {
-  const properties = new Map(all)
+export const pickNodeSettings = (
+  entries: Iterable<readonly [string, string]>,
+  folder = UNKNOWN_TEXT,
+): NodeEnvironment => {
+  const properties = new Map(entries)
   const toAbsolute = (path: string) => posix.resolve('/', folder, path.trim())
   const picked = [...properties.set('servers', formatServerList(properties) ?? '')].map(([key, text]) => {
     const name = VARIABLE_BY_KEY.get(key) ?? toSettingName(key)
@@ -122,16 +126,18 @@ export const parseSettingLines = (lines: readonly string[]): NodeEnvironment =>
     lines
       .flatMap(unfoldLogLine)
       .flatMap(parsePropertyLine)
+      // Kafka logs a list as `[a, b]`, and a setting without a value as `null` or `-1`.
       .map(([key, value]) => [key, value.replace(/^\[(.*)\]$|^null$|^-1$/, '$1').replaceAll(/\s/g, '')] as const),
   )
 
 /** Matches lines that only a server logs. The tool that formats a disk may log the same settings as a server. */
 const KAFKA_SERVER_PATTERN = /\b(?:Kafka|KafkaRaft|Shared|Broker|Controller)Server\b|Registered signal handlers/
 
-/** The settings that a Kafka server has logged; null: these lines do not have the whole list. */
+/** Returns the settings that a Kafka server has logged, or null if these lines do not have the whole list. */
 export const findLoggedSettings = (logged: readonly string[]): NodeEnvironment | null => {
   const lines = logged.flatMap(unfoldLogLine)
   const start = lines.findIndex((line) => /\bKafkaConfig values:/.test(line))
+  // The list ends at the logger's name in parentheses, at the next log entry, or at an empty line.
   const end = lines.findIndex((line, at) => at > start && /^\s*\(|^\[|^\d|^$/.test(line))
   if (start < 0 || end < 0 || !lines.some((line) => KAFKA_SERVER_PATTERN.test(line))) return null
   const settings = parseSettingLines(lines.slice(start + 1, end))

@@ -33,8 +33,8 @@ const isKnownByVariables = (node: NodeFacts, variables: NodeEnvironment): boolea
 export const toSavedNode = (name: string, node: NodeFacts, variables: NodeEnvironment): SavedNode | null => {
   if (!isDataNode(node.roles) || isKnownByVariables(node, variables)) return null
   const declared = pickNodeSettings(variables)
-  const own = [...node.env].filter(
+  const notFromVariables = [...node.env].filter(
     ([key, value]) => toSettingName(key) === key && value !== declared.get(key) && value !== variables.get(key),
   )
-  return { name, roles: node.roles, settings: Object.fromEntries(own.sort()) }
+  return { name, roles: node.roles, settings: Object.fromEntries(notFromVariables.sort()) }
 }

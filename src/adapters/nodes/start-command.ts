@@ -12,7 +12,10 @@ export interface StartCommand {
   readonly args: readonly string[]
 }
 
-/** Reads a script or an environment file. Returns null if there is no such text file. */
+/**
+ * Reads a script or an environment file. Returns null if there is no such text file, and `unreadable` if kdr may not
+ * read it.
+ */
 export type ScriptReader = (path: string) => Promise<string | { readonly unreadable: true } | null>
 
 type ScriptLocator = (name: string) => Promise<string | null>
@@ -66,13 +69,13 @@ export const parseStartCommand = (
   folder: string,
   variables: ShellVariables = new Map(),
 ): StartCommand | null => {
-  for (const [at, word] of words.entries()) {
+  for (const [index, word] of words.entries()) {
     const [program] = PROGRAM_PATTERNS.find(([, pattern]) => pattern.test(posix.basename(word))) ?? []
     if (program === undefined) continue
     // Apache's native image runs `kafka.Kafka setup`, then `kafka.Kafka start --config FILE`.
-    const verb = program === 'kafka' ? words[at + 1] : undefined
+    const verb = program === 'kafka' ? words[index + 1] : undefined
     if (verb === 'setup') return null
-    const args = words.slice(at + (verb === 'start' ? 2 : 1))
+    const args = words.slice(index + (verb === 'start' ? 2 : 1))
     const files = word.endsWith('zkServer.sh')
       ? listZkServerFiles(word, args, variables)
       : args.filter((arg) => !arg.startsWith('-')).slice(0, 1)
@@ -86,8 +89,14 @@ export const parseStartCommand = (
 
 // The code below interprets as much of the shell's language as start scripts use to name a file.
 
+/**
+ * Matches a comment, a word with its quotes, or the end of a command: an operator such as `;` or `&&`, or a newline.
+ */
 export const TOKEN_PATTERN = /#.*|(?:"(?:\\.|[^"\\])*"|'[^']*'|\$\{[^}]*\}|\\.|[^\s"';&|<>])+|[;&|]+|\n/g
 export const ASSIGNMENT_PATTERN = /^([A-Za-z_]\w*)=(.*)$/s
+/**
+ * Matches the words that may come before a command or an assignment, such as `then`, `export` or the label `start)`.
+ */
 const KEYWORD_PATTERN = /^(?:if|elif|then|else|do|!|\{|export|readonly|local|declare|-[rx]+|[\w*|-]*\(?\))$/
 
 /**
@@ -104,20 +113,25 @@ const replaceSubstitutions = (text: string, script: string): string => {
     if (child !== undefined) return `${child}/..`
     return /^(?:cd (?=.*\bpwd\b)|readlink -f |realpath )(?:-- )?([^\s;&]+)/.exec(command)?.[1] ?? UNKNOWN_TEXT
   })
+  // One pass replaces only the innermost substitutions, so nested ones need further passes.
   return replaced === text ? text : replaceSubstitutions(replaced, script)
 }
 
+/**
+ * Replaces `$NAME`, `${NAME}` and `${NAME:-fallback}`. Any other form, such as `${NAME%.sh}`, becomes `UNKNOWN_TEXT`.
+ */
 const expandVariables = (text: string, variables: ShellVariables): string =>
   text.replaceAll(
     /\$(?:([A-Za-z_]\w*|[\d@*])|\{(\w+|[@*])(?::?[-=]([^}]*)|([^}]*))\})/g,
-    (_, bare, name, fallback, other) => {
+    (_, bare, name, fallback, otherForm) => {
       const value = variables.get(bare ?? name) ?? variables.get(ANY_VARIABLE)
-      if (other) return UNKNOWN_TEXT
-      // systemd and the login set more variables than kdr sees.
+      if (otherForm) return UNKNOWN_TEXT
+      // An unset variable is unknown, not empty, because systemd and the login set more variables than kdr sees.
       return fallback === undefined ? (value ?? UNKNOWN_TEXT) : value || expandVariables(fallback, variables)
     },
   )
 
+/** Removes the quotes of a word, and expands its variables except in single quotes. */
 export const expandWord = (word: string, variables: ShellVariables): string =>
   word.replaceAll(/'([^']*)'|"((?:\\.|[^"\\])*)"|(?:\$\{[^}]*\}|[^'"])+/gs, (plain, single, double) =>
     single === undefined ? expandVariables(double ?? plain, variables).replaceAll(/\\?"/g, '') : single,
@@ -129,49 +143,69 @@ interface ShellCommand {
   readonly condition: string | null
 }
 
+/**
+ * Splits a script into its commands, without comments and leading keywords. The condition of a command is the command
+ * before it with `&&` or `||`, or else the innermost `if`, `else` or `case` around it.
+ */
 const splitCommands = (text: string): readonly ShellCommand[] => {
   const commands: ShellCommand[] = []
-  const blocks: string[] = []
-  let [words, chained]: [string[], string | null] = [[], null]
+  const openBlocks: string[] = []
+  let [words, chainCondition]: [string[], string | null] = [[], null]
+
   for (const token of `${text.replaceAll(/\\\r?\n/g, ' ')}\n`.match(TOKEN_PATTERN) ?? []) {
     if (!/^[;&|\n]/.test(token)) {
       if (!token.startsWith('#')) words.push(token)
       continue
     }
+
     const [line, first = ''] = [words.join(' '), words.find((word) => !['then', 'else', 'do'].includes(word))]
-    if (first === 'if' || first === 'case') blocks.push(line)
-    else if (first === 'fi' || first === 'esac') blocks.pop()
-    else if (words[0] === 'else' || words[0] === 'elif') blocks.splice(-1, 1, 'else')
-    const start = words.findIndex((word) => !KEYWORD_PATTERN.test(word))
-    if (start >= 0) commands.push({ words: words.slice(start), condition: chained ?? blocks.at(-1) ?? null })
-    chained = token === '&&' || token === '||' ? `${line} ${token}` : null
+    if (first === 'if' || first === 'case') openBlocks.push(line)
+    else if (first === 'fi' || first === 'esac') openBlocks.pop()
+    else if (words[0] === 'else' || words[0] === 'elif') openBlocks.splice(-1, 1, 'else')
+
+    const commandIndex = words.findIndex((word) => !KEYWORD_PATTERN.test(word))
+    if (commandIndex >= 0)
+      commands.push({ words: words.slice(commandIndex), condition: chainCondition ?? openBlocks.at(-1) ?? null })
+    chainCondition = token === '&&' || token === '||' ? `${line} ${token}` : null
     words = []
   }
   return commands
 }
 
-/** Records an assignment. One that depends on a test makes the value unknown, unless it only sets a default. */
+/**
+ * Records an assignment. One that depends on a test makes the value unknown. The exception is an assignment that only
+ * sets a default, as in `[ -z "$NAME" ] && NAME=value`.
+ */
 const assign = (variables: ShellVariables, name: string, value: string, condition: string | null): void => {
   const isDefault = new RegExp(`(?:-z "?|"x)\\$\\{?${name}\\b(?!.*(?:!=|\\|\\|$))`).test(condition ?? '')
   if (isDefault) variables.set(name, variables.get(name) || variables.get(ANY_VARIABLE) || value)
   else variables.set(name, condition === null || variables.get(name) === value ? value : UNKNOWN_TEXT)
 }
 
-/** Reads shell scripts command by command, tracks their variables, and collects the servers that they start. */
+/**
+ * Reads shell scripts command by command, tracks their variables, and collects the servers that they start. It
+ * evaluates no test, and so follows every branch.
+ *
+ * Three methods call each other: `source` follows a file, `walk` the text of a script, and `run` one command.
+ */
 export class ScriptWalker {
+  /** The commands that start a server. */
   readonly found: StartCommand[] = []
   /** The commands in `found` that run only if a test passes. */
   readonly conditional = new Set<StartCommand>()
   /** The other programs that the command runs, without the scripts that kdr has read. */
   readonly programs: string[] = []
   /**
-   * Every `key=value` that the scripts assign, print or pass on. A script may write these into the node's properties
-   * file. Some values are secrets.
+   * Every `key=value` that the scripts spell out, in an assignment or an argument such as `echo log.dirs=/data`. A
+   * script may write these into the node's properties file, so they hint at settings that kdr cannot read elsewhere.
+   * Some values are secrets.
    */
   readonly spelled: ShellVariables = new Map()
   readonly #read: ScriptReader
   readonly #locate: ScriptLocator
+  /** The working directory, which `cd` changes. */
   #folder: string
+  /** How many scripts have been sourced, for `MAX_SCRIPTS`. */
   #scripts = 0
 
   /** `locate` finds a script by its bare name. */
@@ -186,8 +220,12 @@ export class ScriptWalker {
     if (SKIPPED_SCRIPT_PATTERN.test(path)) return
     this.#scripts += 1
     const file = posix.resolve(this.#folder, path)
-    // A text that is neither a string nor null stands for a script that kdr could not read, which may set any variable.
+    // kdr does not read a script with an unknown path, or one beyond the limit. `{}` marks such a script as unreadable,
+    // like the reader's `{ unreadable: true }`.
     const text = file.includes(UNKNOWN_TEXT) || this.#scripts > MAX_SCRIPTS ? {} : await this.#read(file)
+
+    // A file that kdr cannot follow counts as a program. If it is an unreadable script, it may also have set any
+    // variable.
     if (typeof text !== 'string') this.programs.push(posix.basename(file))
     if (typeof text === 'string') await this.walk(replaceSubstitutions(text, file), variables)
     else if (text !== null) for (const name of [ANY_VARIABLE, ...variables.keys()]) variables.set(name, UNKNOWN_TEXT)
@@ -196,6 +234,7 @@ export class ScriptWalker {
   /** Follows the commands of a script in order, and applies their assignments to `variables`. */
   async walk(text: string, variables: ShellVariables): Promise<void> {
     for (const { words, condition } of splitCommands(text)) {
+      // A command may begin with assignments, or consist of nothing else.
       const rest = [...words]
       for (let match = ASSIGNMENT_PATTERN.exec(rest[0] ?? ''); match; match = ASSIGNMENT_PATTERN.exec(rest[0] ?? '')) {
         const [, name = '', value = ''] = match
@@ -203,42 +242,60 @@ export class ScriptWalker {
         this.spelled.set(name, variables.get(name) ?? UNKNOWN_TEXT)
         rest.shift()
       }
+
+      // Collect the `key=value` lines in the arguments. A placeholder of printf, such as `%s`, is unknown.
       const expanded = rest.map((word) => expandWord(word, variables))
       for (const line of expanded.flatMap((word) => word.split(/\n|\\n/))) {
         const [, key, value = ''] = /^([\w.]+)=(\S*)$/.exec(line) ?? []
         if (key !== undefined) assign(this.spelled, key, value.replaceAll(/%[sd]/g, UNKNOWN_TEXT), condition)
       }
-      const before = this.found.length
+
+      const foundBefore = this.found.length
       await this.run(expanded, variables)
-      // A start after any other condition than `&&` is conditional. One after `&&` happens unless something has failed.
-      if (condition?.endsWith('&&') === false) for (const each of this.found.slice(before)) this.conditional.add(each)
+      // A start is conditional inside `if` or `case`, or after `||`. After `&&` it counts as certain, because the
+      // command before it normally succeeds.
+      if (condition?.endsWith('&&') === false)
+        for (const each of this.found.slice(foundBefore)) this.conditional.add(each)
     }
   }
 
   /**
-   * Follows one command, given as its words. It enters a sourced file, the text of `sh -c`, or another script. If the
-   * command starts a server, it goes into `found`; any other program goes into `programs`.
+   * Follows one command, given as its expanded words. It enters a sourced file, the text of `sh -c`, or another script.
+   * If the command starts a server, it goes into `found`; any other program goes into `programs`.
    */
-  async run(quoted: readonly string[], variables: ShellVariables): Promise<void> {
-    const [name = '', argument = ''] = quoted
+  async run(argv: readonly string[], variables: ShellVariables): Promise<void> {
+    const [name = '', argument = ''] = argv
     if (name === '.' || name === 'source') return this.source(argument, variables)
     if (name === 'cd') this.#folder = posix.resolve(this.#folder, argument)
+    // These commands start nothing, even if an argument names a server, as in `pgrep kafka.Kafka`.
     if (/^(?:echo|printf|logger|test|\[+|p?grep|pkill|chmod|chown|ls)$/.test(name)) return
-    const inline = quoted.findIndex((word) => /^-[leux]*c[eux]*$/.test(word))
-    if (inline > 0 && quoted.slice(0, inline).some((word) => SHELL_PATTERN.test(posix.basename(word))))
-      return this.walk(quoted.slice(inline + 1).join(' '), variables)
-    const words = quoted.flatMap((word) => word.split(/\s+/)).filter((word) => word !== '')
+
+    // In `sh -c TEXT` or `bash -ec TEXT`, the text is a script.
+    const optionCIndex = argv.findIndex((word) => /^-[leux]*c[eux]*$/.test(word))
+    if (optionCIndex > 0 && argv.slice(0, optionCIndex).some((word) => SHELL_PATTERN.test(posix.basename(word))))
+      return this.walk(argv.slice(optionCIndex + 1).join(' '), variables)
+
+    // The words are split again, because a variable such as `$@` may have expanded to several.
+    const words = argv.flatMap((word) => word.split(/\s+/)).filter((word) => word !== '')
     const command = parseStartCommand(words, this.#folder, variables)
     if (command !== null) return void this.found.push(command)
+
+    // The command starts no server itself. Find its program behind prefixes such as `exec` or `sudo -u kafka`: the
+    // first path, or else the first word that is no prefix, option or assignment.
     const isPrefix = (word: string) => PREFIX_PATTERN.test(posix.basename(word))
-    const at = words.findIndex((word) => /^\.{0,2}\//.test(word) && !isPrefix(word))
-    const hasPath = at === 0 || (at > 0 && isPrefix(name))
-    const start = hasPath ? at : words.findIndex((word) => !isPrefix(word) && !/^-|=/.test(word))
-    const [program, ...args] = start < 0 ? [] : words.slice(start)
+    const pathIndex = words.findIndex((word) => /^\.{0,2}\//.test(word) && !isPrefix(word))
+    const isCalledByPath = pathIndex === 0 || (pathIndex > 0 && isPrefix(name))
+    const programIndex = isCalledByPath ? pathIndex : words.findIndex((word) => !isPrefix(word) && !/^-|=/.test(word))
+    const [program, ...args] = programIndex < 0 ? [] : words.slice(programIndex)
     if (program === undefined) return
-    const script = hasPath ? program : await this.#locate(program)
+
+    const script = isCalledByPath ? program : await this.#locate(program)
     if (script === null) return void this.programs.push(posix.basename(program))
+    // `parseStartCommand` has found that this call, such as `zkServer.sh status`, starts nothing. Inside the script,
+    // the walker would follow the `start` branch anyway.
     if (script.endsWith('zkServer.sh')) return
+
+    // The script gets a copy of the variables, because it runs in a shell of its own.
     const positional = [1, 2, 3].map((place): [string, string] => [String(place), args[place - 1] ?? ''])
     await this.source(script, new Map([...variables, ...positional, ['@', args.join(' ')]]))
   }

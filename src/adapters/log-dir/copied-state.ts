@@ -63,15 +63,15 @@ export interface CopiedPartition {
 }
 
 /**
- * Returns the offset that the checkpoint `file` must have for a copied partition, or undefined for no line. `own` is
- * the offset that the target had before.
+ * Returns the offset that the checkpoint `file` must have for a copied partition, or undefined for no line. `ofTarget`
+ * is the offset that the target had before. The header gives the reason for each file.
  */
-const chooseOffset = (file: string, own: number | undefined, copied: CopiedPartition): number | undefined => {
+const chooseOffset = (file: string, ofTarget: number | undefined, copied: CopiedPartition): number | undefined => {
   const ofSource = copied.source.get(file)?.get(copied.name)
   if (file === LOG_START_FILE) return ofSource
-  if (file !== HIGH_WATERMARK_FILE) return own === undefined ? undefined : 0
-  const kept = copied.replacesOtherTopic ? undefined : own
-  return ofSource === undefined ? kept : Math.max(kept ?? 0, Math.min(ofSource, copied.end))
+  if (file !== HIGH_WATERMARK_FILE) return ofTarget === undefined ? undefined : 0
+  const ofSameTopic = copied.replacesOtherTopic ? undefined : ofTarget
+  return ofSource === undefined ? ofSameTopic : Math.max(ofSameTopic ?? 0, Math.min(ofSource, copied.end))
 }
 
 /** Formats a checkpoint file: a version, a count, and lines of `topic partition offset` (CheckpointFile). */
@@ -83,7 +83,7 @@ const formatOffsetCheckpoint = (offsets: ReadonlyMap<string, number>): string =>
   return ['0', lines.length, ...lines, ''].join('\n')
 }
 
-/** The new text of each of the target's checkpoint files that has to change. */
+/** Returns the new text of each of the target's checkpoint files that has to change. */
 export const planCheckpoints = (
   target: Checkpoints,
   partitions: readonly CopiedPartition[],

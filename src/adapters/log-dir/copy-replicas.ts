@@ -58,8 +58,8 @@ const copyFailedError = (text: string): KdrError => new KdrError(text, { code: '
 
 /** Runs the script in `dir`. */
 const runIn = async (run: DiskShell, dir: string, script: string, args: readonly string[] = [], input?: Buffer) => {
-  const whole = `export LC_ALL=C; cd "$1" && shift || exit 1\n${script}`
-  const { code, stdout, stderr } = await run(['sh', '-c', whole, 'kdr', dir, ...args], input)
+  const scriptInDir = `export LC_ALL=C; cd "$1" && shift || exit 1\n${script}`
+  const { code, stdout, stderr } = await run(['sh', '-c', scriptInDir, 'kdr', dir, ...args], input)
   if (code !== 0) throw copyFailedError(`in ${dir}: ${stderr.trim().split('\n')[0] || `exit ${code}`}`)
   return stdout.toString('utf8')
 }
@@ -82,9 +82,11 @@ interface ListedLogDir {
   /** The broker's `uid:gid`. This and `umask` are derived from the owner and mode of its meta.properties. */
   readonly owner: string
   readonly umask: string
+  /** The lines that `LIST_DIRS_SCRIPT` has printed: `/orders-0` for a folder, `horders-0` for a checkpoint entry. */
   readonly lines: ReadonlySet<string>
 }
 
+/** The umask digit for the permissions of a group or of others, as `ls` shows them. Anything else gives 7. */
 const UMASK_DIGITS: Readonly<Record<string, number>> = { rw: 0, 'r-': 2 }
 
 const listLogDirs = async ({ run, paths }: BrokerDisks): Promise<readonly ListedLogDir[]> => {
@@ -145,27 +147,37 @@ const listFolderFiles = async (run: DiskShell, dir: string, folders: readonly Re
 const createLogCheck = ({ name, end, replaces }: ReplicaFolder, files: readonly FolderFile[]) => {
   let divergesAt: number | null = null
 
-  const compare = (batch: SegmentBatch): void => {
+  // `replaces` is the last valid batch of the target's old log. If the source has that offset in the same leader epoch,
+  // it must have the same batch there. The log cleaner changes a batch's checksum, but not its end.
+  const compareWithReplaced = (batch: SegmentBatch): void => {
     if (replaces?.epoch !== batch.epoch || batch.base >= replaces.end || batch.end < replaces.end) return
     if (batch.end !== replaces.end || (batch.crc !== replaces.crc && !batch.isCompacted)) divergesAt = replaces.end - 1
   }
 
   const segments = files.filter((file) => SEGMENT_FILE_PATTERN.test(file.name))
   const scanners = new Map(
-    segments.map((file) => [file, new SegmentScanner(`${name}/${file.name}`, file.bytes, compare)]),
+    segments.map((file) => [file, new SegmentScanner(`${name}/${file.name}`, file.bytes, compareWithReplaced)]),
   )
   const lastSegment = segments.at(-1)
 
   const findFailure = (): ReplicaCopyFailure | null => {
     if (divergesAt !== null)
       return { name, diverged: true, why: `the logs differ at offset ${divergesAt}, in the same leader epoch` }
-    // Kafka cuts a log off at its first damage.
-    const final = segments.find((file) => !scanners.get(file)?.isWhole) ?? lastSegment
-    const last = final && scanners.get(final)?.end.lastValidBatch
-    const validEnd = last?.end ?? Number.parseInt(final?.name ?? '0', 10)
-    if (final !== undefined && validEnd === end) return null
+
+    // Kafka cuts a log off at its first damage, so the copy ends in the first damaged segment, if there is one.
+    const endingSegment = segments.find((file) => !scanners.get(file)?.isWhole) ?? lastSegment
+    const lastValidBatch = endingSegment && scanners.get(endingSegment)?.end.lastValidBatch
+    // A segment without a valid batch ends at its base offset, which is its name.
+    const validEnd = lastValidBatch?.end ?? Number.parseInt(endingSegment?.name ?? '0', 10)
+    if (endingSegment !== undefined && validEnd === end) return null
+
     const why = `the valid records of the source end at offset ${validEnd}, not at ${end}`
-    return { name, diverged: false, why, ...(final === lastSegment && last && { sourceEndsWith: last }) }
+    return {
+      name,
+      diverged: false,
+      why,
+      ...(endingSegment === lastSegment && lastValidBatch && { sourceEndsWith: lastValidBatch }),
+    }
   }
 
   return { add: (file: FolderFile, content: Buffer) => scanners.get(file)?.add(content), lastSegment, findFailure }
@@ -193,13 +205,13 @@ interface SourceFolder extends ReplicaFolder {
 
 const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaFolder[]) => {
   const dirs = await listLogDirs(source)
-  const found: SourceFolder[] = []
-  for (const [dir, own] of groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
-    const byFolder = await listFolderFiles(source.run, dir, own)
+  const sourceFolders: SourceFolder[] = []
+  for (const [dir, inDir] of groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
+    const byFolder = await listFolderFiles(source.run, dir, inDir)
     const checkpoints = await readCheckpoints(source.run, dir, SOURCE_CHECKPOINTS)
-    for (const folder of own) {
+    for (const folder of inDir) {
       const files = byFolder.get(folder.name) ?? []
-      found.push({
+      sourceFolders.push({
         ...folder,
         dir,
         checkpoints,
@@ -209,10 +221,13 @@ const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaF
       })
     }
   }
-  return found
+  return sourceFolders
 }
 
-/** One log directory of the target. `staging` and `kept` are relative to it. */
+/**
+ * One log directory of the target. The copies are written to its folder `staging`, and the old folders are moved to
+ * `kept`. Both paths are relative to the log directory.
+ */
 interface CopyDestination extends ListedLogDir, TargetDisks {
   readonly staging: string
   readonly kept: string
@@ -247,6 +262,7 @@ const appendToStaged = async (to: CopyDestination, parts: readonly (readonly [pa
 
 function* splitIntoRanges(folders: readonly SourceFolder[]) {
   for (const { dir, files, check } of folders)
+    // An empty file gets one empty range, so that it is created too.
     for (const file of files)
       for (let from = 0; from === 0 || from < file.bytes; from += EXEC_LIMITS.bytes) {
         const bytes = Math.min(EXEC_LIMITS.bytes, file.bytes - from)
@@ -255,6 +271,7 @@ function* splitIntoRanges(folders: readonly SourceFolder[]) {
       }
 }
 
+/** Copies the folders into the staging folder, feeds each folder's `check`, and compares the sizes afterwards. */
 const stageFolders = async (
   source: DiskShell,
   to: CopyDestination,
@@ -263,6 +280,7 @@ const stageFolders = async (
 ): Promise<void> => {
   const create = 'umask "$1" && mkdir -p "$2" && cd "$2" && shift 2 && mkdir -- "$@"'
   await runIn(to.run, to.path, create, [to.umask, to.staging, ...folders.map(({ name }) => name)])
+
   for (const ranges of inChunksBySize(
     splitIntoRanges(folders),
     ({ bytes }) => bytes,
@@ -280,9 +298,9 @@ const stageFolders = async (
   }
 
   const staged = await listFolderFiles(to.run, `${to.path}/${to.staging}`, folders)
-  const short = folders.find(({ name, bytes }) => sumBy(staged.get(name) ?? [], (file) => file.bytes) !== bytes)
-  if (short !== undefined)
-    throw copyFailedError(`the copy of ${short.name} in ${to.path} has another size than its source`)
+  const wrongSize = folders.find(({ name, bytes }) => sumBy(staged.get(name) ?? [], (file) => file.bytes) !== bytes)
+  if (wrongSize !== undefined)
+    throw copyFailedError(`the copy of ${wrongSize.name} in ${to.path} has another size than its source`)
 }
 
 /** Prints the folders whose staged copy has another topic id. */
@@ -309,6 +327,7 @@ const stageCheckpoints = async (to: CopyDestination, folders: readonly SourceFol
   for (const [at, { path }] of to.dirs.entries()) {
     const before = await readCheckpoints(to.run, path, path === to.path ? TARGET_CHECKPOINTS : [CLEANER_OFFSET_FILE])
     for (const { file, text } of planCheckpoints(before, copied)) {
+      // The file of another log directory gets a number, because all of them are staged in one folder.
       const staged = path === to.path ? file : `${file}.${at}`
       await appendToStaged(to, [[staged, Buffer.from(text)]])
       pairs.push(staged, `${path}/${file}`)
@@ -330,8 +349,8 @@ const TOUCH_SCRIPT = 'while [ "$#" -gt 1 ]; do TZ=UTC0 touch -c -t "$2" "./$1"; 
  */
 const keepSegmentTimes = async (source: DiskShell, to: CopyDestination, folders: readonly SourceFolder[]) => {
   const times = new Map<string, number>()
-  for (const [dir, own] of groupBy(folders, (folder) => folder.dir)) {
-    const segments = own.flatMap(({ files }) => files).filter(({ name }) => SEGMENT_FILE_PATTERN.test(name))
+  for (const [dir, inDir] of groupBy(folders, (folder) => folder.dir)) {
+    const segments = inDir.flatMap(({ files }) => files).filter(({ name }) => SEGMENT_FILE_PATTERN.test(name))
     for (const some of inChunks(segments, EXEC_LIMITS.files)) {
       const text = await runIn(
         source,
@@ -339,16 +358,18 @@ const keepSegmentTimes = async (source: DiskShell, to: CopyDestination, folders:
         LIST_TIMES_SCRIPT,
         some.map(({ folder, name }) => `${folder}/${name}`),
       )
-      for (const [, at, path = ''] of text.matchAll(/^(\d+) (\S+)$/gm)) times.set(path, seconds(Number(at)))
+      for (const [, time, path = ''] of text.matchAll(/^(\d+) (\S+)$/gm)) times.set(path, seconds(Number(time)))
     }
   }
 
+  // The last segment gets the time that kdr had read before the copy, which is known even where the source has no
+  // `stat`.
   for (const { name, modifiedAt, check } of folders)
     if (modifiedAt !== null && check.lastSegment !== undefined)
       times.set(`${name}/${check.lastSegment.name}`, modifiedAt)
 
   for (const some of inChunks([...times], EXEC_LIMITS.files)) {
-    const args = some.flatMap(([path, at]) => [path, formatTouchTime(at)])
+    const args = some.flatMap(([path, time]) => [path, formatTouchTime(time)])
     await runIn(to.run, `${to.path}/${to.staging}`, TOUCH_SCRIPT, args)
   }
 }
@@ -360,8 +381,8 @@ chown -R "$1" . || [ "$2" = true ] || [ "$(id -u)" = "\${1%:*}" ] || exit 1
 `
 
 /** Formats a time for `touch -t`, such as `202501311200.59`. */
-const formatTouchTime = (at: number): string =>
-  new Date(at).toISOString().slice(0, 19).replace(/\D/g, '').replace(/\d\d$/, '.$&')
+const formatTouchTime = (time: number): string =>
+  new Date(time).toISOString().slice(0, 19).replace(/\D/g, '').replace(/\d\d$/, '.$&')
 
 /**
  * Moves the staged checkpoints and folders into place. POSIX cannot exchange two folders, so each takes two renames,
@@ -390,9 +411,11 @@ done
 sync . "$kept" 2> /dev/null || true
 `
 
+/** Returns the folder for files that are moved aside. Its name must differ between the log directories of a broker. */
 const chooseKeptDir = (dirs: readonly ListedLogDir[], { path }: ListedLogDir): string =>
   dirs.length > 1 ? buildOwnKeptDir(path) : KEPT_FILES_DIR
 
+/** Returns the `-future` folders of these partitions in all log directories, so that they can be moved aside. */
 const listFutureFolders = ({ dirs }: CopyDestination, partitions: readonly string[]): readonly LogDirEntries[] =>
   dirs.flatMap((dir) => {
     const folders = [...dir.lines].flatMap((line) => (line.startsWith('/') ? [line.slice(1)] : []))
@@ -408,10 +431,12 @@ const swapFolders = async (to: CopyDestination, folders: readonly SourceFolder[]
 
   await to.requireStopped()
   const kept = await moveAsideByShell(to.run, listFutureFolders(to, names))
+  // The `/` tells the script where the checkpoints end and the folders begin.
   await runIn(to.run, to.path, SWAP_SCRIPT, [to.staging, to.kept, ...checkpoints, '/', ...names])
   return kept
 }
 
+/** Prepares a log directory for `bytes` of copies. Throws `data-unreachable` if they would fill its disk. */
 const openDestination = async (target: TargetDisks, dir: ListedLogDir, keptIn: string, bytes: number) => {
   const { totalBytes, usableBytes } = parseDfLine(await runIn(target.run, dir.path, CLEAN_SCRIPT, [keptIn]))
   if (usableBytes !== null && isDiskFull(usableBytes - bytes, totalBytes))
@@ -433,8 +458,8 @@ export const copyReplicasByShell = async (
   { folders, onProgress }: Pick<ReplicaCopyRequest, 'folders' | 'onProgress'>,
 ): Promise<ReplicaCopyResult> => {
   await target.requireStopped()
-  const [found, dirs] = [await listSourceFolders(source, folders), await listLogDirs(target)]
-  const progress = { folders: 0, bytesLeft: sumBy(found, ({ bytes }) => bytes) }
+  const [sourceFolders, dirs] = [await listSourceFolders(source, folders), await listLogDirs(target)]
+  const progress = { folders: 0, bytesLeft: sumBy(sourceFolders, ({ bytes }) => bytes) }
 
   const onBytes = (bytes: number): void => {
     progress.bytesLeft -= bytes
@@ -442,11 +467,11 @@ export const copyReplicasByShell = async (
   }
 
   const result = { kept: [] as string[], failures: [] as ReplicaCopyFailure[] }
-  for (const [dir, own] of groupBy(found, ({ name }) => chooseLogDir(dirs, name))) {
-    const [keptIn, size] = [chooseKeptDir(dirs, dir), sumBy(own, ({ bytes }) => bytes)]
+  for (const [dir, inDir] of groupBy(sourceFolders, ({ name }) => chooseLogDir(dirs, name))) {
+    const [keptIn, size] = [chooseKeptDir(dirs, dir), sumBy(inDir, ({ bytes }) => bytes)]
     const to = { ...(await openDestination(target, dir, keptIn, size)), dirs }
     try {
-      for (const group of inChunksBySize(own, ({ bytes }) => bytes, GROUP_LIMITS.bytes, GROUP_LIMITS.folders)) {
+      for (const group of inChunksBySize(inDir, ({ bytes }) => bytes, GROUP_LIMITS.bytes, GROUP_LIMITS.folders)) {
         await stageFolders(source.run, to, group, onBytes)
         const valid = group.filter(({ check }) => check.findFailure() === null)
         result.failures.push(...group.flatMap(({ check }) => check.findFailure() ?? []))

@@ -20,7 +20,7 @@ import type { DiskShell } from './shell.ts'
 
 const inflate = promisify(gunzip)
 
-/** A shell on this machine. */
+/** Opens a shell on this machine. */
 export const openLocalShell =
   (signal: AbortSignal): DiskShell =>
   async ([program = '', ...args], input) => {
@@ -103,6 +103,7 @@ const selectFilesToRead = (files: readonly ListedFile[]): readonly ListedFile[] 
     ...small.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name)).sort((a, b) => (a.name < b.name ? 1 : -1)),
     ...small.filter(({ name }) => name.endsWith('.txnindex')),
   ]
+  // The first chunk is as much as fits the limit.
   const [affordable = []] = inChunksBySize(binary, ({ bytes }) => bytes, MAX_BINARY_BYTES)
   return [...small.filter(({ name }) => TEXT_FILE_PATTERN.test(name)), ...affordable]
 }
@@ -113,19 +114,24 @@ const readContents = async (run: DiskShell, root: string, files: readonly Listed
   for (const part of inChunksBySize(files, ({ bytes }) => bytes, EXEC_LIMITS.bytes, EXEC_LIMITS.files)) {
     const { stdout, stderr } = await run(['sh', '-c', READ_SCRIPT, 'kdr', root, ...part.map(({ path }) => path)])
     const total = sumBy(part, ({ bytes }) => bytes)
-    const all = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
+    const joined = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
       throw unreachableError(`the files in ${root} were not read to their end: ${stderr.trim() || errorMessage(cause)}`)
     })
-    if (all.length !== total) throw unreachableError(stderr.trim() || `a file in ${root} changed while kdr read it`)
-    let at = 0
+    if (joined.length !== total) throw unreachableError(stderr.trim() || `a file in ${root} changed while kdr read it`)
+
+    let position = 0
     for (const { path, bytes } of part) {
-      contents.set(path, all.subarray(at, at + bytes))
-      at += bytes
+      contents.set(path, joined.subarray(position, position + bytes))
+      position += bytes
     }
   }
   return contents
 }
 
+/**
+ * Parses one log directory from the output of `LIST_SCRIPT`, and reads its small files. `root` is where the shell finds
+ * the node's `path`.
+ */
 const readListedDir = async (run: DiskShell, root: string, path: string, listing: string): Promise<LogDirFiles> => {
   const [dir = '', ...lines] = listing.split('\n')
   const listed = lines.flatMap((line): ListedFile[] => {

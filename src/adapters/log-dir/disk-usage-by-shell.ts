@@ -98,10 +98,13 @@ echo end
 
 interface DuEntry extends PathSize {
   readonly name: string
-  /** The entry is in a log directory itself, not deeper. */
+  /** True if the entry is directly in a log directory, and false if it lies beside the log directories. */
   readonly top: boolean
 }
 
+/**
+ * Returns du's entries directly in a log directory or beside it. Deeper ones are already part of their folder's size.
+ */
 const parseDuEntries = (lines: readonly string[]): readonly DuEntry[] => {
   const logDirs = lines.filter((line) => line.startsWith('/'))
   return lines.flatMap((line): DuEntry[] => {
@@ -120,21 +123,24 @@ const MIN_FOREIGN_FILE_BYTES = 256 * MIB
 export const parseDiskUsage = (stdout: string): BrokerDiskUsage | null => {
   const text = stdout.trimEnd()
   if (text.slice(text.lastIndexOf('\n') + 1) !== 'end') return null
-  const parts = text
+
+  const sections = text
     .split(/^@/m)
     .slice(1)
     .map((part) => part.split('\n'))
-  const partitions = parts.flatMap(([path = '', ...lines]) =>
+  const partitions = sections.flatMap(([path = '', ...lines]) =>
     parseDuEntries(lines).flatMap(({ name, bytes, top }): PartitionSize[] => {
       const partition = top ? parsePartitionDirName(name) : null
       return partition === null ? [] : [{ path, ...partition, bytes }]
     }),
   )
-  const leftovers = parts.flatMap(([path = '', ...lines]): DeletableFiles[] => {
+
+  const leftovers = sections.flatMap(([path = '', ...lines]): DeletableFiles[] => {
     const sizes = lines.flatMap((line) => /^-(\d+)\s/.exec(line)?.[1] ?? [])
     return sizes.length === 0 ? [] : [{ path, count: sizes.length, bytes: sumBy(sizes, Number) * KIB }]
   })
-  const others = parts.flatMap(([, ...lines]) =>
+
+  const others = sections.flatMap(([, ...lines]) =>
     parseDuEntries(lines).filter(
       ({ name, top, bytes }) => bytes >= MIN_FOREIGN_FILE_BYTES && !(top && isKafkaLogDirEntry(name)),
     ),

@@ -50,13 +50,18 @@ const runDu = async (paths: readonly string[], signal: AbortSignal): Promise<rea
 const listEntries = async (folder: string): Promise<readonly string[]> =>
   (await readdir(folder).catch(() => [])).map((name) => join(folder, name))
 
-/** The folders above this one on the same file system. */
+/** Returns the folders above this one on the same file system. */
 const listAncestors = async (folder: string): Promise<readonly string[]> => {
   const { dev } = await stat(folder)
-  const found: string[] = []
-  for (let at = dirname(folder); at !== (found.at(-1) ?? folder) && (await stat(at)).dev === dev; at = dirname(at))
-    found.push(at)
-  return found
+  const ancestors: string[] = []
+  // The loop also ends at the root, which is its own parent.
+  for (
+    let dir = dirname(folder);
+    dir !== (ancestors.at(-1) ?? folder) && (await stat(dir)).dev === dev;
+    dir = dirname(dir)
+  )
+    ancestors.push(dir)
+  return ancestors
 }
 
 const listForeignPaths = async (folders: readonly string[]): Promise<readonly string[]> => {
@@ -89,24 +94,24 @@ export const findLargeForeignFiles = async (
   if (full.length === 0 || used - kafkaBytes < minBytes) return []
 
   const timeout = AbortSignal.any([signal, AbortSignal.timeout(DU_TIMEOUT_MS)])
-  const found: PathSize[] = []
+  const sizes: PathSize[] = []
   for (const paths of inChunks(await listForeignPaths(folders), PATHS_PER_DU))
-    found.push(...(await runDu(paths, timeout)))
+    sizes.push(...(await runDu(paths, timeout)))
   signal.throwIfAborted()
-  return pickLargestFiles(found.filter(({ bytes }) => bytes >= minBytes))
+  return pickLargestFiles(sizes.filter(({ bytes }) => bytes >= minBytes))
 }
 
 const EXT_FS_MAGIC = 0xef53
 
 /** Returns the free space that only root may use on each disk. By default, ext4 reserves 5 % for root. */
 const readRootReservedSpace = async (logDirs: readonly string[]): Promise<readonly PathSize[]> => {
-  const found = await Promise.all(
+  const reserved = await Promise.all(
     logDirs.map(async (path) => {
       const { type, bfree, bavail, bsize } = await statfs(path)
       return { path, bytes: type === EXT_FS_MAGIC ? (bfree - bavail) * bsize : 0 }
     }),
   )
-  return found.filter(({ bytes }) => bytes > 0)
+  return reserved.filter(({ bytes }) => bytes > 0)
 }
 
 /** Matches the folder of a deleted partition, such as `orders-3.0f5c…-delete` (LocalLog.DeleteDirPattern). */
@@ -153,9 +158,9 @@ const measureLogDir = async (folder: string, signal: AbortSignal): Promise<LogDi
   for (const entry of await readdir(folder, { withFileTypes: true })) {
     signal.throwIfAborted()
     if (!entry.isDirectory()) continue
-    const found = await measureSubfolder(folder, entry.name).catch(onCode(null, 'ENOENT'))
-    partitions.push(...(found?.partitions ?? []))
-    leftovers.push(...(found?.leftovers ?? []))
+    const usage = await measureSubfolder(folder, entry.name).catch(onCode(null, 'ENOENT'))
+    partitions.push(...(usage?.partitions ?? []))
+    leftovers.push(...(usage?.leftovers ?? []))
   }
   return { partitions, leftovers }
 }
@@ -197,12 +202,12 @@ export const measureDiskUsage = async (
   includeForeign: boolean,
   signal: AbortSignal,
 ): Promise<BrokerDiskUsage> => {
-  const found = await measureLogDirs(folders, signal)
-  const kafkaBytes = sumBy(found, ({ partitions, leftovers }) => sumBytes(partitions) + sumBytes(leftovers))
+  const usages = await measureLogDirs(folders, signal)
+  const kafkaBytes = sumBy(usages, ({ partitions, leftovers }) => sumBytes(partitions) + sumBytes(leftovers))
   return {
-    partitions: found.flatMap(({ partitions }) => partitions),
+    partitions: usages.flatMap(({ partitions }) => partitions),
     ...(includeForeign ? await measureNonKafkaUsage(folders, kafkaBytes, signal) : { others: [], reserved: [] }),
-    leftovers: found.flatMap(({ leftovers }, at) =>
+    leftovers: usages.flatMap(({ leftovers }, at) =>
       leftovers.length === 0 ? [] : [{ path: folders[at] ?? '', count: leftovers.length, bytes: sumBytes(leftovers) }],
     ),
   }
@@ -216,10 +221,11 @@ export const deleteLogDirLeftovers = async (
   folders: readonly string[],
   signal: AbortSignal,
 ): Promise<DiskCleanupResult> => {
-  const leftovers = (await measureLogDirs(folders, signal)).flatMap((found) => found.leftovers)
+  const leftovers = (await measureLogDirs(folders, signal)).flatMap((usage) => usage.leftovers)
   for (const { path } of leftovers) {
     signal.throwIfAborted()
     await rm(path, { recursive: true, force: true })
   }
+  // `enough` is null because this function does not measure the free space. The next survey of the cluster does.
   return { bytes: sumBytes(leftovers), enough: null }
 }

@@ -37,6 +37,7 @@ const listStagedFiles = ({ dir, staging, content }: InstallEntry): readonly Node
     ? [{ name: `${dir}/${staging}`, content }]
     : content.map((file) => ({ ...file, name: `${dir}/${staging}/${file.name}` }))
 
+/** Writes a new file, and syncs it to disk. If `content` is null, it only syncs the existing file or folder. */
 const writeAndSync = async (path: string, content: Buffer | null): Promise<void> => {
   const handle = await open(path, content === null ? 'r' : 'wx', 0o640)
   try {
@@ -49,6 +50,7 @@ const writeAndSync = async (path: string, content: Buffer | null): Promise<void>
 
 const statOrNull = (path: string) => stat(path).catch(() => null)
 
+/** Returns the first free numbered path for the replaced entry, and creates the folder above it. */
 const prepareKeptPath = async ({ dir, kept }: InstallEntry, { uid, gid }: FileOwner): Promise<string> => {
   const stem = join(dir, kept)
   if ((await mkdir(dirname(stem), { recursive: true })) !== undefined) await chown(dirname(stem), uid, gid)
@@ -63,19 +65,21 @@ const installEntry = async (entry: InstallEntry, runsAs: FileOwner | null): Prom
   const isNewDir = (await mkdir(dir, { recursive: true })) !== undefined
   const { uid, gid } = runsAs ?? (await findOwner(entry))
   if (isNewDir) await chown(dir, uid, gid)
-  const [target, fresh] = [join(dir, name), join(dir, staging)]
-  await rm(fresh, { recursive: true, force: true })
-  if (!Buffer.isBuffer(content)) await mkdir(fresh, { mode: 0o750 })
+
+  const [target, staged] = [join(dir, name), join(dir, staging)]
+  await rm(staged, { recursive: true, force: true })
+  if (!Buffer.isBuffer(content)) await mkdir(staged, { mode: 0o750 })
   for (const file of listStagedFiles(entry)) {
     await writeAndSync(file.name, file.content)
     await chown(file.name, uid, gid)
   }
 
-  await chown(fresh, uid, gid)
-  await writeAndSync(fresh, null)
+  await chown(staged, uid, gid)
+  await writeAndSync(staged, null)
+
   const kept = (await statOrNull(target)) === null ? null : await prepareKeptPath(entry, { uid, gid })
   if (kept !== null) await rename(target, kept)
-  await rename(fresh, target)
+  await rename(staged, target)
   await writeAndSync(dir, null)
   return kept
 }
@@ -162,6 +166,8 @@ export const createShellInstaller =
       for (const file of listStagedFiles(entry)) await writeVerified(run, file)
       if (root !== null) await runScriptOrThrow(run, CHOWN_SCRIPT, [`${dir}/${staging}`, root.runsAs, ...ownerOf, dir])
     }
+
+    // The entries are renamed only after all of them are written, so a failed write replaces nothing.
     const kept: string[] = []
     for (const entry of entries)
       kept.push(await runScriptOrThrow(run, COMMIT_SCRIPT, [entry.dir, entry.name, entry.staging, entry.kept]))

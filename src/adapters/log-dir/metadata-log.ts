@@ -80,8 +80,10 @@ export const listMetadataDirByShell = async (
 
   const read = async ({ name, size }: MetadataFileSize): Promise<Buffer> => {
     const parts: Buffer[] = []
-    for (let at = 0; at * MIB < size; at += READ_CHUNK_MIB)
-      parts.push(await runScript(READ_SCRIPT, `${dir}/${METADATA_LOG_DIR}/${name}`, String(at), String(READ_CHUNK_MIB)))
+    for (let skippedMib = 0; skippedMib * MIB < size; skippedMib += READ_CHUNK_MIB)
+      parts.push(
+        await runScript(READ_SCRIPT, `${dir}/${METADATA_LOG_DIR}/${name}`, String(skippedMib), String(READ_CHUNK_MIB)),
+      )
     return Buffer.concat(parts)
   }
 
@@ -115,16 +117,23 @@ const parseIdentity = (meta: string | null): StorageIdentity | null => {
   return clusterId === undefined ? null : { clusterId, nodeId, directoryId: properties.get('directory.id') ?? null }
 }
 
+/**
+ * Reads and parses the listed files. Their names and sizes are the fingerprint, which shows whether `previous` is still
+ * current.
+ */
 const readListed = async (
   { meta, files, read }: MetadataDirListing,
   previous: MetadataLogCopy | null,
 ): Promise<Omit<MetadataLogCopy, 'unwritable'>> => {
-  const state = files.find(({ name }) => name === QUORUM_STATE)
-  const electionEpoch = Number(/"leaderEpoch":\s*(\d+)/.exec(String(state && (await read(state))))?.[1] ?? 0)
+  const quorumState = files.find(({ name }) => name === QUORUM_STATE)
+  const electionEpoch = Number(
+    /"leaderEpoch":\s*(\d+)/.exec(String(quorumState && (await read(quorumState))))?.[1] ?? 0,
+  )
   const selected = selectMetadataFiles(files)
   const fingerprint = selected.map(({ name, size }) => `${name}:${size}`).join()
   const current = { fingerprint, electionEpoch, identity: parseIdentity(meta) }
   if (previous?.fingerprint === fingerprint) return { ...previous, ...current }
+
   const contents: NodeFile[] = []
   for (const file of selected) {
     const content = (await read(file)).subarray(0, file.size)
@@ -137,6 +146,8 @@ const readListed = async (
 /**
  * Reads and parses a node's metadata log. If the files are unchanged since `previous`, it reuses that result. It tries
  * twice, because a running node may delete old files during the read. Throws `data-unreachable`.
+ *
+ * `unwritable` says why kdr could not install a log on this node. It is only passed on to the result.
  */
 export const readMetadataLog = async (
   list: () => Promise<MetadataDirListing>,
@@ -183,6 +194,7 @@ export const installMetadataLog = async (
   const keptIdentity =
     identity &&
     (await install([
+      // `formatsAll` is set if the other directories are proven empty, and so need a meta.properties too.
       ...(formatsAll ? others : []).map((other) => toIdentityEntry(other, { ...identity, directoryId: null })),
       toIdentityEntry(dir, identity),
     ]))

@@ -28,10 +28,10 @@ const parseNameOffset = (name: string): number => Number(name.slice(0, 20))
 export const selectMetadataFiles = <T extends { readonly name: string }>(files: readonly T[]): readonly T[] => {
   const sorted = files.toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const snapshot = sorted.filter(({ name }) => SNAPSHOT_PATTERN.test(name)).slice(-1)
-  const from = parseNameOffset(snapshot[0]?.name ?? '0')
+  const snapshotEnd = parseNameOffset(snapshot[0]?.name ?? '0')
   const segments = sorted.filter(({ name }) => SEGMENT_PATTERN.test(name))
-  const first = segments.findLastIndex(({ name }) => parseNameOffset(name) <= from)
-  return [...snapshot, ...segments.slice(Math.max(0, first))]
+  const firstNeeded = segments.findLastIndex(({ name }) => parseNameOffset(name) <= snapshotEnd)
+  return [...snapshot, ...segments.slice(Math.max(0, firstNeeded))]
 }
 
 const RECORD_KEY = { config: 4, partitionChange: 5, producerIds: 15 } as const
@@ -60,10 +60,12 @@ const NO_BROKER = -1
 /** Collects the state that results from applying the records of a log in order. */
 class MetadataReplay {
   readonly image = new MetadataImage()
+  /** By topic id, the offset of the batch that created the topic. It is 0 for a topic of the snapshot. */
   readonly topicOffsets = new Map<string, number>()
   voters: readonly MetadataVoter[] | null = null
   nextProducerId = 0n
   hasBrokers = false
+  /** True if the log has a seal, and no leader has used it since. */
   isSealed = false
   lastControlType: number | null = null
   epoch = 0
@@ -76,6 +78,7 @@ class MetadataReplay {
     this.lastControlType = null
     for (const { key, value } of decodeRecords(batch)) {
       if (value === null) continue
+      // The key of a control record has a version and then the type, two bytes each.
       if (batch.control) this.#applyControl(key?.readInt16BE(2) ?? -1, new WireReader(value))
       else this.#applyData(value, offset)
     }
@@ -98,6 +101,8 @@ class MetadataReplay {
       if (record.kind === 'topic') this.topicOffsets.set(record.id, offset)
       return
     }
+
+    // `parseMetadataRecord` does not know the ProducerIdsRecord, so it is read here.
     const reader = new WireReader(value)
     reader.uvarint() // frame version
     if (reader.uvarint() !== RECORD_KEY.producerIds) return
@@ -135,13 +140,15 @@ const replaySnapshot = (replay: MetadataReplay, { name, content }: NodeFile): vo
 
 /** Returns a segment's length without trailing zeros or a half-written last batch. Kafka cuts such a tail off too. */
 const measureBeforeTornTail = (content: Buffer): number => {
-  for (let at = 0; ; ) {
-    const rest = content.subarray(at)
-    if (rest.length < BATCH_FIELD_OFFSET.records) return at
+  for (let position = 0; ; ) {
+    const rest = content.subarray(position)
+    if (rest.length < BATCH_FIELD_OFFSET.records) return position
+    // A batch's length field counts the bytes from the leader epoch on.
     const length = BATCH_FIELD_OFFSET.leaderEpoch + rest.readInt32BE(BATCH_FIELD_OFFSET.length)
-    if (length < BATCH_FIELD_OFFSET.records) return rest.some((byte) => byte !== 0) ? content.length : at
-    if (length > rest.length) return at
-    at += length
+    // This is no batch. Zeros are cut off, but other bytes are kept, so that the replay reports them as damage.
+    if (length < BATCH_FIELD_OFFSET.records) return rest.some((byte) => byte !== 0) ? content.length : position
+    if (length > rest.length) return position
+    position += length
   }
 }
 
@@ -160,6 +167,7 @@ const replaySegment = (replay: MetadataReplay, { name, content }: NodeFile, snap
         if (batch.leaderEpoch < replay.epoch) throw new Error(`the epoch goes back at offset ${base}`)
         if (replay.damage === null) replay.apply(batch, base)
       })
+      // The list is trimmed only at twice its limit, so that it is not shifted for every batch.
       if (replay.lastBatches.push(batch) > 2 * MAX_LAST_BATCHES) replay.lastBatches.splice(0, MAX_LAST_BATCHES)
       if (last >= snapshotEnd) Object.assign(replay, { end: last + 1, epoch: batch.leaderEpoch })
     }
@@ -175,11 +183,13 @@ export const parseMetadataFiles = (selected: readonly NodeFile[]): ParsedMetadat
   const snapshots = selected.filter(({ name }) => SNAPSHOT_PATTERN.test(name))
   for (const snapshot of snapshots) replaySnapshot(replay, snapshot)
   const snapshotEnd = replay.end
+
   const segments = selected
     .filter(({ name }) => SEGMENT_PATTERN.test(name))
     .map(({ name, content }) => ({ name, content: content.subarray(0, measureBeforeTornTail(content)) }))
     .filter(({ content }) => content.length > 0)
   for (const segment of segments) replaySegment(replay, segment, snapshotEnd)
+
   const { image, voters, nextProducerId, hasBrokers, epoch, end, damage, lastBatches } = replay
 
   // A node that died right after it had fetched a snapshot still has segments that end before it.
@@ -232,6 +242,7 @@ const encodeIds = (ids: readonly number[]): Buffer =>
  * must be cleared, because an older Kafka does not know that version.
  */
 const encodeCorrection = ({ topicId, partition, leader, isr, clearsElr }: IsrCorrection): Buffer => {
+  // The tagged fields are the ISR (0), the leader (1), the eligible leader replicas (6) and the last known ones (7).
   const tags: (readonly [number, Buffer])[] = [
     [0, encodeIds(isr)],
     [1, new WireWriter().i32(leader).finish()],

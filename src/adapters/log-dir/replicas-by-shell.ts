@@ -95,6 +95,7 @@ const parseInteger = (field = ''): number | null => (/^-?\d+$/.test(field) ? Num
 const parseSeconds = (field: string | undefined): Instant | null => parseOptional(field, (text) => Number(text) * 1000)
 
 interface LogDirListing {
+  /** The last segment of each partition. */
   readonly found: readonly ListedSegment[]
   readonly watermarks: ReadonlyMap<string, number>
   readonly isClean: boolean
@@ -111,17 +112,17 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
         .flatMap(([name = '', offset]) => (parseInteger(offset) === null ? [] : [[name, Number(offset)] as const])),
     )
 
-  const [watermarks, starts] = [parseOffsets('h'), parseOffsets('s')]
+  const [watermarks, logStarts] = [parseOffsets('h'), parseOffsets('s')]
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
-      const [name = '', segment = '', bytes, epoch, topicId, index, start, changed, first = ''] = line
+      const [name = '', segment = '', bytes, epoch, topicId, indexSize, epochStart, modified, firstSegment = ''] = line
         .slice(1)
         .split(' ')
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
-      const epochs = { epoch: parseInteger(epoch), epochStart: parseInteger(start) }
-      const about = {
+      const epochs = { epoch: parseInteger(epoch), epochStart: parseInteger(epochStart) }
+      const state = {
         highWatermark: watermarks.get(name) ?? null,
         ...epochs,
         topicId: parseOptional(topicId, (field) => field),
@@ -129,18 +130,18 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
       }
       const path = `${folder}/${name}/${segment}`
       const optional = omitUndefined({
-        modifiedAt: parseSeconds(changed) ?? undefined,
-        ...pickRemoteStart(starts.get(name), first),
+        modifiedAt: parseSeconds(modified) ?? undefined,
+        ...pickRemoteStart(logStarts.get(name), firstSegment),
       })
       return [
         {
           ...parsed,
-          ...about,
+          ...state,
           ...optional,
           path,
           base: Number(segment.slice(0, 20)),
           bytes: Number(bytes),
-          indexBytes: Number(index),
+          indexBytes: Number(indexSize),
         },
       ]
     })
@@ -189,10 +190,10 @@ export const readRangeBatch = async (run: DiskShell, part: readonly FileByteRang
   })
   if (content.length !== total) throw dataUnreachableError(`${part[0]?.path} or another file changed while kdr read it`)
 
-  let at = 0
+  let end = 0
   return part.map(({ bytes }) => {
-    at += bytes
-    return content.subarray(at - bytes, at)
+    end += bytes
+    return content.subarray(end - bytes, end)
   })
 }
 
@@ -221,37 +222,44 @@ const INDEX_INTERVAL_BYTES = 4096
 /**
  * Returns, by segment path, the position of the last batch that the segment's index names. The index of an open segment
  * is preallocated at 10 MiB, so kdr first reads only as much as the default interval can fill. If the entries go
- * further, it calls itself with `whole` to read all of the index.
+ * further, it calls itself with `readsWholeIndex` to read all of the index.
  */
 const readLastIndexedPositions = async (
   run: DiskShell,
   segments: readonly ListedSegment[],
-  whole = false,
+  readsWholeIndex = false,
 ): Promise<ReadonlyMap<string, number>> => {
   const indexPath = ({ path }: ListedSegment): string => path.replace(/log$/, 'index')
   const indexReadBytes = ({ bytes, indexBytes }: ListedSegment): number =>
-    whole ? indexBytes : Math.min(indexBytes, 8 * (Math.floor(bytes / INDEX_INTERVAL_BYTES) + 2))
+    readsWholeIndex ? indexBytes : Math.min(indexBytes, 8 * (Math.floor(bytes / INDEX_INTERVAL_BYTES) + 2))
+
   const byIndex = new Map(segments.map((segment) => [indexPath(segment), segment]))
   const positions = new Map<string, number>()
-  const longer: ListedSegment[] = []
+  const withMoreEntries: ListedSegment[] = []
   const ranges = segments.map(
     (segment): FileByteRange => ({ path: indexPath(segment), from: 0, bytes: indexReadBytes(segment) }),
   )
+
   await readRanges(run, ranges, (index, path) => {
     const segment = byIndex.get(path)
     if (segment === undefined) return
-    if (index.length < segment.indexBytes && index.readUInt32BE(index.length - 8) > 0) longer.push(segment)
+    // If the last entry that was read is not zero, the index may have more entries.
+    if (index.length < segment.indexBytes && index.readUInt32BE(index.length - 8) > 0) withMoreEntries.push(segment)
     else positions.set(segment.path, findLastIndexedPosition(index, segment.bytes))
   })
-  return longer.length === 0
+  return withMoreEntries.length === 0
     ? positions
-    : new Map([...positions, ...(await readLastIndexedPositions(run, longer, true))])
+    : new Map([...positions, ...(await readLastIndexedPositions(run, withMoreEntries, true))])
 }
 
-const readSegmentEnds = async (run: DiskShell, found: readonly ListedSegment[]): Promise<readonly ReplicaOnDisk[]> => {
-  const indexed = found.filter(({ indexBytes }) => indexBytes > 0)
+/** Scans the end of each last segment, and returns the replicas with their log end offsets. */
+const readSegmentEnds = async (
+  run: DiskShell,
+  segments: readonly ListedSegment[],
+): Promise<readonly ReplicaOnDisk[]> => {
+  const indexed = segments.filter(({ indexBytes }) => indexBytes > 0)
   const positions = await readLastIndexedPositions(run, indexed)
-  const ranges = found.map(
+  const ranges = segments.map(
     ({ path, bytes }): FileByteRange => ({
       path,
       from: positions.get(path) ?? 0,
@@ -264,11 +272,11 @@ const readSegmentEnds = async (run: DiskShell, found: readonly ListedSegment[]):
     (content, path) => new SegmentScanner(path, content.length).add(content).end,
   )
 
-  return found.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
-    const { end, ...written } = ends[at] ?? EMPTY_SEGMENT_END
+  return segments.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
+    const { end, ...lastRecords } = ends[at] ?? EMPTY_SEGMENT_END
     if (end === null && (positions.get(path) ?? 0) > 0)
       throw dataUnreachableError(`${path} has no batch at the position that its index gives`)
-    return { ...replica, end: end ?? base, ...written }
+    return { ...replica, end: end ?? base, ...lastRecords }
   })
 }
 
@@ -286,6 +294,7 @@ const listLogDirs = async (
   return folders.map((part) => parseLogDirListing(part, parseSeconds(boot)))
 }
 
+/** A read is repeated, because it fails if a running broker changes a file meanwhile. */
 const MAX_ATTEMPTS = 3
 
 /**

@@ -43,17 +43,19 @@ export const completeLogDirReplicas = (
 }
 
 /**
- * The position of the last batch that an offset index names, in a segment of `size` bytes. An entry has a relative
- * offset and a position, four bytes each; preallocated space is zeros (OffsetIndex). The index of a segment that was
- * cut short names batches beyond its end, so this takes an entry only if the next one shows that its batch is whole.
+ * Returns the position of the last batch that an offset index names, in a segment of `size` bytes, or 0 if it names
+ * none. An entry has a relative offset and a position, four bytes each; preallocated space is zeros (OffsetIndex).
+ *
+ * The index of a segment that was cut short names batches beyond its end. The batch before those may be incomplete, so
+ * it is skipped too.
  */
 export const findLastIndexedPosition = (index: Buffer, size: number): number => {
-  let cut = false
+  let isNextBeyondEnd = false
   for (let at = index.length - (index.length % 8) - 8; at >= 0; at -= 8) {
     if (index.readUInt32BE(at) === 0) continue
     const position = index.readUInt32BE(at + 4)
-    if (position < size && !cut) return position
-    cut = position >= size
+    if (position < size && !isNextBeyondEnd) return position
+    isNextBeyondEnd = position >= size
   }
   return 0
 }
@@ -69,14 +71,14 @@ const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).
 const readTextOrNull = async (path: string): Promise<string | null> =>
   (await readFileOrNull(path))?.toString('utf8') ?? null
 
-/** Entries of a CheckpointFile, which begins with a version and a count. Damaged lines are left out. */
+/** Returns the entries of a CheckpointFile, which begins with a version and a count. Damaged lines are left out. */
 const parseCheckpointLines = (text: string | null, entry: RegExp): readonly string[] =>
   (text ?? '')
     .split(/\r?\n/)
     .slice(2)
     .filter((line) => entry.test(line))
 
-/** Lines of `topic partition offset`, by partition name. */
+/** Parses lines of `topic partition offset`, and returns the offsets by partition name. */
 export const parseOffsetCheckpoint = (text: string | null): ReadonlyMap<string, number> =>
   new Map(
     parseCheckpointLines(text, OFFSET_ENTRY_PATTERN).map((line) => {
@@ -88,7 +90,9 @@ export const parseOffsetCheckpoint = (text: string | null): ReadonlyMap<string, 
 /** What kdr needs of the files in the folder of one partition. */
 interface PartitionFiles {
   readonly name: string
+  /** The text of leader-epoch-checkpoint. */
   readonly epochs: string | null
+  /** The text of partition.metadata. */
   readonly metadata: string | null
   readonly firstSegment: string
   /** The last segment. */
@@ -99,9 +103,16 @@ interface PartitionFiles {
  * Returns the checkpoint's log start offset if it lies before the first local segment, as it does with tiered storage.
  * An offset that kafka-delete-records has set lies within the local segments, and is left out.
  */
-export const pickRemoteStart = (saved: number | undefined, firstSegment: string): Pick<ReplicaOnDisk, 'logStart'> =>
-  saved !== undefined && saved < Number.parseInt(firstSegment, 10) ? { logStart: saved } : {}
+export const pickRemoteStart = (
+  checkpointed: number | undefined,
+  firstSegment: string,
+): Pick<ReplicaOnDisk, 'logStart'> =>
+  checkpointed !== undefined && checkpointed < Number.parseInt(firstSegment, 10) ? { logStart: checkpointed } : {}
 
+/**
+ * Returns the replica that these files describe, or none if the folder is not a partition. `starts` has the log start
+ * offsets. `machineSince` is when the machine with the disk has booted, or null if that is not known.
+ */
 const toReplica = (
   files: PartitionFiles,
   { watermarks, starts }: Readonly<Record<'watermarks' | 'starts', ReadonlyMap<string, number>>>,
@@ -152,8 +163,10 @@ const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment']
       }
       return scanner.end
     }
+
     const index = size > FULL_SCAN_MAX_BYTES ? await readFileOrNull(path.replace(/log$/, 'index')) : null
     const tail = index === null ? EMPTY_SEGMENT_END : await scan(findLastIndexedPosition(index, size))
+    // Without a batch from the index, the whole segment is scanned.
     return { end: tail.end === null ? await scan(0) : tail, modifiedAt: mtimeMs }
   } finally {
     await file.close()
@@ -186,7 +199,10 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
 /** A broker may hold thousands of partitions. */
 const PARALLEL_PARTITION_READS = 32
 
-/** Replicas in one log directory. Throws the file system's errors, and `data-unreachable` for unknown formats. */
+/**
+ * Returns the replicas in one log directory. Throws the file system's errors, and `data-unreachable` for unknown
+ * formats.
+ */
 export const readLogDirReplicas = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
   // The watermarks are read before the segments. Otherwise a running broker's watermark could be beyond the log end
   // offset that kdr has read.
@@ -195,6 +211,7 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
   const entries = await readdir(folder, { withFileTypes: true })
   const isClean = entries.some(({ name }) => name === CLEAN_SHUTDOWN_FILE)
   const names = entries.filter((entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null)
+
   const machineSince = Date.now() - uptime() * 1000
   const found: ReplicaOnDisk[] = []
   for (const some of inChunks(names, PARALLEL_PARTITION_READS)) {
@@ -216,6 +233,7 @@ export const readTarReplicas = async (
 ): Promise<readonly ReplicaOnDisk[]> => {
   const partitions = new Map<string, { -readonly [Key in keyof PartitionFiles]?: PartitionFiles[Key] }>()
 
+  // Splits a path into the entry of the log directory (`name`) and, for a file directly in a partition, that `file`.
   const locate = (path: string) => {
     const [, name = '', file = '', ...below] = path.split('/')
     return parsePartitionDirName(name) === null || below.length > 0 ? { name, file: '' } : { name, file }
@@ -225,6 +243,7 @@ export const readTarReplicas = async (
   let isClean = false
   let scanner = new SegmentScanner('', 0)
 
+  // A segment is not kept in memory. Its bytes go to a new `scanner`, whose result the loop below takes.
   const chooseCollector = (path: string, size: number): ChunkCollector | null => {
     const { name, file } = locate(path)
     if (name === LOG_START_FILE) return createChunkCollector()

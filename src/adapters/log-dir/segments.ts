@@ -23,6 +23,7 @@ export interface SegmentBatch extends BatchIdentity {
  * segment begins in an old record format.
  */
 const parseBatchHeader = (header: Buffer, bytesLeft: number, path: string, isFirst: boolean): SegmentBatch | null => {
+  // A batch's length field counts the bytes from the leader epoch on.
   const bytes = header.readInt32BE(BATCH_FIELD_OFFSET.length) + BATCH_FIELD_OFFSET.leaderEpoch
   if (bytes <= BATCH_FIELD_OFFSET.leaderEpoch || bytes > bytesLeft) return null
   const isCurrentFormat = header[BATCH_FIELD_OFFSET.magic] === BATCH_MAGIC
@@ -31,17 +32,17 @@ const parseBatchHeader = (header: Buffer, bytesLeft: number, path: string, isFir
   if (!isCurrentFormat || bytes < HEADER_BYTES) return null
 
   const base = Number(header.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset))
-  const offsets = header.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta) + 1
+  const offsetCount = header.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta) + 1
   return {
     bytes,
     base,
-    end: base + offsets,
+    end: base + offsetCount,
     epoch: header.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch),
     crc: header.readUInt32BE(BATCH_FIELD_OFFSET.crc),
     maxTimestamp: Number(header.readBigInt64BE(BATCH_FIELD_OFFSET.maxTimestamp)),
     producerId: header.readBigInt64BE(BATCH_FIELD_OFFSET.producerId),
     isCompacted:
-      header.readInt32BE(BATCH_FIELD_OFFSET.count) !== offsets ||
+      header.readInt32BE(BATCH_FIELD_OFFSET.count) !== offsetCount ||
       (header.readInt16BE(BATCH_FIELD_OFFSET.attributes) & BATCH_ATTRIBUTE.deleteHorizon) !== 0,
   }
 }
@@ -54,6 +55,7 @@ export interface SegmentEnd
 
 export const EMPTY_SEGMENT_END: SegmentEnd = { end: null, written: null, writtenAt: null, producerId: null }
 
+/** Returns the greater value. A negative `b` is Kafka's mark for no value, and is ignored. */
 const maxIfSet = <T extends number | bigint>(a: T | null, b: T): T | null => (b < 0 || (a !== null && a >= b) ? a : b)
 
 /**
@@ -65,6 +67,7 @@ export class SegmentScanner {
   readonly #size: number
   readonly #onValidBatch: (batch: SegmentBatch) => void
   readonly #header = Buffer.alloc(HEADER_BYTES)
+  /** The result so far, which the getter `end` returns. */
   readonly #found: { -readonly [Key in keyof SegmentEnd]: SegmentEnd[Key] } = { ...EMPTY_SEGMENT_END }
   /** Where the current batch begins, and how many of its bytes have arrived. */
   #position = 0
@@ -103,6 +106,8 @@ export class SegmentScanner {
   /** Consumes bytes of a batch header, and returns how many. It copies only a header that is split between parts. */
   #readHeader(rest: Buffer): number {
     const isSplit = this.#received > 0 || rest.length < HEADER_BYTES
+    // The checksum covers the bytes from the attributes on. Of a whole header, only the bytes before those are consumed
+    // here, and `#readBody` takes the rest.
     const used = isSplit ? rest.copy(this.#header, this.#received) : BATCH_FIELD_OFFSET.attributes
     this.#received += used
     if (isSplit && this.#received < HEADER_BYTES) return used
@@ -131,6 +136,7 @@ export class SegmentScanner {
       this.#onValidBatch(batch)
     }
     found.end = end
+    // `written` is the leader epoch of the last record.
     found.written = epoch
     found.writtenAt = maxIfSet(found.writtenAt, batch.maxTimestamp)
     found.producerId = maxIfSet(found.producerId, batch.producerId)

@@ -31,6 +31,7 @@ const MAY_BE_ANONYMOUS = unknown<never>(
   'look for the data with docker volume ls --filter dangling=true, and mount its volumes in the compose file',
 )
 
+/** Builds a volume whose files kdr has not read, because it is gone or out of reach. `state` says which. */
 const buildUnreadVolume = (
   name: string,
   path: string,
@@ -49,6 +50,7 @@ const readNamedVolume = async (
   path: string,
   signal: AbortSignal,
 ): Promise<AbsentVolume> => {
+  // `backing` describes a volume in Kubernetes' terms, which kdr uses on every platform.
   const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node: engineInfo.name }
   try {
     const reader = await openVolumeReader(engine, volume, destination, signal)
@@ -68,7 +70,7 @@ const readNamedVolume = async (
   }
 }
 
-/** The paths at which each container of the image gets a volume; null: kdr cannot read the image. */
+/** Returns the paths at which each container of the image gets a volume, or null if kdr cannot read the image. */
 const readImageVolumes = ({ docker, call }: DockerEngine, image: string, signal: AbortSignal) =>
   call(`look at image ${image}`, signal, (abortSignal) => docker.getImage(image).inspect({ abortSignal } as object))
     .then(({ Config }) => Object.keys(Config.Volumes ?? {}))
@@ -80,7 +82,9 @@ const readImageVolumes = ({ docker, call }: DockerEngine, image: string, signal:
  */
 const locateDataFolders = async (engine: DockerEngine, service: ComposeService, signal: AbortSignal) => {
   const { configured, defaults } = listNodeDataPaths(service.env, service.roles)
+  // Only brokers, controllers and ZooKeeper servers have default paths. Any other service has no data folders.
   const ofImage = defaults.length === 0 ? [] : await readImageVolumes(engine, service.image, signal)
+
   // The deepest mount hides the others, and a mount in the Compose files replaces the image's volume at the same path.
   const mounts = [
     ...service.volumes,
@@ -94,7 +98,7 @@ const locateDataFolders = async (engine: DockerEngine, service: ComposeService, 
   return { folders: paths.map((path) => ({ path, mount: findMount(path) })), mounts, isImageKnown: ofImage !== null }
 }
 
-/** The state of each data folder of a service that has no container. */
+/** Returns the state of each data folder of a service that has no container. */
 export const readAbsentVolumes = async (
   snapshot: ComposeSnapshot,
   service: ComposeService,
@@ -103,9 +107,12 @@ export const readAbsentVolumes = async (
   const { folders, mounts, isImageKnown } = await locateDataFolders(snapshot.engine, service, signal)
   const read = async ({ path, mount }: (typeof folders)[number]): Promise<AbsentVolume> => {
     if (mount !== undefined && 'volume' in mount) return readNamedVolume(snapshot, service, mount, path, signal)
+    // The folder is on a bind mount of the host.
     if (mount?.source) return buildUnreadVolume(mount.source, path, NEEDS_CONTAINER)
     // A mount at `/` stands for the volumes of another container (`volumes_from`), which may have the data.
     if (mounts.some((each) => each.path === '/')) return buildUnreadVolume(path, path, MAY_BE_ANONYMOUS)
+    // The folder was on an anonymous volume, or may have been. With `anonymousMount`, anonymous-volumes.ts searches for
+    // that volume.
     if (mount !== undefined || !isImageKnown)
       return { ...buildUnreadVolume(path, path, MAY_BE_ANONYMOUS), anonymousMount: mount?.path ?? null }
     return buildUnreadVolume(path, path, known('gone', `${FILES_SOURCE}: ${path} was inside the removed container`))
@@ -114,8 +121,8 @@ export const readAbsentVolumes = async (
 }
 
 /**
- * Where the data folders of a service without a container are on this machine, beginning with that of the metadata
- * log. Throws `data-unreachable` unless all of them are on named volumes that kdr may enter.
+ * Returns where the data folders of a service without a container are on this machine, beginning with that of the
+ * metadata log. Throws `data-unreachable` unless all of them are on named volumes that kdr may enter.
  */
 export const resolveAbsentHostPaths = async (
   engine: DockerEngine,

@@ -5,6 +5,8 @@
 // 2. Match that data to each node's missing disks, by node id, cluster id and folder.
 // 3. Mark a disk as unknown if a volume may have its data, and as gone if none can.
 //
+// Here a "disk" is a data folder that a node should have, and a "volume" is a Docker volume that may hold it.
+//
 // Two projects may share a cluster id, so kdr attaches no volume itself. It prints the command for the operator.
 import { posix } from 'node:path'
 import { compact, unique } from '../../collections.ts'
@@ -33,7 +35,7 @@ interface CandidateVolume extends VolumeData {
 
 interface VolumeSearch {
   readonly found: readonly CandidateVolume[]
-  /** kdr could read every volume. */
+  /** True if kdr could read every volume. */
   readonly isComplete: boolean
 }
 
@@ -54,6 +56,7 @@ const listUnownedVolumes = async ({ engine: { docker, call }, containers }: Comp
   return (all ?? []).filter(({ Name }) => isAnonymousVolume(Name) && !owned.has(Name))
 }
 
+/** Searches the unowned volumes for the data of nodes, in the usual places and in these `folders`. */
 const searchVolumes = async (
   snapshot: ComposeSnapshot,
   folders: readonly string[],
@@ -70,6 +73,7 @@ const searchVolumes = async (
 
   const volumes = await listUnownedVolumes(snapshot, signal)
   if (!snapshot.engineInfo.reachesContainers) return { found: [], isComplete: volumes.length === 0 }
+  // A volume that was removed meanwhile has no data. Any other error leaves the search incomplete.
   const onError = (error: unknown) => (getEngineStatus(error) === 404 ? [] : null)
   const results = await Promise.all(volumes.map(({ Name, Mountpoint }) => read(Name, Mountpoint).catch(onError)))
   signal.throwIfAborted()
@@ -83,8 +87,13 @@ const searchVolumes = async (
 const listPossibleFolders = ({ path }: NodeVolume): readonly string[] =>
   path.split('/').map((_, at, parts) => parts.slice(at + 1).join('/'))
 
-const getFolder = ({ path, anonymousMount }: NodeVolume): string => posix.relative(anonymousMount ?? path, path)
+/** Returns the disk's folder relative to the root of its anonymous volume. */
+const getFolderInVolume = ({ path, anonymousMount }: NodeVolume): string => posix.relative(anonymousMount ?? path, path)
 
+/**
+ * Returns whether the disk's data may be on an old anonymous volume. `anonymousMount` is the path at which that volume
+ * was mounted: null if the path is not known, and undefined if there was no such volume.
+ */
 const mayBeDetached = ({ anonymousMount, state }: NodeVolume): boolean =>
   anonymousMount !== undefined && valueOr(state, null) !== 'intact'
 
@@ -104,8 +113,12 @@ const mayBelongTo = (data: VolumeData, { roles, id }: ClusterNode, clusterIds: r
 const namesCluster = (definition: string, { clusterId }: VolumeData): boolean =>
   clusterId !== null && definition.includes(clusterId.slice(0, 21))
 
+/**
+ * Returns whether the data lies in the disk's folder. A ZooKeeper server with two disks keeps only transaction logs on
+ * the one whose path ends in `log` or `logs`.
+ */
 const fitsFolder = (data: VolumeData, disk: NodeVolume, { volumes }: ClusterNode): boolean =>
-  data.folder === getFolder(disk) &&
+  data.folder === getFolderInVolume(disk) &&
   (data.kind === 'kafka' || data.hasOnlyLogs === (volumes.length > 1 && /logs?$/.test(disk.path)))
 
 /**
@@ -135,8 +148,9 @@ interface DiskMatch {
   /** The node's service, or undefined if kdr has not read the Compose files. */
   readonly service: ComposeService | undefined
   readonly disk: NodeVolume
-  /** Some volume may have data of the node, if only in another folder. */
+  /** True if some volume may have data of the node, even if it is in another folder. */
   readonly hasTrace: boolean
+  /** The volumes that fit the disk. */
   readonly candidates: readonly CandidateVolume[]
   /** Volumes that would fit, but have another cluster id than the backups. */
   readonly foreign: readonly CandidateVolume[]
@@ -171,14 +185,17 @@ const matchDisks = async (
   return nodes.flatMap((node) => {
     const service = valueOr(services, []).find(({ name }) => name === node.name)
     const definition = service?.definition ?? ''
-    const fitting = found.filter((data) => mayBelongTo(data, node, clusterIds))
-    const possible = omitOtherClusters(fitting, backupIds, definition)
-    const foreign = fitting.filter((data) => data.clusterId !== null && !possible.includes(data))
-    const named = possible.filter((data) => namesCluster(definition, data))
+    const ofThisNode = found.filter((data) => mayBelongTo(data, node, clusterIds))
+    const possible = omitOtherClusters(ofThisNode, backupIds, definition)
+    const foreign = ofThisNode.filter((data) => data.clusterId !== null && !possible.includes(data))
+
+    // If the service's definition has a cluster id, only the volumes with that id are candidates.
+    const namedInFiles = possible.filter((data) => namesCluster(definition, data))
     const declaresId = clusterIds.length === 0 && /CLUSTER_ID":"[\w-]{22}"/.test(definition)
-    const own = named.length > 0 || declaresId ? named : possible
+    const ofThisCluster = namedInFiles.length > 0 || declaresId ? namedInFiles : possible
+
     return node.volumes.filter(mayBeDetached).map((disk) => {
-      const candidates = own.filter((data) => fitsFolder(data, disk, node))
+      const candidates = ofThisCluster.filter((data) => fitsFolder(data, disk, node))
       return { node, service, disk, hasTrace: possible.length > 0, candidates, foreign }
     })
   })
@@ -196,6 +213,10 @@ const findOnlyVolume = ({ node, disk, candidates }: DiskMatch, all: readonly Dis
 const mayBeAttached = ({ disk, candidates }: DiskMatch, isComplete: boolean): boolean =>
   disk.anonymousMount !== null && (candidates.length > 0 || !isComplete)
 
+/**
+ * Returns the disk with its state after the search: unknown if a volume may have its data, gone if no volume has any
+ * data of the node, and otherwise unchanged.
+ */
 const judgeDisk = (match: DiskMatch, isComplete: boolean): NodeVolume => {
   const { node, service, disk, hasTrace, candidates } = match
   if (mayBeAttached(match, isComplete)) {
@@ -204,27 +225,33 @@ const judgeDisk = (match: DiskMatch, isComplete: boolean): NodeVolume => {
     const condition = service === undefined ? 'with --deployment and the compose files, ' : ''
     const hint = `attach the old volumes again: ${condition}the diagnosis has the command under "Volume:"`
     const { metadata: _, ...rest } = disk
-    // A new container has an empty volume in place of the old one.
+    // A known state comes from the empty volume that a new container has got in place of the old one. That disk then
+    // counts as not mounted.
     return { ...rest, state: { ...unknown(why, SOURCE, hint), ...(disk.state.known && { code: 'not-mounted' }) } }
   }
+
   if (hasTrace || !isComplete || disk.state.known) return disk
   const by = `${SOURCE}: none has data of ${node.name}`
   return { ...disk, state: known('gone', by), clusterId: known(null, by) }
 }
 
+/**
+ * Returns the old volumes that fit one node, and the command that attaches them. Returns null if there are none, or kdr
+ * has not read the Compose files. `ofNode` has the matches of that node, and `all` those of all nodes.
+ */
 const describeDetached = async (
   { formatCommands }: ComposeSnapshot,
-  own: readonly DiskMatch[],
+  ofNode: readonly DiskMatch[],
   all: readonly DiskMatch[],
   isComplete: boolean,
 ): Promise<DetachedVolumes | null> => {
-  const open = own.filter((match) => mayBeAttached(match, isComplete))
-  const [service, programs] = [open[0]?.service, await formatCommands?.()]
-  if (service === undefined || programs === undefined) return null
+  const attachable = ofNode.filter((match) => mayBeAttached(match, isComplete))
+  const [service, commands] = [attachable[0]?.service, await formatCommands?.()]
+  if (service === undefined || commands === undefined) return null
 
-  const chosen = open.map((match) => (isComplete ? findOnlyVolume(match, all) : null))
-  const mounts = new Map(open.map(({ disk }, at) => [disk.anonymousMount ?? disk.path, chosen[at] ?? 'VOLUME']))
-  const matches = open.flatMap(({ disk: { path }, candidates }) =>
+  const chosen = attachable.map((match) => (isComplete ? findOnlyVolume(match, all) : null))
+  const mounts = new Map(attachable.map(({ disk }, at) => [disk.anonymousMount ?? disk.path, chosen[at] ?? 'VOLUME']))
+  const matches = attachable.flatMap(({ disk: { path }, candidates }) =>
     candidates.map(async (data) => {
       const contents = await describeVolumeData(data.root, data).catch(errorMessage)
       return { volume: data.volume, path, contents }
@@ -234,8 +261,8 @@ const describeDetached = async (
   return {
     matches: await Promise.all(matches),
     isChosen: !chosen.includes(null),
-    attach: formatAttachCommand(programs.compose, service.service, mounts),
-    search: isComplete ? null : formatSearchCommand(programs.docker, service.image),
+    attach: formatAttachCommand(commands.compose, service.service, mounts),
+    search: isComplete ? null : formatSearchCommand(commands.docker, service.image),
   }
 }
 
@@ -257,10 +284,10 @@ export const matchAnonymousVolumes = async (
   const all = await matchDisks(snapshot, nodes, search.found)
 
   const amend = async (node: ClusterNode): Promise<ClusterNode> => {
-    const own = all.filter((match) => match.node === node)
-    const judged = new Map(own.map((match) => [match.disk, judgeDisk(match, search.isComplete)]))
-    const detached = await describeDetached(snapshot, own, all, search.isComplete)
-    const foreignVolumes = unique(own.flatMap(({ foreign }) => foreign.map(describeForeignVolume)))
+    const ofNode = all.filter((match) => match.node === node)
+    const judged = new Map(ofNode.map((match) => [match.disk, judgeDisk(match, search.isComplete)]))
+    const detached = await describeDetached(snapshot, ofNode, all, search.isComplete)
+    const foreignVolumes = unique(ofNode.flatMap(({ foreign }) => foreign.map(describeForeignVolume)))
     return {
       ...node,
       volumes: node.volumes.map((disk) => judged.get(disk) ?? disk),

@@ -144,14 +144,14 @@ const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on'
  */
 const findBrokerDependency = (
   { service, containers }: ProjectService,
-  own: readonly ProjectService[],
+  projectServices: readonly ProjectService[],
   { services }: ComposeSnapshot,
 ): string | null => {
   const declared = valueOr(services, []).find((each) => each.service === service)
   const names =
     declared?.dependsOn.map((each) => each.service) ??
     (containers[0]?.labels[DEPENDS_ON_LABEL] ?? '').split(',').map((entry) => entry.split(':')[0])
-  const broker = own.find((each) => names.includes(each.service) && each.roles.includes('broker'))
+  const broker = projectServices.find((each) => names.includes(each.service) && each.roles.includes('broker'))
   return broker === undefined ? null : `it depends on ${broker.service}`
 }
 
@@ -177,23 +177,26 @@ export const findClientServices = async (
   named: readonly string[],
   signal: AbortSignal,
 ): Promise<ClientService[]> => {
-  const own = listServices(snapshot, project)
-  const bootstrap = listBrokerAddresses(own)
-  const projects = unique(named.flatMap((name) => (name.includes('/') ? [name.slice(0, name.indexOf('/'))] : [])))
+  const projectServices = listServices(snapshot, project)
+  const brokerAddresses = listBrokerAddresses(projectServices)
+  // A name such as `shop/billing` means a service of another project.
+  const otherProjects = unique(named.flatMap((name) => (name.includes('/') ? [name.slice(0, name.indexOf('/'))] : [])))
   const others = await Promise.all(
-    projects.map(async (each) => groupByService(each, await listProjectContainers(snapshot.engine, each, signal))),
+    otherProjects.map(async (each) => groupByService(each, await listProjectContainers(snapshot.engine, each, signal))),
   )
   const candidates = [
-    ...own.map((service) => ({ service, name: service.service })),
+    ...projectServices.map((service) => ({ service, name: service.service })),
     ...others.flat().map((service) => ({ service, name: `${service.project}/${service.service}` })),
   ]
 
   return candidates.flatMap(({ service, name }) => {
     const role = toApplicationRole(service.roles)
     const isNamed = named.includes(name)
-    const isForeign = name !== service.service
-    if (role === null || (!isNamed && (isForeign || (role === 'application' && named.length > 0)))) return []
-    const why = explainSelection(service, role, bootstrap, isNamed) ?? findBrokerDependency(service, own, snapshot)
+    const isOfOtherProject = name !== service.service
+    if (role === null || (!isNamed && (isOfOtherProject || (role === 'application' && named.length > 0)))) return []
+    const why =
+      explainSelection(service, role, brokerAddresses, isNamed) ??
+      findBrokerDependency(service, projectServices, snapshot)
     return why === null ? [] : [{ ...service, name, role, because: why }]
   })
 }
@@ -245,6 +248,7 @@ const countDesiredReplicas = ({ containers, desiredReplicas }: ClientService): n
 
 const toApplication = (client: ClientService, marker: HeldAppMarker | undefined): KafkaApplication => {
   const { name, role, containers, because } = client
+  // `savedReplicas` is set only while the application is held: it has a marker, and none of its containers is up.
   const savedReplicas = marker === undefined || containers.some(isContainerUp) ? null : marker.count
   const ids = containers.map(({ id }) => id.slice(0, 12))
   const finished = role === 'application' && savedReplicas === null && ids.length > 0 && containers.every(hasFinished)
@@ -257,6 +261,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
     replicas: savedReplicas === null ? countDesiredReplicas(client) : 0,
     ready: known(containers.filter(isReady).length, 'docker inspect'),
     savedReplicas,
+    // The hold is broken if the application runs although it has a marker.
     ...(marker !== undefined && savedReplicas === null && { isHoldBroken: true }),
     ...(finished && { finished }),
     because,
@@ -273,7 +278,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
  */
 const listPrerequisites = (snapshot: ComposeSnapshot, project: string, application: string) => {
   const [all, dormant] = [valueOr(snapshot.services, []), snapshot.dormant ?? []]
-  const own = all.filter(({ service }) => service === application)
+  const roots = all.filter(({ service }) => service === application)
   const services = listServices(snapshot, project)
 
   const usesKafka = (each: ProjectService): boolean =>
@@ -282,21 +287,26 @@ const listPrerequisites = (snapshot: ComposeSnapshot, project: string, applicati
 
   const dependencies = listDependencies(
     all,
-    own,
+    roots,
     (dependency) => {
-      const ended = services.find(
+      const finishedJob = services.find(
         ({ service, containers }) => service === dependency.service && containers.some(hasFinished),
       )
-      return ended === undefined || !(mustComplete(dependency) || usesKafka(ended))
+      return finishedJob === undefined || !(mustComplete(dependency) || usesKafka(finishedJob))
     },
     dormant,
   )
+
   const clients = [...services, ...listServices({ containers: [], services: known(dormant, 'files') }, project)]
     .filter((each) => dependencies.some(({ service }) => service === each.service) && usesKafka(each))
     .map(({ service }) => service)
-  return { clients, dependencies, definitions: [...own, ...dependencies.map(({ definition }) => definition)] }
+  return { clients, dependencies, definitions: [...roots, ...dependencies.map(({ definition }) => definition)] }
 }
 
+/**
+ * Lists for the operator what kdr must create or start before an application, and which of those services are Kafka
+ * clients or held.
+ */
 const describePrerequisites = async (
   snapshot: ComposeSnapshot,
   project: string,
@@ -332,6 +342,7 @@ export const isIdleClient = ({ name, role, containers }: ClientService, { rebuil
 
 interface DockerAppStatus {
   readonly client: ClientService
+  /** The application as the rest of kdr sees it. */
   readonly view: KafkaApplication
   readonly marker: HeldAppMarker | undefined
   readonly isIdle: boolean
@@ -358,6 +369,10 @@ const readAppStatuses = async (
 const isSwitchedOff = ({ view: { role, replicas, savedReplicas, finished } }: DockerAppStatus): boolean =>
   role === 'application' && replicas === 0 && savedReplicas === null && !finished
 
+/**
+ * Returns the applications of the cluster. Those that are switched off or idle are left out, unless they are in
+ * `named`.
+ */
 export const listDockerApplications = async (
   context: DockerRebuild,
   named: readonly string[],
@@ -367,6 +382,7 @@ export const listDockerApplications = async (
     .filter((status) => named.includes(status.view.name) || !(isSwitchedOff(status) || status.isIdle))
     .map(({ view }) => view)
 
+/** Reads an application again. Throws if its containers have changed since kdr listed it. */
 const recheckApplication = async (
   context: DockerRebuild,
   application: SurveyedApplication,
@@ -417,9 +433,11 @@ export const holdDockerApplication = async (
   const { engine, project } = context
   const { client, view } = await recheckApplication(context, application, signal)
   if (view.replicas === 0) return
+
   const [first] = client.containers
   const restart = first === undefined ? (client.restart ?? '') : formatRestartPolicy(first)
   await writeHeldMarker(engine, project, { application: client.name, count: view.replicas, restart }, signal)
+
   const stop = async (container: DockerContainer) => {
     await setRestartPolicy(engine, container, 'no', signal)
     const timeout = grace ?? seconds(getStopTimeoutSeconds(container) ?? DEFAULT_GRACE_SECONDS)

@@ -9,6 +9,7 @@ type ServiceGroup = readonly ProjectService[]
 
 export const isBrokerService = ({ roles }: ProjectService): boolean => roles.includes('broker')
 
+/** Returns the controllers or ZooKeeper servers that a node names. A loopback name means the node itself. */
 const findVoters = (node: ProjectService, nodes: ServiceGroup): ServiceGroup => {
   const hosts = listQuorumHosts(node.env, node.args)
   return nodes
@@ -35,6 +36,7 @@ const groupByQuorum = (nodes: ServiceGroup): readonly ServiceGroup[] => {
 
 const getPort = (address: string): string => address.slice(address.lastIndexOf(':'))
 
+/** Returns a key for comparing addresses. All loopback names mean the same host, so only their port counts. */
 const normalizeAddress = (address: string): string =>
   isLoopbackAddress(address) ? getPort(address) : address.toLowerCase()
 
@@ -64,17 +66,17 @@ export const findForeignServices = (services: ServiceGroup, bootstrap: readonly 
   // If no address matches exactly, the ports are compared. The user may have named the Docker host by a name that is in
   // no Compose file.
   const exact = matchBy(normalizeAddress)
-  const [own, ...more] = exact.length > 0 ? exact : matchBy(getPort)
-  if (own === undefined || more.length > 0)
+  const [chosen, ...more] = exact.length > 0 ? exact : matchBy(getPort)
+  if (chosen === undefined || more.length > 0)
     throw usageError(
       `the compose project ${nodes[0]?.project} has ${clusters.length} Kafka clusters`,
       `name one by its brokers (in a configuration: kafka.bootstrap): add ${clusters.map(formatChoice).join(' or ')}`,
       'cluster-ambiguous',
     )
 
-  const others = clusters.filter((cluster) => cluster !== own).flat()
+  const others = clusters.filter((cluster) => cluster !== chosen).flat()
   const uses = (service: ProjectService, cluster: ServiceGroup) =>
     findBrokerReference(service, listBrokerAddresses(cluster)) !== null
-  const clients = services.filter((each) => !nodes.includes(each) && uses(each, others) && !uses(each, own))
+  const clients = services.filter((each) => !nodes.includes(each) && uses(each, others) && !uses(each, chosen))
   return new Set([...others, ...clients].map(({ service }) => service))
 }

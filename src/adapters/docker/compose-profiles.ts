@@ -12,7 +12,7 @@ interface ProfiledService {
 
 export interface ProfileServices<Service = ProfiledService> {
   readonly services: readonly Service[]
-  /** The files are valid with all profiles enabled. */
+  /** True if the files are valid with all profiles enabled. */
   readonly canEnableAll: boolean
 }
 
@@ -39,10 +39,12 @@ export const readAllProfiles = async <Service extends ProfiledService>(
 
   const enabled = all === null ? parse(await run(PRINT_CONFIG)) : ((await tryToRead(PRINT_CONFIG)) ?? [])
   const found = [...enabled.map((each) => ({ ...each, isEnabled: true })), ...(all ?? [])]
+  // Compose cannot read all profiles together, so each is read by itself.
   if (all === null)
     for (const profile of (await run(['config', '--profiles'])).split('\n').filter(Boolean))
       found.push(...((await tryToRead(['--profile', profile, ...PRINT_CONFIG, '--no-consistency'])) ?? []))
 
+  // Of several entries for a service, the first is kept, because only that one may have `isEnabled`.
   const services = found.filter((each) => found.find(({ service }) => service === each.service) === each)
   return { services, canEnableAll: all !== null }
 }

@@ -30,7 +30,7 @@ export const mustComplete = ({ condition }: ComposeDependency): boolean =>
 export interface ComposeExternal {
   readonly kind: 'volume' | 'network'
   readonly name: string
-  /** The service has a fixed address on this network. */
+  /** True if the service has a fixed address on this network. */
   readonly needsSubnet: boolean
 }
 
@@ -161,8 +161,10 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
   return Object.entries(model.services).flatMap(([service, each]) => {
     const scale = each.scale ?? each.deploy?.replicas ?? 1
     if (scale === 0) return []
+
     const env = each.environment
     const pairs = Array.isArray(env) ? env : Object.entries(env ?? {}).map(([key, value]) => `${key}=${value ?? ''}`)
+
     const volumes = (each.volumes ?? []).flatMap(({ type, source, target }) => {
       if (type !== 'volume' || source === undefined) return []
       const named = model.volumes[source]
@@ -173,10 +175,12 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
       .map(({ source = null, target }) => ({ path: target, source }))
       // `volumes_from` may mount another container's volumes at any path, which a mount at `/` stands for.
       .concat(each.volumes_from.map(() => ({ path: '/', source: null })))
+
     const networks = Object.entries(each.networks ?? {}).map(([key, network]) => {
       const endpoint = { aliases: network?.aliases ?? [], address: network?.ipv4_address ?? null }
       return [model.networks[key]?.name ?? `${project}_${key}`, endpoint] as const
     })
+
     const variables = parseNodeEnvironment(pairs)
     return {
       service,
@@ -309,19 +313,20 @@ export const openCompose = (
   let command: Promise<readonly string[] | null> | null = null
   let cached: ({ readonly key: string } & ProfileServices<ComposeService>) | null = null
 
+  // Returns the Compose command for this project, or a string that says why there is none.
   const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
-    const found = buildFileArgs(files, containers) ?? buildFileArgs(deployment.flatMap(resolveComposeFiles), [])
-    if (found === null) {
+    const fileArgs = buildFileArgs(files, containers) ?? buildFileArgs(deployment.flatMap(resolveComposeFiles), [])
+    if (fileArgs === null) {
       const missing = [...files, ...deployment].filter((file) => !existsSync(file))
       if (missing.length > 0) return `${missing.join(', ')} is not on this machine`
       return containers.length === 0 ? 'none was named' : "the project's compose files are not on this machine"
     }
     command ??= findComposeCommand(env)
-    const compose = await command
-    return compose === null ? 'there is no compose command on this machine' : [...compose, '-p', project, ...found]
+    const argv = await command
+    return argv === null ? 'there is no compose command on this machine' : [...argv, '-p', project, ...fileArgs]
   }
 
-  const compose = (
+  const runCompose = (
     [program = '', ...options]: ComposeCall,
     args: readonly string[],
     timeout: number,
@@ -336,8 +341,9 @@ export const openCompose = (
     })
 
   const readCached = async (call: ComposeCall, signal: AbortSignal): Promise<ProfileServices<ComposeService>> => {
+    // The arguments that exist as paths are the Compose and env files. A change to one of them gives another key.
     const key = JSON.stringify([call, call.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
-    const run = (args: readonly string[]) => compose(call, args, CONFIG_TIMEOUT_MS, signal)
+    const run = (args: readonly string[]) => runCompose(call, args, CONFIG_TIMEOUT_MS, signal)
     if (cached?.key !== key)
       cached = { key, ...(await readAllProfiles(run, (text) => parseComposeConfig(project, text), signal)) }
     return cached
@@ -360,7 +366,7 @@ export const openCompose = (
     // If the files cannot be read, `up` reports why.
     const read = await readCached(call, signal).catch(unlessAborted(signal, () => null))
     const profiles = read === null ? [] : listProfileArgs(read, services)
-    await compose(call, [...profiles, 'up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
+    await runCompose(call, [...profiles, 'up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
       signal.throwIfAborted()
       const hint = 'docker compose up shows the whole error'
       throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
@@ -406,7 +412,10 @@ export const openCompose = (
 
 const getStderr = (error: unknown): string => (error instanceof Error && 'stderr' in error ? String(error.stderr) : '')
 
-/** The last line that a failed command wrote to stderr: the command line itself says nothing about the cause. */
+/**
+ * Returns the last line that a failed command wrote to stderr. The error's own message begins with the command line,
+ * which says nothing about the cause.
+ */
 const lastStderrLine = (error: unknown): string => getStderr(error).trim().split('\n').at(-1) || errorMessage(error)
 
 /**

@@ -139,9 +139,9 @@ export const listProjectContainers = async (
   const listed = await call(`list the containers of ${project}`, signal, (abortSignal) =>
     docker.listContainers({ all: true, filters, abortSignal }),
   )
-  const ours = listed.filter((each) => each.Labels[COMPOSE_SERVICE_LABEL] !== undefined && !isOneOff(each))
-  const pending = new Set(ours)
-  setRequestTimeoutReason(signal, () => describeHungInspects([...pending], ours.length))
+  const ofServices = listed.filter((each) => each.Labels[COMPOSE_SERVICE_LABEL] !== undefined && !isOneOff(each))
+  const pending = new Set(ofServices)
+  setRequestTimeoutReason(signal, () => describeHungInspects([...pending], ofServices.length))
 
   const inspect = async (each: Docker.ContainerInfo) => {
     const container = earlier.find((old) => isUnchanged(old, each)) ?? (await inspectContainer(engine, each.Id, signal))
@@ -149,7 +149,7 @@ export const listProjectContainers = async (
     return container
   }
 
-  return compact(await Promise.all(ours.map(inspect))).sort(compareNodeNames)
+  return compact(await Promise.all(ofServices.map(inspect))).sort(compareNodeNames)
 }
 
 /** Returns a container's peers: the other containers with the same role, or all others if there is none. */
@@ -230,10 +230,10 @@ export const execInContainerRaw = async (
       exec.start({ hijack: false, stdin: false, abortSignal }),
     )
     const output = await engine.call(what, signal, () => readStreamUpTo(stream, MAX_EXEC_OUTPUT_BYTES))
-    const end = await engine.call(what, signal, (abortSignal) => exec.inspect({ abortSignal }))
-    if (end.Running || end.ExitCode === null) throw new Error('its output ended, and it still runs')
+    const execState = await engine.call(what, signal, (abortSignal) => exec.inspect({ abortSignal }))
+    if (execState.Running || execState.ExitCode === null) throw new Error('its output ended, and it still runs')
     const { stdout, stderr } = demuxFrames(output)
-    return { code: end.ExitCode, stdout, stderr: stderr.toString('utf8') }
+    return { code: execState.ExitCode, stdout, stderr: stderr.toString('utf8') }
   } catch (cause) {
     signal.throwIfAborted()
     const message = `cannot tell whether ${argv[0] ?? 'the command'} ended in ${container.name}: ${errorMessage(cause)}`
@@ -268,7 +268,7 @@ export const listComposeContainers = async (
   return compact(inspected)
 }
 
-/** Every name that other containers may use for this one. */
+/** Returns every name that other containers may use for this one. */
 export const listDnsNames = ({ id, name, service, inspected }: DockerContainer): readonly string[] => {
   const aliases = Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ Aliases }): readonly string[] =>
     Array.isArray(Aliases) ? Aliases : [],

@@ -40,16 +40,17 @@ export const recheckContainer = async (
   signal: AbortSignal,
 ) => {
   const container = surveyed === null ? null : await inspectContainer(engine, surveyed.id, signal)
-  const now = container === null ? null : getContainerUid(container)
-  if (now !== ref.uid) throw nodeUidChangedError(ref, now)
+  const currentUid = container === null ? null : getContainerUid(container)
+  if (currentUid !== ref.uid) throw nodeUidChangedError(ref, currentUid)
+  // A fresh inspection has only the roles and settings of its variables, so the identified ones are kept.
   return container && surveyed ? { ...surveyed, ...container, env: surveyed.env, roles: surveyed.roles } : surveyed
 }
 
 const waitForExit = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<void> => {
   const uid = getContainerUid(container)
   const hasExited = async () => {
-    const now = await inspectContainer(engine, container.id, signal)
-    return now === null || getContainerUid(now) !== uid
+    const current = await inspectContainer(engine, container.id, signal)
+    return current === null || getContainerUid(current) !== uid
   }
   if (await pollUntilTrue(hasExited, { every: POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
   const hint = `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`
@@ -84,6 +85,7 @@ export const stopContainer = async (
   await engine
     .call(what, signal, (abortSignal) => handle.stop({ t: toGraceSeconds(grace), abortSignal }))
     .catch(onEngineStatus(ALREADY_DONE_STATUS))
+  // A container that was only waiting for its restart has no process to wait for.
   if (hasProcess(container)) await waitForExit(engine, container, signal)
 }
 
@@ -146,6 +148,7 @@ const formatLogTail = async (
   signal: AbortSignal,
 ): Promise<string> => {
   if (container === undefined) return ''
+  // The log of the previous start comes first, then that of the current one.
   const lines = [true, false].map((previous) =>
     readContainerLog(engine, container, { tail: 200, previous }, signal).catch(() => []),
   )
@@ -179,6 +182,7 @@ export const waitForComposeServices = async (
     if (exited !== undefined) throw await startError(`${exited.service} exits right after each start`, exited)
   }
 
+  // `serves` is polled often. The containers are checked less often, after each `EXIT_CHECK_INTERVAL_MS`.
   const servesSoon = async () => {
     if (await pollUntilTrue(serves, { every: READY_POLL_INTERVAL_MS, timeout: EXIT_CHECK_INTERVAL_MS, signal }))
       return true

@@ -58,8 +58,8 @@ const findImageUser = async (
   if (['', '0', 'root'].includes(user)) return null
   const isNumber = (text: string | undefined): boolean => /^\d+$/.test(text ?? '')
   if (isNumber(user) && isNumber(group)) return { uid: Number(user), gid: Number(group) }
-  const list = (await (await openContainerReader(engine, container, PASSWD_PATH, signal)).text(PASSWD_PATH)) ?? ''
-  const entries = list.split('\n').map((line) => line.split(':'))
+  const passwd = (await (await openContainerReader(engine, container, PASSWD_PATH, signal)).text(PASSWD_PATH)) ?? ''
+  const entries = passwd.split('\n').map((line) => line.split(':'))
   const [, , uid, gid] = entries.find(([name, , id]) => name === user || id === user) ?? []
   if (isNumber(uid) && isNumber(gid)) return { uid: Number(uid), gid: isNumber(group) ? Number(group) : Number(gid) }
   return isNumber(user) ? { uid: Number(user), gid: 0 } : null
@@ -78,11 +78,11 @@ export const placeFilesInContainer = async (
   const paths = listContainerDataPaths(container)
   const data = paths.find((path) => !isLogFolder(path)) ?? ''
   const log = paths.find(isLogFolder) ?? data
-  const places = {
+  const hostDirs = {
     data: await resolveVolumeHostPath(engine, container, data, signal),
     log: await resolveVolumeHostPath(engine, container, log, signal),
   }
-  return installZkData(createLocalInstaller(await findImageUser(engine, container, signal)), places, files)
+  return installZkData(createLocalInstaller(await findImageUser(engine, container, signal)), hostDirs, files)
 }
 
 /**
@@ -115,16 +115,17 @@ export const resolveDataHostPaths = (
 ): Promise<readonly string[]> =>
   Promise.all(listContainerDataPaths(container).map((path) => resolveVolumeHostPath(engine, container, path, signal)))
 
+/** Measures what fills a container's disks. With `includeForeign`, it also looks for files that are not Kafka's. */
 export const measureContainerDisks = async (
   engine: DockerEngine,
   container: DockerContainer,
-  all: boolean,
+  includeForeign: boolean,
   signal: AbortSignal,
 ) => {
   const paths = listContainerDataPaths(container)
   try {
     const folders = await resolveDataHostPaths(engine, container, signal)
-    const { partitions, leftovers, ...more } = await measureDiskUsage(folders, all, signal)
+    const { partitions, leftovers, ...more } = await measureDiskUsage(folders, includeForeign, signal)
     // The rest of kdr knows log directories by their paths in the container, not on the host.
     const withContainerPath = <T extends { readonly path: string }>(each: T): T => ({
       ...each,
@@ -143,7 +144,8 @@ export const measureContainerDisks = async (
 
 /**
  * Runs `work` with a shell that reaches the container's data. `mode` says how a temporary container may mount the
- * volumes. If it is null and such a container would be needed, this throws `data-unreachable`.
+ * volumes. If it is null and such a container would be needed, this throws `data-unreachable`. With `ro`, the temporary
+ * container is used even if the node's own container runs.
  */
 export const withContainerShell = async <T>(
   engine: DockerEngine,

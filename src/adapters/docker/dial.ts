@@ -63,8 +63,8 @@ const routeToPublishedPort = (
   { endpoint }: RouteContext,
 ): ContainerRoute | null => {
   const bindings = container.inspected.NetworkSettings.Ports?.[`${port}/tcp`] ?? []
-  const remote = endpoint.kind !== 'socket'
-  const reachable = bindings.find(({ HostIp }) => !remote || !isLoopbackHost(HostIp))
+  const isRemoteEngine = endpoint.kind !== 'socket'
+  const reachable = bindings.find(({ HostIp }) => !isRemoteEngine || !isLoopbackHost(HostIp))
   if (reachable === undefined) {
     const [only] = bindings
     if (only === undefined) return null
@@ -130,6 +130,7 @@ const routeToUnpublishedPort = (
   all: readonly DockerContainer[],
   { endpoint, bootstrap }: RouteContext,
 ): ContainerRoute => {
+  // A bootstrap address on a loopback port that no container publishes suggests that the user forwards ports.
   const isOwnTunnel = (address: string) =>
     isLoopbackAddress(address) && findPortPublisher(getPort(address), all) === undefined
   if (bootstrap === undefined || bootstrap.some(isOwnTunnel) || all.some((each) => usesHostPort(each, port)))
@@ -144,20 +145,21 @@ const routeToUnpublishedPort = (
     : { unreachable: `${owner.name} does not publish port ${port}; publish it, or name an address with --bootstrap` }
 }
 
+/** Returns the route for a loopback address, which stands for a port of the Docker host. */
 const routeToEngineHost = (port: number, all: readonly DockerContainer[], context: RouteContext): ContainerRoute => {
   const publisher = findPortPublisher(port, all)
   if (publisher === undefined) return routeToUnpublishedPort(port, all, context)
   // If the container that publishes the port is stopped, kdr must not talk to another program that has taken the port.
   if (!hasProcess(publisher)) return { refused: `${publisher.name} does not run (${publisher.status})` }
 
-  const inside = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
+  const portMapping = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
     hasPort(bindings, port),
   )
-  if (inside === undefined)
+  if (portMapping === undefined)
     return { unreachable: `${publisher.name} no longer publishes port ${port}: it is on no network` }
 
   return (
-    routeToPublishedPort(publisher, Number.parseInt(inside[0], 10), context) ?? {
+    routeToPublishedPort(publisher, Number.parseInt(portMapping[0], 10), context) ?? {
       host: context.endpoint.hostname,
       port,
     }

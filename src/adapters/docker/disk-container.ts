@@ -41,7 +41,7 @@ export const withDiskContainer = async <T>(
 ): Promise<T> => {
   const { name, inspected } = container
   const what = `mount the volumes of ${name}`
-  const own = await engine.call(what, signal, (abortSignal) =>
+  const temporary = await engine.call(what, signal, (abortSignal) =>
     engine.docker.createContainer({
       Image: inspected.Image,
       Entrypoint: ['sleep', String(lifetimeSeconds)],
@@ -62,16 +62,16 @@ export const withDiskContainer = async <T>(
   )
 
   try {
-    await engine.call(what, signal, (abortSignal) => own.start({ abortSignal }))
+    await engine.call(what, signal, (abortSignal) => temporary.start({ abortSignal }))
     const exec = (argv: readonly string[]) =>
-      execInContainerRaw(engine, { id: own.id, name: `a container for ${name}` }, argv, signal)
+      execInContainerRaw(engine, { id: temporary.id, name: `a container for ${name}` }, argv, signal)
     return await work(async (argv, input) => {
       if (input === undefined) return exec(argv)
       const tar = buildOneFileTar(INPUT_FILE, input)
-      await engine.call(what, signal, (abortSignal) => own.putArchive(tar, { path: '/', abortSignal }))
+      await engine.call(what, signal, (abortSignal) => temporary.putArchive(tar, { path: '/', abortSignal }))
       return exec(['sh', '-c', `exec "$@" < /${INPUT_FILE}`, 'kdr', ...argv])
     })
   } finally {
-    await own.remove({ force: true }).catch(() => undefined)
+    await temporary.remove({ force: true }).catch(() => undefined)
   }
 }

@@ -129,12 +129,15 @@ export const resolveDockerEndpoint = (
   env: ProgramEnv,
 ): DockerEndpoint => {
   if (given.host !== null) return parseEndpoint(given.host, getCertFolder(env), 'the Docker host')
-  const context = (name: string, by: string): DockerEndpoint | null =>
+
+  // The context `default` is not stored. It stands for DOCKER_HOST or the default socket.
+  const readContext = (name: string, by: string): DockerEndpoint | null =>
     name === 'default' ? null : readContextEndpoint(name, env, by)
-  const explicit = given.context === null ? null : context(given.context, `the Docker context ${given.context}`)
+  const explicit = given.context === null ? null : readContext(given.context, `the Docker context ${given.context}`)
   if (explicit !== null) return explicit
   if (env['DOCKER_HOST']) return parseEndpoint(env['DOCKER_HOST'], getCertFolder(env), 'DOCKER_HOST')
-  const other = given.context === null ? env['DOCKER_CONTEXT'] || readCurrentContext(env) : null
-  const named = other ? context(other, `the Docker context ${other}`) : null
-  return named ?? parseEndpoint(`unix://${findDefaultSocket(env)}`, null, 'the default socket')
+
+  const currentName = given.context === null ? env['DOCKER_CONTEXT'] || readCurrentContext(env) : null
+  const current = currentName ? readContext(currentName, `the Docker context ${currentName}`) : null
+  return current ?? parseEndpoint(`unix://${findDefaultSocket(env)}`, null, 'the default socket')
 }

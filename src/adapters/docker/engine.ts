@@ -145,6 +145,7 @@ const buildClientOptions = (endpoint: DockerEndpoint, agent: Agent | null): Dock
   const { hostname, port, certs } = endpoint
   const host = hostname.includes(':') ? `[${hostname}]` : hostname
   const target = { ...unset, socketPath: undefined, host, port: port ?? undefined, ...({ pathPrefix: '/' } as object) }
+  // The agent connects through ssh, so the port has no meaning.
   if (agent !== null) return { ...target, port: 80, protocol: 'http', ...({ agent } as object) }
   if (certs === null) return { ...target, protocol: 'http' }
   const pem = (name: string) => readFileSync(join(certs, name))
@@ -195,6 +196,7 @@ const requestInfo = (docker: Docker, abortSignal: AbortSignal): Promise<DockerIn
     }) => Promise<DockerInfoResponse>
   )({ abortSignal })
 
+/** Converts the answer of `docker info`. `second` is another answer, which shows whether the engine's id is stable. */
 const toEngineInfo = (
   info: DockerInfoResponse,
   second: DockerInfoResponse,

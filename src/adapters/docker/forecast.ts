@@ -39,28 +39,29 @@ export const forecastComposeApplications = async (
   signal: AbortSignal,
 ): Promise<ApplicationForecast> => {
   const { engine, project } = context
-  const now = await context.readSnapshot(signal)
+  const snapshot = await context.readSnapshot(signal)
   const compose = context.getCompose(project, deployment.flatMap(resolveComposeFiles))
-  const files = await compose.readServices(now.containers, signal)
-  const defined = mapKnown(files, (all) => all.filter(({ service }) => !now.foreign?.has(service)))
+  const inFiles = await compose.readServices(snapshot.containers, signal)
+  const defined = mapKnown(inFiles, (all) => all.filter(({ service }) => !snapshot.foreign?.has(service)))
 
-  const backup = await settings.backups?.readNewest(listBrokerAddresses(listServices(now, project)))
-  const runningNow = now.containers.some(isContainerUp) ? await listRunningServices(context, signal) : null
+  const backup = await settings.backups?.readNewest(listBrokerAddresses(listServices(snapshot, project)))
+  const runningNow = snapshot.containers.some(isContainerUp) ? await listRunningServices(context, signal) : null
   const running = backup ? backup.running : runningNow
 
   // A new identifier is needed, because the project's own remembers what it has learned from the running containers.
   const identifier = new ProjectIdentifier(engine, settings)
   const selector = createServiceSelector(project, identifier)
   selector.useForRebuild({ running, named })
-  const lost = { ...now, ...(await selector.select([], defined, signal).finally(() => identifier.close())) }
-  const clients = await findClientServices(lost, project, named, signal)
-  const names = clients.filter((client) => !isIdleClient(client, lost)).map(({ name }) => name)
+  // `afterLoss` is the project as a rebuild would find it: the Compose files, and no container.
+  const afterLoss = { ...snapshot, ...(await selector.select([], defined, signal).finally(() => identifier.close())) }
+  const clients = await findClientServices(afterLoss, project, named, signal)
+  const names = clients.filter((client) => !isIdleClient(client, afterLoss)).map(({ name }) => name)
 
   const isStarted = (name: string) =>
     names.includes(name) ||
-    (running?.includes(name) && valueOr(lost.services, []).some(({ service }) => service === name))
+    (running?.includes(name) && valueOr(afterLoss.services, []).some(({ service }) => service === name))
 
-  const missed = (await findClientServices(now, project, named, signal)).filter(
+  const missed = (await findClientServices(snapshot, project, named, signal)).filter(
     ({ name, containers }) => containers.some(isContainerUp) && !isStarted(name),
   )
   return { names, obstacles: missed.map(({ name }) => explainNotStarted(name, valueOr(defined, []))) }

@@ -30,6 +30,7 @@ export const createContainerInventory = (engine: DockerEngine, project: string):
   const list = async (signal: AbortSignal, earlier: readonly DockerContainer[]) => {
     const at = performance.now()
     const all = await listProjectContainers(engine, project, signal, earlier)
+    // Requests may finish out of order, and the one that began last has the newest state.
     if (at > last.at) last = { at, all }
     return all
   }

@@ -48,6 +48,10 @@ const formatReattachCommand = (
   )
 }
 
+/**
+ * Returns the loose volumes that have a node's data, or that kdr cannot read. The rest of kdr calls them unused
+ * volumes. `giveBack` is the command that returns the data to its node.
+ */
 export const findLooseDockerVolumes = async (
   { engine, project, readSnapshot }: DockerRebuild,
   signal: AbortSignal,
@@ -60,7 +64,7 @@ export const findLooseDockerVolumes = async (
   ])
   const inFiles = new Set(listServiceVolumes(snapshot.services))
 
-  const own = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
+  const ofProject = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
     const owner = labels?.[COMPOSE_PROJECT_LABEL]
     return (
       !isMarkerVolume(labels) &&
@@ -69,7 +73,7 @@ export const findLooseDockerVolumes = async (
     )
   })
 
-  const results = own.map(async ({ Name: name }): Promise<readonly UnusedVolume[]> => {
+  const results = ofProject.map(async ({ Name: name }): Promise<readonly UnusedVolume[]> => {
     const by = `docker volume inspect ${name}`
     const reader = await openVolumeReader(engine, name, '/', signal)
     if (reader === null) {

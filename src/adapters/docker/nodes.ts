@@ -66,18 +66,20 @@ export const computeStaleDnsWindow = (
   now: Instant,
 ): Millis => {
   if (hasFixedAddress(container)) return 0
-  const own = listContainerNetworks(container)
+  const networks = listContainerNetworks(container)
   const others = all.filter(
-    (other) => other.id !== container.id && listContainerNetworks(other).some((name) => own.includes(name)),
+    (other) => other.id !== container.id && listContainerNetworks(other).some((name) => networks.includes(name)),
   )
-  const ended = container.finishedAt
-  const ends = [
+  const stoppedAt = container.finishedAt
+  const freedAt = [
     // This container may get the address of a stopped one.
     ...others.filter((other) => !hasProcess(other)).map(({ finishedAt }) => finishedAt),
     // A container that started later may have got the address of this one.
-    ...(ended !== null && others.some(({ startedAt }) => startedAt !== null && startedAt > ended) ? [ended] : []),
+    ...(stoppedAt !== null && others.some(({ startedAt }) => startedAt !== null && startedAt > stoppedAt)
+      ? [stoppedAt]
+      : []),
   ]
-  const remaining = ends.map((end) => (end === null ? 0 : end + JAVA_DNS_TTL_MS - now))
+  const remaining = freedAt.map((end) => (end === null ? 0 : end + JAVA_DNS_TTL_MS - now))
 
   // The engine's clock may differ from this machine's.
   return Math.min(JAVA_DNS_TTL_MS, Math.max(0, ...remaining))
@@ -92,7 +94,7 @@ const COMPOSE_CONFIG_SOURCE = 'docker compose config'
 const toRestartBehavior = (policy: string | undefined): ClusterNode['restartPolicy'] =>
   policy === undefined || policy === '' || policy === 'no' ? 'never' : 'crashes'
 
-/** Services of the files that have no container. */
+/** Returns the services of the files that have no container. */
 export const findAbsentServices = (
   services: Known<readonly ComposeService[]>,
   all: readonly DockerContainer[],
@@ -156,6 +158,9 @@ const toNodeState = (container: DockerContainer, frozen: boolean): Known<NodeSta
   return state === undefined ? unknown(`the engine calls it ${container.status}`, by) : known(state, by)
 }
 
+/**
+ * Returns why the container cannot serve: it is restarting, is being removed, is off its network, or failed to start.
+ */
 const getWaitingReason = (container: DockerContainer, all: readonly DockerContainer[]): ClusterNode['waiting'] => {
   const { State: state, RestartCount: restarts } = container.inspected
   if (container.status === 'restarting')
@@ -220,6 +225,7 @@ export const listServiceAddresses = (
   return listeners.sort(name, all, ({ address }) => !engineInfo.reachesContainers && !isLoopbackAddress(address))
 }
 
+/** Returns the node's settings: from the source in which kdr has read all of them, or else from its variables. */
 const getConfiguredSettings = ({ env, roles, inspected, identity }: DockerContainer): Known<NodeSettings> => {
   const variable = (name: string) => env.get(name)
   if (identity?.settingsSource) return known(collectVariableSettings(roles, variable), identity.settingsSource)
@@ -301,7 +307,7 @@ const readContainerNode = async (
   }
 }
 
-/** All nodes, sorted by name: containers, running or not, and services that lost their container. */
+/** Returns all nodes, sorted by name: containers, running or not, and services that lost their container. */
 export const listDockerNodes = async (
   snapshot: ComposeSnapshot,
   signal: AbortSignal,

@@ -27,9 +27,10 @@ const findMissingMounts = (
 ): readonly RebuildObstacle[] => {
   const mounts = containers.find((each) => each.service === service)?.inspected.Mounts ?? []
   return otherMounts.flatMap(({ path, source }) => {
-    const used = mounts.find(({ Destination }) => Destination === path)?.Source ?? ''
-    if (source === null || existsSync(source) || !existsSync(used) || !statSync(used).isFile()) return []
-    return [{ why: `${service} mounts the file ${source}, which does not exist`, fix: `copy ${used} there` }]
+    const mountedSource = mounts.find(({ Destination }) => Destination === path)?.Source ?? ''
+    if (source === null || existsSync(source) || !existsSync(mountedSource) || !statSync(mountedSource).isFile())
+      return []
+    return [{ why: `${service} mounts the file ${source}, which does not exist`, fix: `copy ${mountedSource} there` }]
   })
 }
 

@@ -68,6 +68,7 @@ import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
  */
 interface LastContainerList {
   readonly all: readonly DockerContainer[]
+  /** The services that have no container. */
   readonly absent: readonly ComposeService[]
   readonly snapshot?: ComposeSnapshot
 }
@@ -119,10 +120,10 @@ const buildDockerCommands = (
   { project, host, context, files }: DockerSettings,
   last: () => LastContainerList,
 ): PlatformCommands => {
-  const line = createDockerFormatter({ host, context })
+  const formatDocker = createDockerFormatter({ host, context })
 
-  const compose = (service: string) =>
-    line(
+  const composeUp = (service: string) =>
+    formatDocker(
       'compose',
       '-p',
       project,
@@ -134,30 +135,31 @@ const buildDockerCommands = (
       service,
     )
 
-  const stop = (nodeName: string, grace: number) => line('stop', '--time', String(toGraceSeconds(grace)), nodeName)
+  const stop = (nodeName: string, grace: number) =>
+    formatDocker('stop', '--time', String(toGraceSeconds(grace)), nodeName)
 
   const start = (nodeName: string) => {
     const absent = last().absent.find(({ name }) => name === nodeName)
-    return absent === undefined ? line('start', nodeName) : compose(absent.service)
+    return absent === undefined ? formatDocker('start', nodeName) : composeUp(absent.service)
   }
 
   const listRunning = (role: 'broker' | 'zookeeper') =>
     last().all.filter(({ roles, status }) => roles.includes(role) && status === 'running')
   return {
-    list: () => line('ps', '--all', '--filter', `label=${COMPOSE_PROJECT_LABEL}=${project}`),
-    logs: (nodeName) => line('logs', '--tail', '200', nodeName),
+    list: () => formatDocker('ps', '--all', '--filter', `label=${COMPOSE_PROJECT_LABEL}=${project}`),
+    logs: (nodeName) => formatDocker('logs', '--tail', '200', nodeName),
     stop,
     start,
     restart: (nodeName, grace) => `${stop(nodeName, grace)} && ${start(nodeName)}`,
-    exec: (nodeName, argv) => line('exec', nodeName, ...argv),
-    cli: (args) => `${line()} ${args}`,
+    exec: (nodeName, argv) => formatDocker('exec', nodeName, ...argv),
+    cli: (args) => `${formatDocker()} ${args}`,
     reconnect: (nodeName) => {
       const { all } = last()
       const container = all.find(({ name }) => name === nodeName)
       const missing = container === undefined ? [] : findMissingNetworks(container, all)
       const aliases = ['--alias', container?.service ?? nodeName, '--alias', nodeName]
       return (missing.length > 0 ? missing : [`${project}_default`])
-        .map((network) => line('network', 'connect', ...aliases, network, nodeName))
+        .map((network) => formatDocker('network', 'connect', ...aliases, network, nodeName))
         .join('; ')
     },
     // The images' own entrypoints format an empty disk.
@@ -173,7 +175,7 @@ const buildDockerCommands = (
         listNodeAddresses(env, roles, service),
       )
       const command = [resolveToolPath(tool, broker), ...addServerArgs(tool, args, bootstrap, zookeeper.join(','))]
-      const exec = line(
+      const exec = formatDocker(
         'exec',
         ...(input === undefined ? [] : ['-i']),
         broker?.name ?? 'BROKER',
@@ -196,19 +198,19 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const inventory = createContainerInventory(engine, project)
   const identifier = new ProjectIdentifier(engine, settings)
   const selector = createServiceSelector(project, identifier, settings.backups)
-  const routes = identifier.decorate(inventory)
+  const identifiedInventory = identifier.decorate(inventory)
   const identify = async (all: readonly DockerContainer[], signal: AbortSignal) =>
     (await identifier.identify(all, signal)).containers
-  const composes = new Map<string, ComposeClient>()
+  const composeClients = new Map<string, ComposeClient>()
 
-  /** Returns the cached Compose client for a project. It uses the files in `others`, or else the project's own. */
-  const getCompose = (projectName: string, others: readonly string[]): ComposeClient => {
-    const key = JSON.stringify([projectName, others])
+  /** Returns the cached Compose client for a project. It uses `otherFiles`, or else the project's own files. */
+  const getCompose = (projectName: string, otherFiles: readonly string[]): ComposeClient => {
+    const key = JSON.stringify([projectName, otherFiles])
     const sources =
-      others.length === 0 && projectName === project ? { files, deployment } : { files: others, deployment: [] }
-    const found = composes.get(key) ?? openCompose(projectName, sources, engine.endpoint, env)
-    composes.set(key, found)
-    return found
+      otherFiles.length === 0 && projectName === project ? { files, deployment } : { files: otherFiles, deployment: [] }
+    const client = composeClients.get(key) ?? openCompose(projectName, sources, engine.endpoint, env)
+    composeClients.set(key, client)
+    return client
   }
 
   const compose = getCompose(project, [])
@@ -231,9 +233,12 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         'docker compose ls --all lists the projects. If the containers are gone, add --deployment with the compose file'
       throw usageError(`${message}: ${services.why}`, hint, 'no-such-project')
     }
+
+    // If the project has several clusters, the services of the others are foreign, and are left out.
     const foreign = findForeignServices(listServices({ containers, services }, project), settings.bootstrap ?? [])
     const isOwn = ({ service }: { readonly service: string }) => !foreign.has(service)
-    const own = { containers: containers.filter(isOwn), services: mapKnown(services, (all) => all.filter(isOwn)) }
+    const ofCluster = { containers: containers.filter(isOwn), services: mapKnown(services, (all) => all.filter(isOwn)) }
+
     const formatCommands = async () => ({
       docker: formatDocker(),
       compose: await compose.format(containers, formatDocker()),
@@ -243,7 +248,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       engine,
       engineInfo,
       ...selected,
-      ...own,
+      ...ofCluster,
       ...backups,
       foreign,
       listeners,
@@ -251,7 +256,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       exits,
       formatCommands,
     }
-    last = { all: own.containers, absent: findAbsentServices(own.services, own.containers), snapshot }
+    last = { all: ofCluster.containers, absent: findAbsentServices(ofCluster.services, ofCluster.containers), snapshot }
     return snapshot
   }
 
@@ -317,8 +322,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     return container
   }
 
-  /** The folders on this machine that hold the data of a node whose container was removed. */
-  const findLeftFolders = (name: string, signal: AbortSignal) => {
+  /** Returns the folders on this machine that hold the data of a node whose container was removed. */
+  const findFoldersOfAbsent = (name: string, signal: AbortSignal) => {
     const service = last.absent.find((each) => each.name === name)
     if (service === undefined) throw needsContainerError(name)
     return resolveAbsentHostPaths(engine, service, signal)
@@ -332,9 +337,12 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   ): Promise<T> => {
     const container = await findSurveyed(name, signal)
     if (container !== null) return withBrokerDisks(engine, container, mode, signal, work)
-    return work({ run: openLocalShell(signal), paths: await findLeftFolders(name, signal) })
+    return work({ run: openLocalShell(signal), paths: await findFoldersOfAbsent(name, signal) })
   }
 
+  /**
+   * Finds a node's container right before a change. Throws `member-changed` if it has started or stopped since `ref`.
+   */
   const findUnchanged = async (ref: NodeRef, signal: AbortSignal) =>
     recheckContainer(engine, ref, (await find(ref.name, signal)).container, signal)
 
@@ -372,7 +380,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     replicas: async (nodeName, signal) => {
       const container = await findSurveyed(nodeName, signal)
       if (container !== null) return readContainerReplicas(engine, container, signal)
-      return (await Promise.all((await findLeftFolders(nodeName, signal)).map(readLogDirReplicas))).flat()
+      return (await Promise.all((await findFoldersOfAbsent(nodeName, signal)).map(readLogDirReplicas))).flat()
     },
     dataFiles: createFileReader(null),
     inspectDataFiles: createFileReader('ro'),
@@ -396,12 +404,13 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     metadataLog: async (nodeName, previous, signal) => {
       const container = await findSurveyed(nodeName, signal)
       if (container !== null) return readContainerMetadataLog(engine, container, previous, signal)
-      const [folder] = await findLeftFolders(nodeName, signal)
+      const [folder] = await findFoldersOfAbsent(nodeName, signal)
       return readMetadataLog(() => listLocalMetadataDir(folder), previous, signal)
     },
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
-    dial: createDockerDialer(engine, routes, absentNames),
-    dialAdvertised: createDockerDialer(engine, routes, absentNames, settings.bootstrap ?? []),
+    dial: createDockerDialer(engine, identifiedInventory, absentNames),
+    // `dial` is for addresses that the user gave. For those that a node advertises, dial.ts is stricter about loopback.
+    dialAdvertised: createDockerDialer(engine, identifiedInventory, absentNames, settings.bootstrap ?? []),
     precautions: async (signal) => listDockerPrecautions((await readSnapshot(signal)).containers, formatDocker),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
@@ -435,6 +444,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       return execInContainer(engine, current, [...KAFKA_TOOL_ENV_PREFIX, ...argv], signal)
     },
     inspect: async ({ name }, _, signal) => {
+      // An unknown name gets its own error first.
       await find(name, signal)
       return rejectUnsupported(
         `no need to mount the disk of ${name}: kdr reads it through the engine, whether the container runs or not`,
@@ -463,6 +473,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     diskSpace: {
       clear: async (name, signal) => {
         const surveyed = await requireContainer(name, signal)
+        // With `uid: null`, this throws unless the container is stopped.
         const container = (await recheckContainer(engine, { name, uid: null }, surveyed, signal)) ?? surveyed
         return deleteLogDirLeftovers(await resolveDataHostPaths(engine, container, signal), signal)
       },
@@ -472,12 +483,12 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     rebuild: {
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
       unusedVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
-      plan: async (others, signal) => (await readComposeDeployment(rebuildContext, others, signal)).plan,
+      plan: async (otherFiles, signal) => (await readComposeDeployment(rebuildContext, otherFiles, signal)).plan,
       listNodesToSave: async (signal) => {
         await identify(await inventory.update(signal), signal)
         return identifier.listSeenNodes()
       },
-      findObstacles: (others, signal) => findComposeObstacles(rebuildContext, others, signal),
+      findObstacles: (otherFiles, signal) => findComposeObstacles(rebuildContext, otherFiles, signal),
       services: {
         listRunning: (signal) => listRunningServices(rebuildContext, signal),
         useForRebuild: selector.useForRebuild,
@@ -490,7 +501,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       prepare: (name, signal) => prepareDockerApplication(rebuildContext, name, signal),
       release: (application, replicas, signal) =>
         releaseDockerApplication(rebuildContext, application, replicas, signal),
-      deploy: (others, plan, signal) => deployComposeCluster(rebuildContext, others, plan, signal),
+      deploy: (otherFiles, plan, signal) => deployComposeCluster(rebuildContext, otherFiles, plan, signal),
     },
   }
 }

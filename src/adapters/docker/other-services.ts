@@ -10,7 +10,9 @@ import { isContainerUp, listProjectContainers } from './containers.ts'
 import { readRebuildMarkers } from './rebuild-markers.ts'
 import type { ComposeSnapshot } from './volumes.ts'
 
-/** The services that run, in alphabetical order. An application that kdr has stopped for a rebuild counts too. */
+/**
+ * Returns the services that run, in alphabetical order. An application that kdr has stopped for a rebuild counts too.
+ */
 export const listRunningServices = async (
   { engine, project }: DockerRebuild,
   signal: AbortSignal,
@@ -39,6 +41,9 @@ type OtherServices = Pick<DeploymentPlan, 'stoppedServices' | 'servicesToStart' 
 /**
  * Decides what a rebuild does about each service that is not running. `paths` are the Compose files. The applications
  * in `held`, which kdr has stopped, are left out: kdr starts them itself, with their old restart policy.
+ *
+ * A service without a container is started if it ran at the backup, and is idle if it did not. Idle services are only
+ * named to the operator. So are dormant ones, which are in a profile that the project does not use.
  */
 export const planOtherServices = (
   { project, formatDocker }: DockerRebuild,
@@ -53,10 +58,10 @@ export const planOtherServices = (
       !held.includes(each.service) &&
       !getContainers(each).some((container) => container.status === 'running' || hasFinished(container)),
   )
-  const absent = down.filter((each) => getContainers(each).length === 0)
-  const idle = absent.filter(({ service }) => wasIdleAtBackup(service, rebuild))
+  const withoutContainer = down.filter((each) => getContainers(each).length === 0)
+  const idle = withoutContainer.filter(({ service }) => wasIdleAtBackup(service, rebuild))
   const names = down.filter((each) => !idle.includes(each)).map(({ service }) => service)
-  const toStart = absent.map(({ service }) => service).filter((name) => rebuild?.running?.includes(name))
+  const toStart = withoutContainer.map(({ service }) => service).filter((name) => rebuild?.running?.includes(name))
 
   const formatUp = (some: readonly string[]) =>
     formatDocker(
@@ -71,22 +76,23 @@ export const planOtherServices = (
     )
 
   const notStarted = [...idle, ...dormant].map(describeWithProfiles)
-  const isRecorded = Boolean(rebuild?.running)
+  const backupHasList = Boolean(rebuild?.running)
 
   const defined = [...valueOr(services, []), ...dormant, ...containers]
     .map(({ service }) => service)
     .concat([...(foreign ?? [])])
-  const undefinedNames = (rebuild?.running ?? []).filter(
+  // A name with a slash is a service of another project, which these files cannot define.
+  const notInFiles = (rebuild?.running ?? []).filter(
     (name) => !defined.includes(name) && !held.includes(name) && !name.includes('/'),
   )
   const followUps = compact([
-    !isRecorded &&
+    !backupHasList &&
       notStarted.length > 0 && {
         text: `start those of these services that you need; the backup does not say which ran: ${notStarted.join(', ')}`,
         command: formatUp(['SERVICE']),
       },
-    undefinedNames.length > 0 && {
-      text: `start ${undefinedNames.join(', ')}, which ran at the backup but kdr does not find in the compose files`,
+    notInFiles.length > 0 && {
+      text: `start ${notInFiles.join(', ')}, which ran at the backup but kdr does not find in the compose files`,
       command: null,
     },
   ])
@@ -94,7 +100,7 @@ export const planOtherServices = (
   return {
     ...(names.length > 0 && { stoppedServices: { names, advice: `to start them: ${formatUp(names)}` } }),
     ...(toStart.length > 0 && { servicesToStart: toStart }),
-    ...(isRecorded && notStarted.length > 0 && { idleServices: notStarted }),
+    ...(backupHasList && notStarted.length > 0 && { idleServices: notStarted }),
     ...(followUps.length > 0 && { followUps }),
   }
 }

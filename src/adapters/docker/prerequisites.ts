@@ -25,10 +25,10 @@ export const listDependencies = (
   dormant: readonly ComposeService[] = [],
 ): readonly ServiceDependency[] => {
   const visited = new Set<string>()
-  const visit = ({ dependsOn }: ComposeService, isRequired: boolean): readonly ServiceDependency[] =>
-    dependsOn.filter(isWanted).flatMap(({ service, condition, required: isOwnRequired }) => {
-      const definition = [...all, ...(isOwnRequired ? dormant : [])].find((each) => each.service === service)
-      const required = isRequired && isOwnRequired
+  const visit = ({ dependsOn }: ComposeService, isParentRequired: boolean): readonly ServiceDependency[] =>
+    dependsOn.filter(isWanted).flatMap(({ service, condition, required: isEntryRequired }) => {
+      const definition = [...all, ...(isEntryRequired ? dormant : [])].find((each) => each.service === service)
+      const required = isParentRequired && isEntryRequired
       const key = `${service} ${condition} ${required}`
       if (definition === undefined || visited.has(key)) return []
       if (keepsClusterData(definition)) return []
@@ -44,6 +44,9 @@ export const isServiceUp = (service: string, containers: readonly DockerContaine
 export const describeExternal = ({ kind, name }: ComposeExternal): string =>
   `external ${kind} ${name} (${kind === 'volume' ? 'empty, ' : ''}default driver)`
 
+/**
+ * Returns each external volume and network once. If any service needs a network's subnet, that entry is the one kept.
+ */
 export const listExternals = (services: readonly ComposeService[]): readonly ComposeExternal[] => {
   const all = services.flatMap(({ externals }) => externals)
   return [...groupBy(all, describeExternal).values()].flatMap(

@@ -45,6 +45,7 @@ export const selectActiveServices = (
   const others = all.filter((each) => !certain.includes(each) && !taken.has(each.name))
   const active = [...certain, ...others.filter(({ service }) => wanted.includes(service))]
 
+  // Rule 4.
   const nodes = active.filter((each) => keepsClusterData(each) && each.profiles.length > 0)
   const startsWithNode = ({ profiles }: ComposeService) =>
     nodes.some((node) => node.profiles.every((profile) => profiles.includes(profile)))
@@ -71,7 +72,10 @@ export const chooseDormantNodes = (nodes: readonly ComposeService[], running: re
   )
 }
 
-/** Applies all rules, and gives the active services and the containers their roles. */
+/**
+ * Returns a selector. Its `select` applies all rules, and gives the active services and the containers their roles. Its
+ * `useForRebuild` supplies the names for rule 3.
+ */
 export const createServiceSelector = (project: string, identifier: ProjectIdentifier, backups?: ProjectBackups) => {
   let rebuild: RebuildServices | null = null
   /**
@@ -100,12 +104,13 @@ export const createServiceSelector = (project: string, identifier: ProjectIdenti
     const { dormant = [] } = selected
     if (dormant.length === 0 || listServices(selected, project).some(isBrokerService)) return selected
 
-    const whole = await identifier.identify(containers, signal, defined)
-    const nodes = valueOr(whole.services, []).filter(
+    // Rule 5. No active service is a broker, so the dormant ones are identified too.
+    const withAllProfiles = await identifier.identify(containers, signal, defined)
+    const nodes = valueOr(withAllProfiles.services, []).filter(
       (each) => keepsClusterData(each) && dormant.some(({ service }) => service === each.service),
     )
     if (nodes.some(({ roles }) => roles.includes('broker'))) {
-      const backup = rebuild ?? (await backups?.readNewest(listBrokerAddresses(listServices(whole, project))))
+      const backup = rebuild ?? (await backups?.readNewest(listBrokerAddresses(listServices(withAllProfiles, project))))
       chosenNodes = chooseDormantNodes(nodes, backup?.running ?? [])
     }
     return identifyActive(containers, defined, signal)
@@ -113,6 +118,7 @@ export const createServiceSelector = (project: string, identifier: ProjectIdenti
 
   const useForRebuild = (services: RebuildServices): void => {
     rebuild = services
+    // If the backup says which services ran, that list replaces an earlier choice of rule 5.
     chosenNodes = services.running === null ? chosenNodes : []
   }
 

@@ -30,7 +30,7 @@ import { withDiskContainer } from './disk-container.ts'
 import { type DockerEngine, onEngineStatus } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
-/** The archive of a file or folder of a container. `verb` says in an error what kdr wanted to do with it. */
+/** Opens the archive of a file or folder of a container. `verb` says in an error what kdr wanted to do with it. */
 export const openArchive = (
   { docker, call }: DockerEngine,
   verb: string,
@@ -99,7 +99,10 @@ const listAddedFiles = async (folder: ContainerFolder): Promise<readonly string[
 /** Kafka's index files and producer snapshots say nothing about where a log ends. */
 const UNREAD_FILE_PATTERN = /\.(index|timeindex|txnindex|snapshot)$/
 
-/** The entries of `below`, which is the log directory or a folder in it, named as in an archive of `below`. */
+/**
+ * Returns the entries of `below`, which is the log directory or a folder in it, named as in an archive of `below`. This
+ * is way 3 of the header, or else way 4.
+ */
 const readFolderEntries = (folder: ContainerFolder, below: string): TarEntrySource =>
   async function* (options) {
     const { engine, container, signal } = folder
@@ -126,11 +129,14 @@ const readFolderReplicas = async (folder: ContainerFolder): Promise<readonly Rep
   if (byShell !== null) return byShell
 
   const checkpoint = await readText(folder, HIGH_WATERMARK_FILE)
+  // The boot time of the machine with the disk is known only if that is this machine.
   const machineSince = isOwnHost ? Date.now() - uptime() * 1000 : null
   return readTarReplicas(readFolderEntries(folder, folder.path), checkpoint, machineSince)
 }
 
-/** The replicas in all log directories of a container. Throws `data-unreachable`, and what the engine refuses. */
+/**
+ * Returns the replicas in all log directories of a container. Throws `data-unreachable`, and what the engine refuses.
+ */
 export const readContainerReplicas = async (
   engine: DockerEngine,
   container: DockerContainer,
@@ -140,7 +146,7 @@ export const readContainerReplicas = async (
   return (await Promise.all(folders.map(readFolderReplicas))).flat()
 }
 
-/** The data folders of a KRaft node, beginning with that of the metadata log. */
+/** Returns the data folders of a KRaft node, beginning with that of the metadata log. */
 export const listKraftDirs = (container: DockerContainer): readonly string[] =>
   sortMetadataDirFirst(listContainerDataPaths(container), getMetadataLogDir(container.env))
 
@@ -153,7 +159,7 @@ const listMetadataDirByArchive = async (folder: ContainerFolder) => {
   return listing ?? listArchivedMetadataDir(meta, null)
 }
 
-/** The container's copy of the metadata log. Throws `data-unreachable`. */
+/** Reads the container's copy of the metadata log. Throws `data-unreachable`. */
 export const readContainerMetadataLog = async (
   engine: DockerEngine,
   container: DockerContainer,
@@ -168,6 +174,7 @@ export const readContainerMetadataLog = async (
   const hostPath = await findHostPath(folder)
   if (hostPath !== null) return readMetadataLog(() => listLocalMetadataDir(hostPath), previous, signal)
 
+  // `unwritable` says why kdr could not install another log here: it writes only to volumes.
   const unwritable = isOnVolume(folder) ? null : `${path} is on no volume of its container`
   const byShell = await tryShell(folder, (run) =>
     readMetadataLog(() => listMetadataDirByShell(run, path), previous, signal, unwritable),

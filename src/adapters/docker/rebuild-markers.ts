@@ -10,6 +10,7 @@ const [HELD_LABEL, REPLICAS_LABEL, RESTART_LABEL] = ['kdr.dev/held', 'kdr.dev/re
 /** An application that kdr has stopped for the rebuild. */
 export interface HeldAppMarker {
   readonly application: string
+  /** How many of its containers were meant to run before the stop. */
   readonly count: number
   /** The application's restart policy before the stop, such as `on-failure:3`. */
   readonly restart: string

@@ -49,6 +49,7 @@ import { listContainerDataPaths, openContainerReader } from './volumes.ts'
 /** A node of the cluster, as its files and the engine describe it. */
 interface DockerRebuildNode {
   readonly definition: ComposeService
+  /** The node as the rest of kdr sees it, with its state and disks. */
   readonly view: ClusterNode
   readonly container: DockerContainer | null
 }
@@ -62,9 +63,10 @@ const hasOnlyRebuildData = async (
   nodes: readonly DockerRebuildNode[],
   signal: AbortSignal,
 ): Promise<boolean> => {
-  const own = nodes.map(async ({ container, view }) => {
+  const checks = nodes.map(async ({ container, view }) => {
     if (container === null) return view.volumes.every(isVolumeProvenEmpty)
     if (!view.roles.includes('broker')) return true
+    // After an error, the made-up name `unread-0` counts as the folder of a partition.
     const listNames = async (path: string) =>
       (await openContainerReader(engine, container, path, signal))
         .names(path, isTopicPartitionFolder)
@@ -73,7 +75,7 @@ const hasOnlyRebuildData = async (
     signal.throwIfAborted()
     return !names.some((each) => each?.some(isTopicPartitionFolder) === true)
   })
-  return (await Promise.all(own)).every(Boolean)
+  return (await Promise.all(checks)).every(Boolean)
 }
 
 /** Returns whether the operator has declared this disk lost, by its node's name, its broker id or its volume. */
@@ -100,17 +102,18 @@ const oldDataError = (
  */
 const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
   const disks = nodes.flatMap((node) => node.view.volumes.map((volume) => ({ node, volume })))
-  const unreadable = disks.filter(
+  // Of the disks with an unknown state, only these can be declared lost with `--gone`.
+  const declarable = disks.filter(
     ({ node, volume: { state } }) => !state.known && (node.container === null || mayBeUnmounted(state)),
   )
-  const goneCommand = formatGoneCommand([...lost, ...unreadable.map(({ node }) => node.view.name)])
+  const goneCommand = formatGoneCommand([...lost, ...declarable.map(({ node }) => node.view.name)])
   for (const disk of disks) {
     const { node, volume } = disk
     const { state } = volume
     if (state.known) continue
-    const isUnreadable = unreadable.includes(disk)
-    if (isUnreadable && isDeclaredLost(node, volume, lost)) continue
-    const otherwise = isUnreadable
+    const isDeclarable = declarable.includes(disk)
+    if (isDeclarable && isDeclaredLost(node, volume, lost)) continue
+    const otherwise = isDeclarable
       ? advise`; if it is lost for good, start a new run: ${goneCommand}`
       : ', or an empty one in its place'
     throw oldDataError(node, volume, `may hold data: ${state.why}`, advise`Attach its disk${otherwise}`)
@@ -118,9 +121,9 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
 
   // If no disk is empty, kdr creates none: the nodes still form one cluster, and only need to be started.
   if (!disks.some(({ volume }) => isVolumeProvenEmpty(volume))) return
-  const old = disks.find(({ volume }) => volume.state.known && !isVolumeProvenEmpty(volume))
+  const withData = disks.find(({ volume }) => volume.state.known && !isVolumeProvenEmpty(volume))
   const hint = advise`${kdrNext('diagnose')} shows how to keep the data. If you do not need it, remove the container and the volume`
-  if (old !== undefined) throw oldDataError(old.node, old.volume, 'holds data', hint)
+  if (withData !== undefined) throw oldDataError(withData.node, withData.volume, 'holds data', hint)
 }
 
 /**
@@ -128,11 +131,11 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
  * cluster's state to the new disk.
  */
 const refuseSurvivors = (nodes: readonly DockerRebuildNode[]): void => {
-  const found = nodes.find(
+  const survivor = nodes.find(
     ({ container, view }) => container !== null && hasProcess(container) && view.volumes.some(isVolumeProvenEmpty),
   )
-  if (found === undefined) return
-  const { name } = found.view
+  if (survivor === undefined) return
+  const { name } = survivor.view
   throw refusedChangeError(
     `${name} still runs, though its disk is lost`,
     `Stop it first: docker stop ${shellQuote(name)}`,
@@ -149,6 +152,7 @@ interface ComposeDeployment {
   readonly nodes: readonly DockerRebuildNode[]
   /** Every service of the files, except those of other clusters. */
   readonly services: readonly ComposeService[]
+  /** The services of profiles that the project does not use. */
   readonly dormant: readonly ComposeService[]
   /** The applications that kdr has stopped. */
   readonly held: readonly string[]
@@ -258,10 +262,10 @@ export const readComposeDeployment = async (
     )
   }
 
-  const own = defined.value.filter(({ service }) => !current.foreign?.has(service))
-  const services = own.filter(keepsClusterData)
+  const ofCluster = defined.value.filter(({ service }) => !current.foreign?.has(service))
+  const nodeServices = ofCluster.filter(keepsClusterData)
   const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
-  if (services.length === 0)
+  if (nodeServices.length === 0)
     throw usageError(
       `${source}: no service is a broker, controller or ZooKeeper server`,
       'Name the compose file of the cluster. If it is this one, name its nodes below platform.docker in the configuration: ' +
@@ -270,18 +274,20 @@ export const readComposeDeployment = async (
     )
 
   const views = await listDockerNodes({ ...current, services: defined }, signal)
-  const nodes = services.flatMap((definition): readonly DockerRebuildNode[] => {
+  const nodes = nodeServices.flatMap((definition): readonly DockerRebuildNode[] => {
     const container = current.containers.find(({ service }) => service === definition.service) ?? null
     const view = views.find(({ name }) => name === (container?.name ?? definition.name))
     return view === undefined ? [] : [{ definition, view, container }]
   })
+
   const { rebuilding, held } = await readRebuildMarkers(engine, project, signal)
+  // A rebuild has begun if an earlier call has left its marker, and no disk has data that could be older.
   const begun = rebuilding && (await hasOnlyRebuildData(engine, nodes, signal))
   const deployment = {
     compose,
     containers: current.containers,
     nodes,
-    services: own,
+    services: ofCluster,
     dormant,
     held: held.map(({ application }) => application),
   }
@@ -296,11 +302,16 @@ export const readComposeDeployment = async (
   const foreignVolumes = unique(nodes.flatMap(({ view }) => view.foreignVolumes ?? []))
   const plan = {
     source,
-    digest: computeDigest(services),
+    digest: computeDigest(nodeServices),
     changes: [...changes, ...remaining],
     ...(begun ? { begun: true as const } : {}),
     ...(foreignVolumes.length > 0 && { skipped: foreignVolumes }),
-    ...planOtherServices(context, { ...current, services: known(own, defined.by), dormant }, deployment.held, paths),
+    ...planOtherServices(
+      context,
+      { ...current, services: known(ofCluster, defined.by), dormant },
+      deployment.held,
+      paths,
+    ),
   }
   return { ...deployment, plan }
 }
@@ -360,6 +371,7 @@ const startCluster = async (
   const brokers = nodes.filter(({ view: { roles } }) => roles.includes('broker'))
   const names = (some: readonly DockerRebuildNode[]) => some.map(({ definition }) => definition.service)
   const starter = createDependencyStarter(context, compose, signal)
+
   const ofQuorum = listNodePrerequisites(deployment, quorum).dependencies
   await startDependencies(starter, ofQuorum, signal)
   await startNodes(context, quorum, signal)
@@ -370,6 +382,7 @@ const startCluster = async (
       () => hasElected(context, node, quorum.length === 1, signal),
       signal,
     )
+
   const plainBrokers = brokers.filter((node) => !quorum.includes(node))
   const ofBrokers = listNodePrerequisites(deployment, plainBrokers).dependencies.filter(({ service, condition }) =>
     ofQuorum.every((each) => each.service !== service || each.condition !== condition),
@@ -395,6 +408,7 @@ export const deployComposeCluster = async (
   const { compose, containers, nodes, plan } = deployment
   if (plan.digest !== digest) throw deploymentChangedError(`${plan.source}: changed since it was shown`)
 
+  // If an earlier call has begun the rebuild, the data on the disks is the new cluster's own.
   const begun = plan.begun === true
   if (!begun) {
     refuseOldData(nodes, lost)
@@ -403,10 +417,11 @@ export const deployComposeCluster = async (
 
   await createMissingExternals(context.engine, listNodePrerequisites(deployment, nodes).definitions, signal)
   // All containers are created before the final check of the disks, because kdr may need a container to read a volume.
-  const missing = nodes
+  // Stopped ones are included, so that Compose recreates them if their definition has changed.
+  const toCreate = nodes
     .filter(({ container }) => container === null || (!begun && !hasProcess(container)))
     .map(({ definition }) => definition.service)
-  if (missing.length > 0) await compose.create(missing, containers, signal)
+  if (toCreate.length > 0) await compose.create(toCreate, containers, signal)
   const created = await readComposeDeployment(context, files, signal)
   if (!begun) {
     refuseOldData(created.nodes, lost)

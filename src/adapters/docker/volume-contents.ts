@@ -84,6 +84,7 @@ export const findVolumeData = async (
 const CLUSTER_ZNODE_PATTERN = /\{"version":"1","id":"([\w-]{22})"\}/g
 /** ZooKeeper allocates each transaction log in steps of 64 MiB. */
 const MAX_SCANNED_BYTES = 512 * MIB
+/** How much of a chunk is searched again with the next one, because the id may lie across both. */
 const SCAN_OVERLAP_CHARS = 64
 
 /** Caches the results of `scanForClusterId`, by folder and the time of its last change. */
@@ -102,8 +103,8 @@ const scanForClusterId = async (files: readonly string[]): Promise<string | null
 }
 
 /**
- * The id of the one Kafka cluster in this data of ZooKeeper. Returns null if it has none or several, or if kdr cannot
- * search all files. `root` is the volume's folder on this machine.
+ * Returns the id of the one Kafka cluster in this data of ZooKeeper. Returns null if it has none or several, or if kdr
+ * cannot search all files. `root` is the volume's folder on this machine.
  */
 export const readZooKeeperClusterId = async (root: string, { folder }: VolumeData): Promise<string | null> => {
   const path = join(root, folder, 'version-2')

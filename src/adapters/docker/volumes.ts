@@ -30,7 +30,7 @@ import { type DockerEngine, type DockerEngineInfo, onEngineStatus } from './engi
 
 type ContainerMount = DockerContainer['inspected']['Mounts'][number]
 
-/** The mount at this path or at the nearest folder above it. */
+/** Returns the mount at this path or at the nearest folder above it. */
 const findContainerMount = ({ inspected }: DockerContainer, path: string): ContainerMount | undefined =>
   inspected.Mounts.filter(({ Destination }) => isInsideFolder(path, Destination)).sort(
     (a, b) => b.Destination.length - a.Destination.length,
@@ -46,8 +46,8 @@ export const inspectVolume = (
   call(`look at volume ${volume}`, signal, (abortSignal) => docker.getVolume(volume).inspect({ abortSignal }))
 
 /**
- * Whether the volume is on the engine's own disk. One with a device of its own (NFS, for example) is an empty folder
- * while no container uses it.
+ * Returns whether the volume is on the engine's own disk. One with a device of its own (NFS, for example) is an empty
+ * folder while no container uses it.
  */
 const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean =>
   Driver === 'local' && Object.keys(Options ?? {}).length === 0
@@ -127,12 +127,12 @@ const MAX_TEXT_BYTES = 32 * MIB
 
 const openArchiveReader = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): DirectoryReader => {
   /**
-   * Entries of `path` inside the container, up to the first for which `enough` is true; null when there is no such
-   * path.
+   * Reads the entries of `path` inside the container, up to the first for which `stopAt` is true. Returns null if there
+   * is no such path.
    */
   const readEntries = (
     path: string,
-    enough: (entry: TarEntry) => boolean,
+    stopAt: (entry: TarEntry) => boolean,
     options?: TarReadOptions,
   ): Promise<readonly TarEntry[] | null> => {
     const controller = new AbortController()
@@ -142,12 +142,12 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
         .getArchive({ path, abortSignal: AbortSignal.any([signal, controller.signal]) })
       // kdr ends the stream half-way on purpose: the engine's error about that does not matter.
       stream.on('error', () => {})
-      const found: TarEntry[] = []
+      const entries: TarEntry[] = []
       for await (const entry of readTarEntries(stream as AsyncIterable<Uint8Array> & NodeJS.ReadableStream, options)) {
-        found.push(entry)
-        if (enough(entry)) break
+        entries.push(entry)
+        if (stopAt(entry)) break
       }
-      return found
+      return entries
     })
     return reading.catch(onEngineStatus(404)).finally(() => controller.abort())
   }
@@ -161,13 +161,13 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
         })) ?? []
       return file === undefined || file.folder ? null : file.content.toString('utf8')
     },
-    names: async (path, enough) => {
+    names: async (path, stopAt) => {
       const listed = await runLs(engine, container, path, signal)
       if (listed !== null) return listed
       // Every entry's name begins with the folder's own name. Of a disk with data, kdr reads only the first entry.
-      const top = (entry: TarEntry) => entry.name.split('/')[1] ?? ''
-      const found = await readEntries(path, (entry) => top(entry) !== '' && enough(top(entry)))
-      return found === null ? null : found.map(top).filter((name) => name !== '')
+      const getTopName = (entry: TarEntry) => entry.name.split('/')[1] ?? ''
+      const entries = await readEntries(path, (entry) => getTopName(entry) !== '' && stopAt(getTopName(entry)))
+      return entries === null ? null : entries.map(getTopName).filter((name) => name !== '')
     },
     space: (path) => runDf(engine, container, path, signal),
   }
@@ -231,6 +231,10 @@ export const listContainerDataPaths = (container: DockerContainer): readonly str
   )
 }
 
+/**
+ * Describes the mount behind a data folder in Kubernetes' terms, which kdr uses on every platform. Returns null if the
+ * folder is on no mount that outlives the container. `node` is the name of the Docker host.
+ */
 const toBacking = (container: DockerContainer, path: string, node: string): VolumeBacking | null => {
   const mount = findContainerMount(container, path)
   const claim = mount?.Name ?? mount?.Source
@@ -317,6 +321,7 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
     const isStable = container.status === 'running' || findContainerMount(container, path) === undefined
     const cached = isStable ? folders.get(key) : undefined
     if (cached !== undefined) return cached
+
     const reader = suppressUnhandledRejection(openContainerReader(engine, container, path, signal))
     const folder = await readDataFolder(
       reader,
@@ -361,6 +366,8 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
     ])
     const backing = toBacking(container, path, node)
     const volume = { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, backing }
+    // A container that has never run may have got a new anonymous volume in place of its predecessor's. With
+    // `anonymousMount`, anonymous-volumes.ts searches for the old one.
     return container.startedAt === null && isAnonymousVolume(volume.name)
       ? { ...volume, anonymousMount: findContainerMount(container, path)?.Destination ?? null }
       : volume

@@ -36,6 +36,7 @@ import {
 } from './container-reads.ts'
 
 export interface GatheredEvidence extends CommandEvidence, Pick<NodeEvidence, 'disk' | 'mounted'> {
+  /** True if the container runs, but none of its processes is a server. */
   readonly runsNoServer?: boolean
 }
 
@@ -89,6 +90,7 @@ const openFileReaders = (engine: DockerEngine, container: DockerContainer, signa
   return { binds, readAny, readMounted }
 }
 
+/** Returns the server's settings from the log of the container's start, or null if the log does not show them. */
 const readLoggedServer = async (
   engine: DockerEngine,
   container: DockerContainer,
@@ -109,6 +111,9 @@ const readLoggedServer = async (
   return server.settings.has('ZOO_DATA_DIR') ? server : null
 }
 
+/**
+ * Searches the container's writable mounts for a node's data. A mount whose name has an extension is taken for a file.
+ */
 const searchDisks = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal) => {
   const mounts = container.inspected.Mounts.filter(({ RW, Destination }) => RW && !/\.[a-z]+$/.test(Destination))
   const found = mounts.map(async ({ Destination: mount }) => {
@@ -121,6 +126,7 @@ const searchDisks = async (engine: DockerEngine, container: DockerContainer, sig
   return readDiskEvidence((await Promise.all(found)).flat().sort((a, b) => a.path.localeCompare(b.path)))
 }
 
+/** Returns the first complete evidence, or else the first that there is. */
 const pickBest = (...all: readonly (ProcessEvidence | null | undefined)[]): ProcessEvidence | null =>
   all.find((each) => each?.isComplete) ?? all.find(Boolean) ?? null
 
@@ -131,34 +137,41 @@ export const gatherContainerEvidence = async (
   signal: AbortSignal,
 ): Promise<GatheredEvidence> => {
   const { binds, readAny, readMounted } = openFileReaders(engine, container, signal)
+
+  // Source 1 of the header.
   const processes = hasProcess(container)
     ? await listContainerProcesses(engine, container, signal).catch(() => null)
     : null
   const server = findServerProcess(processes ?? [])
-  const running = server && (await readServerSettings(server, readAny, 'its process'))
-  if (hasAllSettings(running)) return { isTool: false, process: running }
+  const ofProcess = server && (await readServerSettings(server, readAny, 'its process'))
+  if (hasAllSettings(ofProcess)) return { isTool: false, process: ofProcess }
 
   const runsNoServer = processes !== null && server === null
   if (runsNoServer && !mayRunServer(container)) return { isTool: false, runsNoServer }
-  // A mounted file comes before the log: the operator may have corrected it since.
-  const declared = await readCommandEvidence(toCommand(container), readMounted)
-  if (server === null && (declared.isTool || hasAllSettings(declared.process))) return { ...declared, runsNoServer }
 
-  const hasEnded = !runsNoServer && container.startedAt !== null
-  const logged = hasEnded ? await readLoggedServer(engine, container, readAny, signal) : null
+  // Source 2. A mounted file comes before the log, because the operator may have corrected it since the start.
+  const ofMountedFiles = await readCommandEvidence(toCommand(container), readMounted)
+  if (server === null && (ofMountedFiles.isTool || hasAllSettings(ofMountedFiles.process)))
+    return { ...ofMountedFiles, runsNoServer }
+
+  // Sources 3 and 4.
+  const mayHaveLogged = !runsNoServer && container.startedAt !== null
+  const logged = mayHaveLogged ? await readLoggedServer(engine, container, readAny, signal) : null
   if (logged !== null) return { isTool: false, process: logged }
-  const followed =
-    hasEnded && mayRunServer(container)
+  const ofImageScripts =
+    mayHaveLogged && mayRunServer(container)
       ? await readCommandEvidence(toCommand(container), readAny, !isDataNode(container.roles))
       : null
-  const process = pickBest(running, followed?.process, declared.process)
+  const process = pickBest(ofProcess, ofImageScripts?.process, ofMountedFiles.process)
   if (hasAllSettings(process)) return { isTool: false, process }
 
-  const isStarting = container.finishedAt !== null || process !== null
-  const needsDisk = listContainerDataPaths(container).length === 0 && (!runsNoServer || isStarting)
+  // Source 5. The disks of a container that runs no server are searched only if it may be about to start one: it has
+  // exited before, or its command starts a server.
+  const mayBeStarting = container.finishedAt !== null || process !== null
+  const needsDisk = listContainerDataPaths(container).length === 0 && (!runsNoServer || mayBeStarting)
   const [disk, mounted] = await Promise.all([
     needsDisk ? searchDisks(engine, container, signal).catch(() => null) : null,
     mayRunServer(container) ? findMountedSettings(binds, readMounted) : null,
   ])
-  return { ...declared, isTool: false, runsNoServer, process, disk, mounted }
+  return { ...ofMountedFiles, isTool: false, runsNoServer, process, disk, mounted }
 }

@@ -40,6 +40,7 @@ interface ContainerProcess {
 
 const listProcessTree = (pid: string, folder: string): readonly ContainerProcess[] => {
   const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')
+  // A Java process is the server itself, so its children are of no interest.
   const children = args[0]?.endsWith('java') ? '' : readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8')
   return [
     { args, folder: tryRead(() => readlinkSync(`/proc/${pid}/cwd`)) ?? folder },
@@ -99,6 +100,7 @@ const readArchivedFile = async (stream: IncomingMessage) => {
   return null
 }
 
+/** Reads a small text file of a container, and follows one symbolic link. Returns null if there is no such file. */
 export const readContainerFile = async (
   engine: DockerEngine,
   container: DockerContainer,
@@ -106,9 +108,10 @@ export const readContainerFile = async (
   signal: AbortSignal,
 ): Promise<ContainerFile | null> => {
   const pid = findLocalPid(container)
-  const ask = (each: string) => withArchive(engine, container, each, readArchivedFile, signal)
-  const found = (pid === null ? null : tryRead(() => readLocalFile(pid, path))) ?? (await ask(path))
-  const file = typeof found === 'string' ? await ask(found) : found
+  const readFromEngine = (each: string) => withArchive(engine, container, each, readArchivedFile, signal)
+  const fileOrLink = (pid === null ? null : tryRead(() => readLocalFile(pid, path))) ?? (await readFromEngine(path))
+  const file = typeof fileOrLink === 'string' ? await readFromEngine(fileOrLink) : fileOrLink
+  // A string is a second link, and a zero byte shows a binary file.
   if (file === null || typeof file === 'string' || file.content.includes(0)) return null
   // A file that is older than the container comes from the image. The extra second allows for tar's whole seconds.
   return {
@@ -134,6 +137,7 @@ export const findArchivedDataFolder = (
   const scan = async (stream: IncomingMessage): Promise<string | null> => {
     let folder: string | undefined
     let count = 0
+    // No content is collected. This callback is used because it sees each name before the file's bytes are read.
     const chooseCollector = (name: string, size: number) => {
       if (!name.split('/').some(isOldDiskFolder)) folder ??= DATA_ENTRY_PATTERN.exec(name)?.[1]
       count += 1
@@ -145,6 +149,7 @@ export const findArchivedDataFolder = (
     } catch {
       // This error is expected, because kdr has closed the stream in the middle of a file.
     }
+    // The names in the archive begin with the mount's own name, so they are relative to its parent.
     return folder === undefined ? null : posix.join(mount, '..', folder)
   }
 

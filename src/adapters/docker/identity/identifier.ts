@@ -41,10 +41,12 @@ export interface IdentitySettings {
 }
 
 type ProjectParts = Pick<ComposeSnapshot, 'containers' | 'services'>
+/** What is identified: a container, or a Compose service that has none. */
 type Subject = DockerContainer | ComposeService
 
 /** How long evidence is cached that may still change, because an entry script is running or someone edits a file. */
 const EVIDENCE_TTL_MS = { starting: seconds(1), other: seconds(20) }
+/** How long after its start a container counts as starting. */
 const STARTING_MS = minutes(2)
 const GATHER_TIMEOUT_MS = minutes(1)
 /**
@@ -60,6 +62,7 @@ const describeContainer = (container: DockerContainer) => {
   const { Config, Path, Args, Mounts, HostConfig } = container.inspected
   const mounts = Mounts.map(({ Destination, Name, Source }) => ({ path: Destination, source: Name ?? Source }))
   return {
+    // A container that shares the network of another one has no host names of its own.
     hosts: HostConfig.NetworkMode?.startsWith('container:') ? [] : listDnsNames(container),
     launch: [Config.Image, Path, ...Args].join(' '),
     // Anonymous volumes prove nothing, because every container of the image gets them, even one that runs a tool.
@@ -95,6 +98,7 @@ const toSavedEvidence = ({ roles, settings }: SavedNode, subject: Subject): Role
 
 const isStarting = ({ startedAt }: DockerContainer): boolean => Date.now() - (startedAt ?? 0) < STARTING_MS
 
+/** Returns how long the evidence may be cached. The complete settings of a running server last for its whole start. */
 const computeTtl = (subject: Subject, { process, runsNoServer }: GatheredEvidence): Millis => {
   if (!isContainer(subject)) return EVIDENCE_TTL_MS.starting
   if (!hasProcess(subject)) return EVIDENCE_TTL_MS.other
@@ -102,6 +106,10 @@ const computeTtl = (subject: Subject, { process, runsNoServer }: GatheredEvidenc
   return isStarting(subject) ? EVIDENCE_TTL_MS.starting : EVIDENCE_TTL_MS.other
 }
 
+/**
+ * Returns whether the evidence is too weak, so that kdr should look for a saved node: the roles and settings that an
+ * earlier kdr has written to the backup store.
+ */
 const needsSavedNode = (subject: Subject, gathered: GatheredEvidence | null | undefined): boolean => {
   if (hasAllSettings(gathered?.process) || gathered?.isTool) return false
   if (!isContainer(subject) || subject.startedAt === null) return true
@@ -123,7 +131,9 @@ export class ProjectIdentifier {
    * being created or restarted.
    */
   readonly #remembered = new Map<string, SavedNode | null>()
+  /** The saved nodes from the backup store, once kdr has asked for them. */
   #stored: Promise<readonly SavedNode[]> | undefined
+  /** The services that `identify` was last given. */
   #services: ProjectParts['services'] = NO_SERVICES
 
   constructor(engine: DockerEngine, settings: IdentitySettings = {}) {
@@ -145,20 +155,24 @@ export class ProjectIdentifier {
     const gathered = await Promise.all(
       subjects.map((each) => this.#waitFor(this.#gather(each), isDataNode(each.roles) ? 'optional' : 'needed', signal)),
     )
+
     const stored = subjects.some((each, at) => needsSavedNode(each, gathered[at]))
       ? await this.#readStored(subjects, signal)
       : []
     const candidates = subjects.map((each, at) => this.#toCandidate(each, gathered[at] ?? { isTool: false }, stored))
     for (const [at, identity] of identifyNeighbours(candidates, this.#settings.bootstrap).entries()) {
       const subject = subjects[at] as Subject
-      const isUnread = gathered[at] === null && !identity.sources.roles && isContainer(subject) && mayRunServer(subject)
+      // `gathered[at]` is null if the wait for the evidence has timed out.
+      const hasTimedOut =
+        gathered[at] === null && !identity.sources.roles && isContainer(subject) && mayRunServer(subject)
       this.#identities.set(
         subject.name,
-        isUnread ? { ...identity, doubt: 'the engine did not show its process in time' } : identity,
+        hasTimedOut ? { ...identity, doubt: 'the engine did not show its process in time' } : identity,
       )
       if (hasAllSettings(gathered[at]?.process))
         this.#remembered.set(subject.name, toSavedNode(subject.name, identity, subject.env))
     }
+
     const ofService = ({ service }: ComposeService) =>
       this.#identities.get(subjects.find((each) => each.service === service)?.name ?? '')
     return {
@@ -184,6 +198,7 @@ export class ProjectIdentifier {
     return { ...inventory, recent, update: async (signal) => this.#applyLast(await inventory.update(signal)) }
   }
 
+  /** Gives the containers the identities that `identify` has last found. */
   #applyLast(containers: readonly DockerContainer[]): readonly DockerContainer[] {
     return containers.map((each) => withIdentity(each, this.#identities.get(each.name)))
   }
@@ -197,14 +212,17 @@ export class ProjectIdentifier {
     this.#closed.abort()
   }
 
+  /** Returns the evidence on a subject, from the cache if it is still valid. A failed read gives empty evidence. */
   #gather(subject: Subject): Promise<GatheredEvidence> {
     const key = isContainer(subject) ? `${subject.id} ${subject.startedAt} ${hasProcess(subject)}` : subject.definition
     const cached = this.#gathered.get(subject.name)
     if (cached?.key === key && performance.now() < cached.until) return cached.evidence
+
     const signal = AbortSignal.any([this.#closed.signal, AbortSignal.timeout(GATHER_TIMEOUT_MS)])
     const reading = isContainer(subject)
       ? gatherContainerEvidence(this.#engine, subject, signal)
       : gatherServiceEvidence(this.#engine, subject, signal)
+    // The entry does not expire while the read is running, so that callers share it.
     const entry = { key, until: Number.POSITIVE_INFINITY, evidence: reading.catch(() => ({ isTool: false })) }
     void entry.evidence.then((evidence) => {
       entry.until = performance.now() + computeTtl(subject, evidence)
@@ -216,10 +234,10 @@ export class ProjectIdentifier {
   /** Waits a limited time for `work`, and returns null if it is not done by then. */
   #waitFor<T>(work: Promise<T>, need: keyof typeof WAIT_FACTORS, signal: AbortSignal): Promise<T | null> {
     let timer: NodeJS.Timeout | undefined
-    const late = new Promise<null>((resolve) => {
+    const timeout = new Promise<null>((resolve) => {
       timer = setTimeout(resolve, (this.#settings.requestTimeout ?? seconds(4)) * WAIT_FACTORS[need], null)
     })
-    return raceAbort(Promise.race([work, late]), AbortSignal.any([signal])).finally(() => clearTimeout(timer))
+    return raceAbort(Promise.race([work, timeout]), AbortSignal.any([signal])).finally(() => clearTimeout(timer))
   }
 
   /** Returns the saved nodes from the backup store. Only the first call waits for a store that does not answer. */
@@ -232,6 +250,7 @@ export class ProjectIdentifier {
         (nodes) => nodes ?? [],
         () => [],
       )
+      // An answer that comes after the wait is used by later calls.
       void reading.then(() => {
         this.#stored = reading
       })
@@ -241,7 +260,7 @@ export class ProjectIdentifier {
 
   #toCandidate(subject: Subject, gathered: GatheredEvidence, stored: readonly SavedNode[]): NodeCandidate {
     const { name, service, env: variables } = subject
-    const { isTool, runsNoServer = false, ...found } = gathered
+    const { isTool, runsNoServer = false, ...readings } = gathered
     const saved = this.#remembered.has(name) ? this.#remembered.get(name) : stored.find((each) => each.name === name)
     const configuredRoles = NODE_ROLES.filter((role) =>
       this.#settings.roles?.[role]?.some((each) => each === service || each === name),
@@ -259,7 +278,7 @@ export class ProjectIdentifier {
       isTool,
       runsNoServer,
       evidence: {
-        ...found,
+        ...readings,
         configuredRoles,
         saved: saved ? toSavedEvidence(saved, subject) : null,
         variables,
@@ -288,6 +307,7 @@ export const findKafkaProjects = async (
   const projects = Array.from(
     groupBy(all, ({ labels }) => labels[COMPOSE_PROJECT_LABEL] ?? ''),
     async ([project, own]) => {
+      // The slow identification is needed only if the variables show no Kafka node.
       if (countNodes(own) > 0) return { project, containers: countNodes(own) }
       const identifier = new ProjectIdentifier(engine, { requestTimeout: SEARCH_REQUEST_TIMEOUT_MS })
       const { containers } = await identifier

@@ -24,6 +24,9 @@ const readSmallFile = async (path: string): Promise<string | null> => {
   return file.isFile() && file.size <= MAX_SETTINGS_BYTES ? readFile(path, 'utf8') : null
 }
 
+/**
+ * Returns a reader for the files that the service would mount. It reads them from this machine or the Compose files.
+ */
 const openMountReader =
   ({ otherMounts, configs }: ComposeService): ContainerFileReader =>
   async (path) => {
@@ -37,6 +40,7 @@ const openMountReader =
     return text === null ? null : { text, isStock: false }
   }
 
+/** Searches the service's named volumes for a node's data. Returns null if its data folders are known anyway. */
 const searchVolumes = async (engine: DockerEngine, { volumes, env, roles }: ComposeService, signal: AbortSignal) => {
   const { configured, defaults } = listNodeDataPaths(env, roles)
   if (configured.length > 0 || defaults.some((each) => volumes.some(({ path }) => isInsideFolder(each, path))))

@@ -67,6 +67,7 @@ const findControlProblem = (subject: NodeOnHost, facts: HostFacts, user: string)
   const denied = splitFactLines(facts.get('denied'))
   if (denied.length === 0) return null
   const fix = `log in as root, allow sudo without a password, or add this as the last rule with visudo:\n${formatSudoRule(subject, user)}`
+  // A call with a space has the option that leaves the other nodes of the host alone.
   const verbs = denied.filter((call) => !call.includes(' '))
   const text =
     verbs.length > 0
@@ -88,21 +89,23 @@ const tryNode = async (
   const args = [unit.name, getLogFile(node), listSystemctlCalls(node, neighbours).join('\n'), ...paths]
   const facts = await readHostFacts(ssh, node.host, TRY_NODE_SCRIPT, args, signal)
   const user = facts.get('user')?.trim() ?? 'this login'
-  const list = (key: string) => splitFactLines(facts.get(key)).join(', ')
+  const joinFact = (key: string) => splitFactLines(facts.get(key)).join(', ')
   const folderFix = facts.has('root')
     ? 'check that the disk is mounted, and writable'
     : `allow ${user} every command with sudo, without a password; or log in as the owner of the data`
   const findFolderProblem = (key: string, verb: string) =>
-    list(key) === '' ? null : toProblem(`${user} cannot ${verb} ${list(key)}`, folderFix)
-  const settings = await findSettingsProblem(ssh, unit, selection, signal)
+    joinFact(key) === '' ? null : toProblem(`${user} cannot ${verb} ${joinFact(key)}`, folderFix)
+
+  const settingsProblem = await findSettingsProblem(ssh, unit, selection, signal)
   const check = (need: AccessCheck['need'], problem: AccessProblem) => ({ need, subject: node.name, problem })
-  const toolsProblem = list('tools') === '' ? null : toProblem(`its host has no ${list('tools')}`, 'install them')
+  const toolsProblem =
+    joinFact('tools') === '' ? null : toProblem(`its host has no ${joinFact('tools')}`, 'install them')
   const logProblem = toProblem(`${user} cannot read its log`, `add ${user} to the group systemd-journal`)
 
   return compact([
     check('control', findControlProblem(subject, facts, user)),
     !node.roles.includes('service') &&
-      check('settings', settings === null ? null : toProblem(settings, formatSettingsHint(unit))),
+      check('settings', settingsProblem === null ? null : toProblem(settingsProblem, formatSettingsHint(unit))),
     paths.length > 0 && check('read-data', toolsProblem ?? findFolderProblem('unreadable', 'read')),
     paths.length > 0 && check('write-data', findFolderProblem('unwritable', 'write to')),
     check('logs', facts.has('log') ? null : logProblem),
@@ -118,14 +121,15 @@ export const checkHostAccess = async (
   signal: AbortSignal,
 ): Promise<readonly AccessCheck[]> => {
   const tryHost = async (host: string): Promise<readonly AccessCheck[]> => {
+    // An empty script tests the login.
     await readHostFacts(ssh, host, ':', [], signal)
     const here = nodes.filter((node) => node.host === host)
-    const own = here.flatMap((node) =>
+    const subjects = here.flatMap((node) =>
       node.unit === null ? [] : [{ node, unit: node.unit, neighbours: here.filter((other) => other !== node) }],
     )
-    const checks = await Promise.all(own.map((subject) => tryNode(ssh, subject, selection, signal)))
+    const checks = await Promise.all(subjects.map((subject) => tryNode(ssh, subject, selection, signal)))
     const problem = toProblem('kdr finds no node there', 'name its services in platform.hosts.unit', false)
-    return [{ need: 'login', subject: host, problem: own.length === 0 ? problem : null }, ...checks.flat()]
+    return [{ need: 'login', subject: host, problem: subjects.length === 0 ? problem : null }, ...checks.flat()]
   }
 
   const toFailure = (host: string, error: unknown): readonly AccessCheck[] => {

@@ -145,6 +145,7 @@ const STOPPED_WITH_KEYS = ['RequiredBy', 'ConsistsOf']
 /** Returns the nodes among `others` whose services are named in these dependency properties of the node's service. */
 const listTiedNodes = ({ unit }: HostNode, others: readonly HostNode[], ...keys: readonly string[]) => {
   const names = unit === null ? [] : keys.flatMap((key) => getProperty(unit, key).split(' '))
+  // No service is named `/`, so a node without a service never matches.
   return others.filter((other) => names.includes(other.unit?.name ?? '/'))
 }
 
@@ -154,7 +155,7 @@ const listTiedNodes = ({ unit }: HostNode, others: readonly HostNode[], ...keys:
  */
 const toJobModeOption = (tied: readonly HostNode[]): string => (tied.length > 0 ? '--job-mode=ignore-requirements' : '')
 
-/** The arguments of systemctl that a recovery of this node may need, without the service. */
+/** Returns the arguments of systemctl that a recovery of this node may need, without the service. */
 export const listSystemctlCalls = (node: HostNode, neighbours: readonly HostNode[]): readonly string[] => {
   const option = toJobModeOption(listTiedNodes(node, neighbours, ...STARTED_WITH_KEYS, ...STOPPED_WITH_KEYS))
   return ['start', 'stop'].flatMap((verb) => (option === '' ? [verb] : [verb, `${verb} ${option}`]))
@@ -203,6 +204,7 @@ export const stopSystemdUnit = async (
   const bound = findBoundNodeProblem(node, running)
   if (bound !== null) throw refusedChangeError(bound.text, bound.fix, 'units-bound')
   const args = [
+    // These are $3 to $7 of `STOP_SCRIPT`. The process state `T` means frozen.
     String(toGraceSeconds(grace)),
     node.unit?.process?.state === 'T' ? 'SIGKILL' : 'SIGTERM',
     toJobModeOption(listTiedNodes(node, running, ...STOPPED_WITH_KEYS)),
@@ -212,6 +214,7 @@ export const stopSystemdUnit = async (
   await runUnitScript(ssh, node, ref, STOP_SCRIPT, args, signal)
 }
 
+/** Starts a node's service without starting or restarting its `neighbours`, the other nodes of its host. */
 export const startSystemdUnit = async (
   ssh: SshClient,
   node: HostNode,
@@ -223,7 +226,7 @@ export const startSystemdUnit = async (
   const filterRunning = (runs: boolean) => neighbours.filter(({ unit }) => (unit?.process != null) === runs)
   const tied = [
     ...listTiedNodes(node, filterRunning(false), ...STARTED_WITH_KEYS),
-    // A service that systemd still calls active is restarted.
+    // A service that systemd still calls active is restarted, which would also restart the nodes that require it.
     ...(node.unit === null || isInactive(node.unit)
       ? []
       : listTiedNodes(node, filterRunning(true), ...STOPPED_WITH_KEYS)),

@@ -70,32 +70,33 @@ const parseDf = (path: string, df: string | undefined, readOnly: boolean): DataF
   return readOnly ? { ...space, usable: known(0, `${by}: it is mounted read-only`), readOnly } : space
 }
 
-const parseFolder = (path: string, at: number, facts: HostFacts): HostFolder => {
-  const fact = (key: string) => facts.get(`${key}:${at}`)
+/** Builds a reader from the facts that `READ_FOLDERS_SCRIPT` has printed for its argument number `index`. */
+const parseFolder = (path: string, index: number, facts: HostFacts): HostFolder => {
+  const fact = (key: string) => facts.get(`${key}:${index}`)
   const names = fact('names')
   const why = fact('why')
-  const all = names === undefined ? null : splitFactLines(names)
+  const entries = names === undefined ? null : splitFactLines(names)
 
   // Only "No such file" proves that a folder is missing: a folder that this login may not enter is unknown.
-  if (all === null && !/No such file or directory/.test(why ?? '')) {
+  if (entries === null && !/No such file or directory/.test(why ?? '')) {
     const refuse = () => Promise.reject(new Error(why?.trim().replace(/^ls: /, '') || `${path} was not read`))
     return { own: false, reader: { listsAllNames: true, text: refuse, names: refuse, space: refuse } }
   }
 
-  /** A file or folder below the folder; null if it does not exist. Throws if it cannot be read. */
+  /** Returns a file's text or a subfolder's listing, or null if it does not exist. Throws if it cannot be read. */
   const readChild = (childPath: string): string | null => {
     const name = childPath.slice(path.length + 1)
-    if (all?.includes(name) !== true) return null
-    const found = fact(name)
-    if (found === undefined) throw new Error(`${childPath} cannot be read`)
-    return found
+    if (entries?.includes(name) !== true) return null
+    const content = fact(name)
+    if (content === undefined) throw new Error(`${childPath} cannot be read`)
+    return content
   }
 
   const reader: DirectoryReader = {
     listsAllNames: true,
     text: async (childPath) => readChild(childPath),
     names: async (childPath) => {
-      if (childPath === path) return all
+      if (childPath === path) return entries
       const text = readChild(childPath)
       return text === null ? null : splitFactLines(text)
     },
@@ -200,11 +201,11 @@ const getWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
   return known(null, SYSTEMD_SOURCE)
 }
 
-const getStartTime = (unit: SystemdUnit, booted: number): ClusterNode['startedAt'] => {
+const getStartTime = (unit: SystemdUnit, bootedSeconds: number): ClusterNode['startedAt'] => {
   if (unit.process === null) return known(null, SYSTEMD_SOURCE)
-  const since = Number(getProperty(unit, 'ExecMainStartTimestampMonotonic'))
-  return since > 0 && booted > 0
-    ? known(booted * 1000 + Math.round(since / 1000), SYSTEMD_SOURCE)
+  const microsSinceBoot = Number(getProperty(unit, 'ExecMainStartTimestampMonotonic'))
+  return microsSinceBoot > 0 && bootedSeconds > 0
+    ? known(bootedSeconds * 1000 + Math.round(microsSinceBoot / 1000), SYSTEMD_SOURCE)
     : unknown('systemd does not say since when', SYSTEMD_SOURCE)
 }
 
@@ -226,6 +227,7 @@ const SHARED_NODE_FIELDS = {
   signals: unknown('logs were not read', SYSTEMD_SOURCE),
 } as const
 
+/** Builds the node of one service, and reads its data folders. */
 const readUnitNode = async (
   ssh: SshClient,
   { hostname, booted }: HostUnits,
@@ -234,39 +236,41 @@ const readUnitNode = async (
 ): Promise<HostNode> => {
   const properties = parseUnitProperties(unit)
   const env = toImageVariables(properties)
-  const named = { name: formatNodeName(unit.host, unit.name), roles: detectNodeRoles(env), env }
+  const node = { name: formatNodeName(unit.host, unit.name), roles: detectNodeRoles(env), env }
   const program = getDataProgram(unit)
-  if (program !== null && named.roles.includes('service')) {
+  // The service runs Kafka or ZooKeeper, but its settings show no role, so kdr has not found them.
+  if (program !== null && node.roles.includes('service')) {
     const why = `${describeMissingSettings(unit)}; ${formatSettingsHint(unit)}`
     return { ...buildUnknownNode(unit.host, unit.name, [program === 'kafka' ? 'broker' : program], why), unit }
   }
 
-  const { configured, defaults } = listNodeDataPaths(env, named.roles)
-  const fallbackPaths = named.roles.includes('zookeeper') ? defaults.slice(0, 1) : []
+  const { configured, defaults } = listNodeDataPaths(env, node.roles)
+  const fallbackPaths = node.roles.includes('zookeeper') ? defaults.slice(0, 1) : []
   const paths = configured.length > 0 ? configured : fallbackPaths
   const folders = await readHostFolders(ssh, unit.host, paths, signal)
-  const read = await Promise.all(
+  const volumes = await Promise.all(
     [...folders].map(async ([path, { reader, own }]): Promise<DataFolder & NodeVolume> => {
       const [folder, { usable, total, ...more }] = await Promise.all([
-        readDataFolder(Promise.resolve(reader), named, { path, own }, signal),
-        measureFolderSpace(reader, path, named.name, signal),
+        readDataFolder(Promise.resolve(reader), node, { path, own }, signal),
+        measureFolderSpace(reader, path, node.name, signal),
       ])
       return { ...folder, name: path, usableBytes: usable, totalBytes: total, ...more, backing: null }
     }),
   )
-  const connect = named.roles.includes('broker') ? findZooKeeperConnect(env, []) : null
+
+  const connect = node.roles.includes('broker') ? findZooKeeperConnect(env, []) : null
   const state = toNodeState(unit)
   const uid = state.known && state.value === 'stopped' ? null : getInvocationId(unit) || null
-  const fromFile = resolveNodeId(named, read)
+  const resolvedId = resolveNodeId(node, volumes)
   const restarts = getProperty(unit, 'NRestarts')
   const view: ClusterNode = {
     ...SHARED_NODE_FIELDS,
-    name: named.name,
-    roles: named.roles,
+    name: node.name,
+    roles: node.roles,
     id:
-      read.every(({ id }) => id === null) && fromFile.known
-        ? known(fromFile.value, `${unit.file}, as no disk has one`)
-        : fromFile,
+      volumes.every(({ id }) => id === null) && resolvedId.known
+        ? known(resolvedId.value, `${unit.file}, as no disk has one`)
+        : resolvedId,
     uid: known(uid, SYSTEMD_SOURCE),
     state,
     startedAt: getStartTime(unit, booted),
@@ -278,35 +282,35 @@ const readUnitNode = async (
     restartPolicy: getRestartPolicy(unit),
     machine: known(hostname, 'hostname'),
     nodeTrouble: known(null, 'the host answers'),
-    addresses: listNodeAddresses(env, named.roles, hostname),
-    volumes: toNodeVolumes(named, read),
-    configured: getUnitSettings(unit, named.roles, properties),
+    addresses: listNodeAddresses(env, node.roles, hostname),
+    volumes: toNodeVolumes(node, volumes),
+    configured: getUnitSettings(unit, node.roles, properties),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
   }
-  return { ...named, host: unit.host, unit, uid, view }
+  return { ...node, host: unit.host, unit, uid, view }
 }
 
 /** Builds a node whose state is unknown, because its host does not answer or kdr cannot read its settings. */
 const buildUnknownNode = (host: string, unit: string, roles: readonly NodeRole[], why: string): HostNode => {
-  const missing = unknown<never>(why, `ssh ${host}`)
+  const notKnown = unknown<never>(why, `ssh ${host}`)
   const name = formatNodeName(host, unit)
   const view: ClusterNode = {
     ...SHARED_NODE_FIELDS,
     name,
     roles,
-    id: missing,
-    uid: missing,
-    state: missing,
-    startedAt: missing,
-    restarts: missing,
-    lastExit: missing,
-    waiting: missing,
+    id: notKnown,
+    uid: notKnown,
+    state: notKnown,
+    startedAt: notKnown,
+    restarts: notKnown,
+    lastExit: notKnown,
+    waiting: notKnown,
     restartPolicy: 'never',
     machine: known(host, 'configuration'),
-    nodeTrouble: missing,
+    nodeTrouble: notKnown,
     addresses: [],
     volumes: [],
-    signals: missing,
+    signals: notKnown,
   }
   return { name, roles, env: new Map(), host, unit: null, uid: null, view }
 }
@@ -315,35 +319,38 @@ const buildUnknownNode = (host: string, unit: string, roles: readonly NodeRole[]
 const isKafkaService = ({ roles }: HostNode): boolean => !roles.includes('service')
 
 /**
- * Returns the nodes of all hosts. `seen` names nodes from an earlier reading, which stay in the list even if their
- * service now looks unused. Throws if no host answers.
+ * Returns the nodes of all hosts. The nodes in `earlierNames` are from an earlier reading, and stay in the list even if
+ * their service now looks unused. Throws if no host answers.
  */
 export const listHostNodes = async (
   ssh: SshClient,
   hosts: readonly string[],
   selection: UnitSelection,
   signal: AbortSignal,
-  seen: readonly string[] = [],
+  earlierNames: readonly string[] = [],
 ): Promise<readonly HostNode[]> => {
-  const wasSeen = ({ host, name }: SystemdUnit) => seen.includes(formatNodeName(host, name))
+  const wasListed = ({ host, name }: SystemdUnit) => earlierNames.includes(formatNodeName(host, name))
 
   const readHost = async (host: string) => {
-    const all = await readHostUnits(ssh, host, selection, signal)
+    const hostUnits = await readHostUnits(ssh, host, selection, signal)
     // A service that the operator has configured, and that has no Kafka settings, is an application.
     const isApplication = (unit: SystemdUnit) =>
       selection.units.includes(unit.name) && !unit.settings && getDataProgram(unit) === null
-    const used = all.units.filter((unit) => wasSeen(unit) || isApplication(unit) || !isUnusedUnit(unit, all.units))
-    return { host, nodes: await Promise.all(used.map((unit) => readUnitNode(ssh, all, unit, signal))) }
+    const used = hostUnits.units.filter(
+      (unit) => wasListed(unit) || isApplication(unit) || !isUnusedUnit(unit, hostUnits.units),
+    )
+    return { host, nodes: await Promise.all(used.map((unit) => readUnitNode(ssh, hostUnits, unit, signal))) }
   }
 
   const results = await Promise.all(
     hosts.map((host) => readHost(host).catch(unlessAborted(signal, (error) => ({ host, nodes: [], error })))),
   )
-  const found = results.flatMap(({ nodes }) =>
+
+  const candidates = results.flatMap(({ nodes }) =>
     nodes.filter((node) => selection.units.length > 0 || isKafkaService(node)),
   )
-  const units = found.flatMap(({ unit }) => unit ?? [])
-  const reachable = found.filter(({ unit }) => unit === null || !isRetiredZooKeeper(unit, units))
+  const units = candidates.flatMap(({ unit }) => unit ?? [])
+  const reachable = candidates.filter(({ unit }) => unit === null || !isRetiredZooKeeper(unit, units))
   const failed = results.filter((result) => 'error' in result)
   if (failed.length > 0 && failed.length === hosts.length) throw failed[0]?.error
 

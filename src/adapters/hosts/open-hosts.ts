@@ -52,16 +52,16 @@ const resolveToolPath = (tool: string, broker: HostNode | undefined): string => 
 const formatSshCommand = (host: string, argv: readonly string[]): string =>
   `ssh ${shellQuote(host)} ${shellQuote(argv.map(shellQuote).join(' '))}`
 
-const buildHostsCommands = (hosts: readonly string[], last: () => readonly HostNode[]): PlatformCommands => {
-  const service = (nodeName: string, ...argv: readonly string[]): string => {
-    const node = last().find(({ name }) => name === nodeName)
+const buildHostsCommands = (hosts: readonly string[], lastNodes: () => readonly HostNode[]): PlatformCommands => {
+  const formatUnitCommand = (nodeName: string, ...argv: readonly string[]): string => {
+    const node = lastNodes().find(({ name }) => name === nodeName)
     const [host = nodeName, unit = 'kafka'] =
       node === undefined ? nodeName.split('/') : [node.host, node.unit?.name ?? nodeName.split('/')[1]]
     return formatSshCommand(host, [...argv, unit])
   }
 
-  const stop = (nodeName: string) => service(nodeName, 'sudo', 'systemctl', 'stop')
-  const start = (nodeName: string) => service(nodeName, 'sudo', 'systemctl', 'start')
+  const stop = (nodeName: string) => formatUnitCommand(nodeName, 'sudo', 'systemctl', 'stop')
+  const start = (nodeName: string) => formatUnitCommand(nodeName, 'sudo', 'systemctl', 'start')
   return {
     list: () =>
       hosts
@@ -69,15 +69,15 @@ const buildHostsCommands = (hosts: readonly string[], last: () => readonly HostN
           formatSshCommand(host, ['systemctl', 'list-units', '--all', '--type=service', '*kafka*', '*zookeeper*']),
         )
         .join('; '),
-    logs: (nodeName) => service(nodeName, 'journalctl', '--no-pager', '-n', '200', '-u'),
+    logs: (nodeName) => formatUnitCommand(nodeName, 'journalctl', '--no-pager', '-n', '200', '-u'),
     stop,
     start,
     restart: (nodeName) => `${stop(nodeName)} && ${start(nodeName)}`,
     exec: (nodeName, argv) =>
-      formatSshCommand(last().find(({ name }) => name === nodeName)?.host ?? nodeName.replace(/\/.*/, ''), argv),
+      formatSshCommand(lastNodes().find(({ name }) => name === nodeName)?.host ?? nodeName.replace(/\/.*/, ''), argv),
     reconnect: (nodeName) => `# ${nodeName} runs on a host of its own: check the network of that host`,
     format: (nodeName, clusterId) => {
-      const node = last().find(({ name }) => name === nodeName)
+      const node = lastNodes().find(({ name }) => name === nodeName)
       return node?.unit?.file == null
         ? null
         : formatSshCommand(node.host, [
@@ -91,8 +91,8 @@ const buildHostsCommands = (hosts: readonly string[], last: () => readonly HostN
           ])
     },
     kafka: (tool, args, input) => {
-      const broker = last().find(({ roles, unit }) => roles.includes('broker') && unit?.process != null)
-      const servers = last().flatMap(({ roles, view }) =>
+      const broker = lastNodes().find(({ roles, unit }) => roles.includes('broker') && unit?.process != null)
+      const servers = lastNodes().flatMap(({ roles, view }) =>
         roles.includes('zookeeper') ? view.addresses.slice(0, 1) : [],
       )
       const toolArgs = addServerArgs(
@@ -124,8 +124,8 @@ const chooseListener = (node: HostNode, listeners: ListenerChoice): HostNode => 
   const { name, roles, env, view } = node
   if (!roles.includes('broker') || !view.machine.known || view.machine.value === null || view.addresses.length === 0)
     return node
-  const routed = listBrokerListeners(env, view.machine.value).filter(({ address }) => !isLoopbackAddress(address))
-  const addresses = [...listeners.sort(name, routed), ...view.addresses.filter(isLoopbackAddress)]
+  const notLoopback = listBrokerListeners(env, view.machine.value).filter(({ address }) => !isLoopbackAddress(address))
+  const addresses = [...listeners.sort(name, notLoopback), ...view.addresses.filter(isLoopbackAddress)]
   return { ...node, view: { ...view, addresses } }
 }
 
@@ -142,22 +142,23 @@ export const openHosts = ({
 }: HostsSettings): PlatformReader & PlatformWriter => {
   const ssh = openSsh()
   const selection = { units: units.map(toServiceName), settings }
-  let last: readonly HostNode[] = []
+  let lastNodes: readonly HostNode[] = []
 
   const refresh = async (signal: AbortSignal): Promise<readonly HostNode[]> => {
-    const seen = last.flatMap(({ name, unit }) => (unit === null ? [] : [name]))
-    const nodes = await listHostNodes(ssh, hosts, selection, signal, seen)
+    const earlierNames = lastNodes.flatMap(({ name, unit }) => (unit === null ? [] : [name]))
+    const nodes = await listHostNodes(ssh, hosts, selection, signal, earlierNames)
     const hint = `name the services of systemd in the configuration: clusters.${cluster}.platform.hosts.unit`
     if (nodes.length === 0)
       throw usageError(`no Kafka service was found on ${hosts.join(', ')}`, hint, 'no-such-member')
-    last = nodes.map((node) => chooseListener(node, listeners))
-    return last
+    lastNodes = nodes.map((node) => chooseListener(node, listeners))
+    return lastNodes
   }
 
   const find = async (name: string, signal: AbortSignal): Promise<HostNode> => {
-    const node = last.find((each) => each.name === name) ?? (await refresh(signal)).find((each) => each.name === name)
+    const node =
+      lastNodes.find((each) => each.name === name) ?? (await refresh(signal)).find((each) => each.name === name)
     if (node !== undefined) return node
-    throw unknownNodeNameError(cluster, name, last)
+    throw unknownNodeNameError(cluster, name, lastNodes)
   }
 
   /**
@@ -170,10 +171,11 @@ export const openHosts = ({
   }
 
   const listNeighbours = ({ host, name }: HostNode) =>
-    last.filter((other) => other.host === host && other.name !== name)
+    lastNodes.filter((other) => other.host === host && other.name !== name)
 
   /**
-   * Refuses to stop a node whose settings kdr could not find without its process, because kdr could not start it again.
+   * Refuses to stop a node if kdr finds its settings only through its running process. After the stop, kdr would no
+   * longer know that node's roles and disks.
    */
   const requireKnownWhenStopped = async ({ name, roles, unit }: HostNode, signal: AbortSignal): Promise<void> => {
     if (unit === null || roles.includes('service')) return
@@ -203,17 +205,17 @@ export const openHosts = ({
 
   /** Returns the ssh host of the node that advertises this name, or else any host that answers. */
   const findSshHost = (name: string): string | null => {
-    const answering = last.filter(({ unit }) => unit !== null)
-    const own = answering.find(
+    const answering = lastNodes.filter(({ unit }) => unit !== null)
+    const advertising = answering.find(
       ({ host, view }) => host === name || view.addresses.some((address) => address.startsWith(`${name}:`)),
     )
     // A loopback name never means this machine, even if no host answers.
-    return (own ?? answering[0] ?? (isLoopbackHost(name) ? last[0] : undefined))?.host ?? null
+    return (advertising ?? answering[0] ?? (isLoopbackHost(name) ? lastNodes[0] : undefined))?.host ?? null
   }
 
   return {
     kind: 'hosts',
-    commands: buildHostsCommands(hosts, () => last),
+    commands: buildHostsCommands(hosts, () => lastNodes),
     identity: async () => ({ platform: 'hosts', cluster, identity: `ssh ${[...hosts].sort().join(', ')}` }),
     members: async (signal) => (await refresh(signal)).map(({ view }) => view),
     logs: async (name, options, signal) => readUnitLog(ssh, await find(name, signal), options, signal),
@@ -233,6 +235,7 @@ export const openHosts = ({
     },
     replicas: async (name, signal) => {
       const node = await find(name, signal)
+      // `true` says that the disks cannot have come from another machine, so the host's boot time applies to them.
       return readReplicasByShell(shell(node.host, signal), listDataPaths(node), true)
     },
     dataFiles: async (name, paths, signal) =>
@@ -295,6 +298,7 @@ export const openHosts = ({
     diskSpace: {
       clear: async (name, signal) => {
         const node = await findFresh(name, signal)
+        // A node has a uid only while it runs, and this one must be stopped.
         if (node.uid !== null) throw hostNodeChangedError(name)
         return deleteLeftoversByShell(shell(node.host, signal), listDataPaths(node))
       },

@@ -111,12 +111,13 @@ export interface SshClient {
 }
 
 export const openSsh = (): SshClient => {
-  const busy = new Map<string, number>()
+  const runningByHost = new Map<string, number>()
   const waiting: (() => void)[] = []
 
   const acquireSlot = async (host: string): Promise<void> => {
-    while ((busy.get(host) ?? 0) >= MAX_COMMANDS_PER_HOST) await new Promise<void>((resolve) => waiting.push(resolve))
-    busy.set(host, (busy.get(host) ?? 0) + 1)
+    while ((runningByHost.get(host) ?? 0) >= MAX_COMMANDS_PER_HOST)
+      await new Promise<void>((resolve) => waiting.push(resolve))
+    runningByHost.set(host, (runningByHost.get(host) ?? 0) + 1)
   }
 
   return {
@@ -126,7 +127,8 @@ export const openSsh = (): SshClient => {
         signal.throwIfAborted()
         return await runOverSsh(host, argv, signal, input)
       } finally {
-        busy.set(host, (busy.get(host) ?? 1) - 1)
+        runningByHost.set(host, (runningByHost.get(host) ?? 1) - 1)
+        // All waiting commands wake up, and each checks its own host again.
         for (const wake of waiting.splice(0)) wake()
       }
     },

@@ -32,14 +32,17 @@ export const getWorkingDirectory = (definition: string): string =>
  */
 export const findStartCommand = async (definition: string, read: ScriptReader): Promise<StartCommand> => {
   const folder = getWorkingDirectory(definition)
+  // `systemctl show` prints the command after `argv[]=`. A unit file has it directly, after prefixes such as `-`.
   const lines = listUnitValues(definition, 'ExecStart').map(
     (value) => /argv\[\]=(.*?) ; (?:ignore_errors=|\})/.exec(value)?.[1] ?? value.replace(/^[-@:+!]+/, ''),
   )
   const words = lines.join(' ').split(/[\s;'"]+/)
 
-  // Packages spell the command out: then kdr need not read any file.
-  const spelled = /\$|\bcd |zkServer/.test(lines.join(' ')) ? null : parseStartCommand(words, folder)
-  if (spelled !== null) return spelled
+  // Packages write the whole command into ExecStart, and then kdr need not read any file. That does not work if the
+  // command has a variable or a `cd`, or calls zkServer.sh, which takes its file from variables.
+  const literal = /\$|\bcd |zkServer/.test(lines.join(' ')) ? null : parseStartCommand(words, folder)
+  if (literal !== null) return literal
+
   const variables: ShellVariables = new Map()
   for (const word of listUnitValues(definition, 'Environment').join(' ').match(TOKEN_PATTERN) ?? []) {
     const [, name, value = ''] = ASSIGNMENT_PATTERN.exec(word.replaceAll(/["']/g, '')) ?? []
@@ -47,6 +50,7 @@ export const findStartCommand = async (definition: string, read: ScriptReader): 
   }
 
   const walker = new ScriptWalker(read, folder)
+  // The key is `EnvironmentFile` in a unit file, and `EnvironmentFiles` in `systemctl show`.
   for (const value of listUnitValues(definition, 'EnvironmentFiles?'))
     await walker.source(value.replace(/^-| \(ignore_errors=\w+\)$/, ''), variables)
   await walker.walk(lines.join('\n'), variables)

@@ -162,6 +162,10 @@ const READ_SCRIPT_SCRIPT = `if [ -f "$1" ] && [ -r "$1" ]; then
   grep -Iq . "$1" && head -c 65536 "$1" | grep -v '^[[:space:]]*#' | ${HIDE_SECRETS_COMMAND} | say text
 elif [ -f "$1" ] || ls -d "$1" 2>&1 | grep -q 'Permission denied'; then echo yes | say unreadable; fi`
 
+/**
+ * Prints facts about each settings file, by its position among the arguments: `conf` with the lines that kdr needs,
+ * `data` if one of its data folders has a node's data, or else `unreadable`. A missing file gives no fact.
+ */
 const READ_SETTINGS_SCRIPT = `i=0
 for f in "$@"; do
   if c=$(cat "$f" 2>&1); then
@@ -196,6 +200,10 @@ export const getDataProgram = ({ name, command: { program } }: SystemdUnit): 'ka
 const getConfiguredFile = ({ host, name }: SystemdUnit, { settings }: UnitSelection): string | undefined =>
   [`${host}/${name}`, name].flatMap((key) => settings[toShortName(key)] ?? settings[key] ?? [])[0]
 
+/**
+ * Returns the command of the running process, or else the one that the service would start. In the second case, a
+ * settings file that the configuration names replaces the one that kdr has found.
+ */
 const readStartCommand = async (
   ssh: SshClient,
   unit: SystemdUnit,
@@ -219,12 +227,12 @@ const readStartCommand = async (
  */
 const readUnitSettings = async (
   ssh: SshClient,
-  found: readonly SystemdUnit[],
+  parsedUnits: readonly SystemdUnit[],
   selection: UnitSelection,
   signal: AbortSignal,
 ): Promise<readonly SystemdUnit[]> => {
   const units = await Promise.all(
-    found.map(async (unit) => ({ ...unit, command: await readStartCommand(ssh, unit, selection, signal) })),
+    parsedUnits.map(async (unit) => ({ ...unit, command: await readStartCommand(ssh, unit, selection, signal) })),
   )
 
   const listGuesses = (unit: SystemdUnit): readonly string[] => {
@@ -236,10 +244,10 @@ const readUnitSettings = async (
   const facts: HostFacts =
     paths.length === 0 ? new Map() : await readHostFacts(ssh, units[0]?.host ?? '', READ_SETTINGS_SCRIPT, paths, signal)
   const fact = (key: string, path: string | null) => facts.get(`${key}:${paths.indexOf(path ?? '')}`)
-  const taken = units.flatMap(({ process, command }) => (process === null ? [] : command.files))
+  const filesInUse = units.flatMap(({ process, command }) => (process === null ? [] : command.files))
 
   return units.map((unit) => {
-    const guesses = listGuesses(unit).filter((path) => fact('data', path) !== undefined && !taken.includes(path))
+    const guesses = listGuesses(unit).filter((path) => fact('data', path) !== undefined && !filesInUse.includes(path))
     const files = guesses.length === 1 ? guesses : unit.command.files
     const file = files.find((path) => (fact('conf', path) ?? fact('unreadable', path)) !== undefined) ?? null
     return { ...unit, file, settings: fact('conf', file) ?? null, hasData: fact('data', file) !== undefined }
@@ -269,6 +277,7 @@ export const findSettingsProblem = async (
   selection: UnitSelection,
   signal: AbortSignal,
 ): Promise<string | null> => {
+  // A running service is read again as if it had no process. A stopped one was already read that way.
   const [stopped = unit] =
     unit.process === null ? [] : await readUnitSettings(ssh, [{ ...unit, process: null }], selection, signal)
   if (!stopped.settings) return describeMissingSettings(stopped)
@@ -278,11 +287,13 @@ export const findSettingsProblem = async (
 }
 
 const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit => {
-  const shown = facts.get(`show:${name}`) ?? ''
+  const showOutput = facts.get(`show:${name}`) ?? ''
   const properties = new Map(
-    splitFactLines(shown).map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const),
+    splitFactLines(showOutput).map(
+      (line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const,
+    ),
   )
-  const definition = `${shown}\n${facts.get(`files:${name}`) ?? ''}`
+  const definition = `${showOutput}\n${facts.get(`files:${name}`) ?? ''}`
   const [pid, args] = [Number(facts.get(`pid:${name}`) ?? 0), splitFactLines(facts.get(`args:${name}`))]
   const folder = facts.get(`cwd:${name}`)?.trim() || getWorkingDirectory(definition)
 

@@ -44,9 +44,12 @@ const rankUse = (unit: SystemdUnit): number => {
 export const isUnusedUnit = (unit: SystemdUnit, units: readonly SystemdUnit[]): boolean => {
   if (!isSwitchedOff(unit)) return false
   const [roles, paths] = [getRoles(unit), listDataPaths(unit)]
+
+  // A rival is a service that is more likely to be in use. If one has the same data folder, the data is the rival's.
   const rivals = units.filter((other) => rankUse(other) > rankUse(unit))
   if (rivals.some((other) => listDataPaths(other).some((path) => paths.includes(path)))) return true
   if (unit.hasData || (unit.hasRun && !isMasked(unit))) return false
+
   // A node that is set up for a cluster may only look empty, because its disk is not mounted.
   const isRoleTaken = rivals.some((other) => getRoles(other).some((role) => roles.includes(role)))
   return isRoleTaken || !namesOtherMachines(unit)

@@ -44,7 +44,10 @@ const shouldRun = async (node: ProcessNode): Promise<boolean> => {
   return !exit.known || (exit.value !== null && !CLEAN_EXIT_CODES.includes(exit.value.code))
 }
 
-/** Returns 1 if the application runs and listens on all its addresses, and 0 otherwise. */
+/**
+ * Returns 1 if the application runs and listens on all its addresses, and 0 otherwise. It does not run yet if its
+ * process is only the start script (`shell`).
+ */
 const countReady = async (node: ProcessNode, running: NodeProcess | null): Promise<Known<number>> => {
   if (running === null || running.paused || running.shell) return known(0, PROCESS_TABLE_SOURCE)
   const answers = await Promise.all(node.listeners.map(isPortListening))

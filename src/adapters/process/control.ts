@@ -103,6 +103,7 @@ export const stopNodeProcess = async (
 ): Promise<void> => {
   const running = await recheckNodeProcess(node, ref)
   if (running === null) return
+  // `shell` means that only the start script runs. It has no server that could shut down gracefully.
   const graceful = !running.paused && !running.shell && sendSignal(running.pid, 'SIGTERM')
   if (graceful && (await waitForExit(node, running.uid, grace, signal, { unlessPaused: true }))) return
   await killNodeProcess(node, signal, running.uid)
@@ -121,7 +122,7 @@ const spawnStartScript = async (node: ProcessNode, format: StorageFormat | null)
     throw new KdrError(`cannot start ${node.name}: ${errorMessage(cause)}`, { code: 'start-failed', cause })
 }
 
-/** The error for a failed start: it names the node and ends with the last lines of its log. */
+/** Builds the error for a failed start, which names the node and ends with the last lines of its log. */
 const buildStartError = async (node: ProcessNode, what: string): Promise<KdrError> => {
   const tail = await readFileTail(join(node.home, NODE_LOG_FILE), 200)
   const lines = tail.filter((line) => !isStackFrame(line)).slice(-8)
@@ -149,11 +150,12 @@ const waitForProcess = async (
   const readOutcome = async () => {
     const running = await readNodeProcess(node)
     if (running !== null) return running.shell ? 'starting' : 'running'
+    // Without a new exit file, the script has not ended. It may not be in the process table yet.
     return [null, previousExitTime].includes(readExitFileTime(node)) ? 'starting' : 'ended'
   }
 
   const outcome = await poll(systemClock, readOutcome, {
-    until: (now) => now !== 'starting',
+    until: (state) => state !== 'starting',
     every: POLL_INTERVAL_MS,
     timeout: START_TIMEOUT_MS,
     signal,
@@ -179,6 +181,7 @@ export const startNodeProcess = async (
     // and kdr starts the node below.
     if (await waitForProcess(node, signal)) return
   } else if (running !== null || ref.uid !== null) throw nodeUidChangedError(ref, running?.uid ?? null)
+
   signal.throwIfAborted()
   const previousExitTime = readExitFileTime(node)
   await spawnStartScript(node, format)
@@ -234,11 +237,11 @@ export const waitForProcessBrokers = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const areRegistered = async () => {
-    const all = await registered()
+    const isComplete = await registered()
     for (const node of brokers)
       if ((await readNodeProcess(node)) === null)
         throw await buildStartError(node, 'ended before every broker was registered')
-    return all
+    return isComplete
   }
   await pollUntilTrue(areRegistered, { every: 500, signal })
 }

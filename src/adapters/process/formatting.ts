@@ -61,6 +61,7 @@ const buildJoinFormatArgv = async (
   return isDynamicVoter(node, properties) ? [...tool, '--no-initial-controllers'] : tool
 }
 
+/** Returns whether an entry proves that its directory is no empty mount point: Kafka or kdr has written it. */
 const showsMountedDisk = (name: string): boolean => name === 'meta.properties' || isOldDiskFolder(name)
 
 /**
@@ -71,15 +72,19 @@ const showsMountedDisk = (name: string): boolean => name === 'meta.properties' |
 export const planStartFormat = async (state: ProcessState, node: ProcessNode): Promise<StorageFormat | null> => {
   const properties = await readNodeProperties(node)
   if (!node.roles.includes('broker') || (node.format === null && !properties.get('process.roles'))) return null
-  const folders = hasFolderDisks(state)
+
+  // A directory may be an unmounted mount point unless it is a disk of its own, or has an entry that proves otherwise.
+  const areFoldersDisks = hasFolderDisks(state)
   const { paths } = resolveLogDirs(properties, node)
-  const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
+  const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, areFoldersDisks)))
   if (dirs.some(({ names, own: isDisk }) => !isDisk && names?.some(showsMountedDisk) !== true)) return null
+
+  // `node.format` is the command from the cluster's state file, if that has one.
   const argv =
     node.format === null ? await buildJoinFormatArgv(state, node, properties) : ignoringFormatted(node.format)
   // With `guarded`, the start script formats only when kdr runs it. The script stays on disk, and an operator who runs
   // it after a reboot could otherwise format a mount point whose disk is not mounted yet.
-  return argv === null ? null : { argv, dirs: paths, guarded: node.roles.includes('controller') || !folders }
+  return argv === null ? null : { argv, dirs: paths, guarded: node.roles.includes('controller') || !areFoldersDisks }
 }
 
 /**
@@ -106,13 +111,14 @@ export const replaceClusterIdArg = (argv: readonly string[], id: string): string
  * derived from the cluster id and node id, because every voter must get the same list.
  */
 const formatInitialVoter = (properties: ReadonlyMap<string, string>, clusterId: string): string => {
-  const name = properties.get('controller.listener.names')?.split(',')[0]?.trim() ?? 'CONTROLLER'
-  const named = ['advertised.listeners', 'listeners'].flatMap((key) =>
+  const listenerName = properties.get('controller.listener.names')?.split(',')[0]?.trim() ?? 'CONTROLLER'
+  const listeners = ['advertised.listeners', 'listeners'].flatMap((key) =>
     (properties.get(key) ?? '').split(',').map((each) => each.trim()),
   )
   const [host = '', port = ''] =
-    /^(.*):(\d+)$/.exec(named.find((each) => each.startsWith(`${name}://`))?.slice(name.length + 3) ?? '')?.slice(1) ??
-    []
+    /^(.*):(\d+)$/
+      .exec(listeners.find((each) => each.startsWith(`${listenerName}://`))?.slice(listenerName.length + 3) ?? '')
+      ?.slice(1) ?? []
   const id = properties.get('node.id') ?? ''
   const voterHost = WILDCARD_LISTENER_HOSTS.has(host) ? 'localhost' : host
   const directoryId = deriveKafkaUuid(`${clusterId} ${id}`)
@@ -146,11 +152,11 @@ export const planNewClusterFormat = async (
  */
 const readServerIds = async (node: ProcessNode): Promise<readonly string[]> => {
   const properties = await readNodeProperties(node)
-  const more = properties.get('dynamicConfigFile')
+  const dynamicFile = properties.get('dynamicConfigFile')
   const dynamic =
-    more === undefined || !existsSync(resolve(node.home, more))
+    dynamicFile === undefined || !existsSync(resolve(node.home, dynamicFile))
       ? []
-      : [...parseServerProperties(readFileSync(resolve(node.home, more), 'utf8')).keys()]
+      : [...parseServerProperties(readFileSync(resolve(node.home, dynamicFile), 'utf8')).keys()]
   return unique([...properties.keys(), ...dynamic].flatMap((key) => /^server\.(\d+)$/.exec(key)?.[1] ?? []))
 }
 
@@ -165,6 +171,7 @@ export const assignZooKeeperIds = async (ensemble: readonly ProcessNode[]): Prom
   for (const node of ensemble.filter((each) => !hasMyid(each))) {
     const servers = await readServerIds(node)
     if (servers.length === 0) continue
+    // `zk1` takes id 1, but `zk11` does not. Any other free id fits only if all servers are on this machine.
     const free = servers.filter((id) => !taken.has(id))
     const id =
       free.find((each) => node.name.endsWith(each) && !/\d$/.test(node.name.slice(0, -each.length))) ??

@@ -26,20 +26,20 @@ const CONNECT_TIMEOUT_MS: Millis = 500
 
 /** Returns every address that the node binds, including its controller listener. */
 const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, string>): readonly string[] => {
-  const named = (properties.get('listeners') ?? '').split(',').flatMap((each) => {
+  const fromListeners = (properties.get('listeners') ?? '').split(',').flatMap((each) => {
     const [, host, port] = /^\s*[^:]+:\/\/(.*):(\d+)\s*$/.exec(each) ?? []
     return host === undefined || port === undefined || port === '0'
       ? []
       : [`${WILDCARD_LISTENER_HOSTS.has(host) ? '127.0.0.1' : host}:${port}`]
   })
-  return unique(named.length > 0 ? named : node.listeners)
+  return unique(fromListeners.length > 0 ? fromListeners : node.listeners)
 }
 
-/** Whether something on this machine accepts connections at `host:port`. */
+/** Returns whether a program on this machine accepts connections at `host:port`. */
 export const isPortListening = (address: string): Promise<boolean> => {
-  const at = address.lastIndexOf(':')
+  const colon = address.lastIndexOf(':')
   return canConnect(
-    { host: address.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(address.slice(at + 1)) },
+    { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) },
     CONNECT_TIMEOUT_MS,
   )
 }

@@ -131,6 +131,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       ).flat()
     },
     dataFiles: async (nodeName, paths, signal) => {
+      // This throws for an unknown name.
       getNode(nodeName)
       return readDataFilesByShell(openLocalShell(signal), paths)
     },
@@ -184,6 +185,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     diskSpace: {
       clear: async (nodeName, signal) => {
         const node = getNode(nodeName)
+        // With `uid: null`, this throws unless the node is stopped.
         await recheckNodeProcess(node, { name: nodeName, uid: null })
         return deleteLogDirLeftovers(await listNodeDataDirs(node), signal)
       },

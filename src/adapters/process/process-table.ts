@@ -24,8 +24,10 @@ export interface NodeProcess {
 /** One process as the table shows it. `args` is null where only the joined command line is known. */
 export interface ProcessTableRow {
   readonly pid: number
+  /** The start time as the system gives it. It is only compared, as a part of the process's uid. */
   readonly start: string
   readonly startedAt: Instant
+  /** The state's letter, such as `T` for paused or `Z` for a zombie. */
   readonly state: string
   readonly args: readonly string[] | null
   readonly command: string
@@ -54,6 +56,7 @@ const readProcRow = (pid: number, boot: number): ProcessTableRow | null => {
     // Kernel threads and zombies have no command line.
     if (cmdline === '') return null
     const fields = readProcStatFields(pid)
+    // This field has the start time, in ticks since the boot.
     const start = fields[19] ?? '0'
     const args = cmdline.replace(/\0$/, '').split('\0')
     return {
@@ -108,7 +111,7 @@ const readTableFromPs = async (): Promise<readonly ProcessTableRow[]> => {
   }
 }
 
-/** Every process of this machine except zombies and dead ones. Throws `process-table-unreadable`. */
+/** Returns every process of this machine except zombies and dead ones. Throws `process-table-unreadable`. */
 export const readProcessTable = async (): Promise<readonly ProcessTableRow[]> => {
   const names: readonly string[] = await readdir('/proc').catch(() => [])
   const rows = names.includes('stat') ? await readTableFromProc(names) : await readTableFromPs()

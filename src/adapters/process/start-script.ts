@@ -30,8 +30,8 @@ const CHUNK_BYTES = 64 * KIB
 const MAX_TAIL_BYTES = 8 * MIB
 
 /**
- * The last `count` lines of a file, oldest first; reads no more than needed, 8 MiB at most. Empty when there is no such
- * file.
+ * Returns the last `count` lines of a file, oldest first, or none if there is no such file. It reads backwards from the
+ * end, and no more than `MAX_TAIL_BYTES`.
  */
 export const readFileTail = async (path: string, count: number): Promise<readonly string[]> => {
   if (count <= 0) return []
@@ -43,21 +43,22 @@ export const readFileTail = async (path: string, count: number): Promise<readonl
 
   try {
     let start = (await file.stat()).size
-    const first = Math.max(0, start - MAX_TAIL_BYTES)
+    const minStart = Math.max(0, start - MAX_TAIL_BYTES)
     const parts: Buffer[] = []
-    let lines = 0
-    while (start > first && lines <= count) {
-      const length = Math.min(CHUNK_BYTES, start - first)
+    let lineBreaks = 0
+    while (start > minStart && lineBreaks <= count) {
+      const length = Math.min(CHUNK_BYTES, start - minStart)
       start -= length
       const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, start)
       const part = buffer.subarray(0, bytesRead)
       parts.unshift(part)
-      for (let at = part.indexOf(10); at >= 0; at = part.indexOf(10, at + 1)) lines += 1
+      for (let at = part.indexOf(10); at >= 0; at = part.indexOf(10, at + 1)) lineBreaks += 1
     }
-    const read = Buffer.concat(parts)
-    let hole = 0
-    while (read[hole] === 0) hole += 1
-    return splitOutputLines(read.subarray(hole).toString('utf8')).slice(-count)
+
+    const tail = Buffer.concat(parts)
+    let leadingZeros = 0
+    while (tail[leadingZeros] === 0) leadingZeros += 1
+    return splitOutputLines(tail.subarray(leadingZeros).toString('utf8')).slice(-count)
   } finally {
     await file.close()
   }
@@ -82,6 +83,7 @@ export const readProcessLastExit = async (
     : unknown('its exit was not recorded', path)
 }
 
+/** Returns the commands that rename each log to the next higher number, the oldest first. */
 const buildLogRotation = (): readonly string[] => {
   const name = (at: number) => (at === 0 ? NODE_LOG_FILE : `out.${at}.log`)
   return Array.from({ length: ROTATED_LOG_COUNT }, (_, at) => ROTATED_LOG_COUNT - 1 - at).map(
@@ -111,6 +113,10 @@ export const GUARDED_START_ARG = 'guarded'
 export const getStateFileFormat = ({ format, dataDirs }: ProcessNode): StorageFormat | null =>
   format === null ? null : { argv: [...format, '--ignore-formatted'], dirs: dataDirs, guarded: false }
 
+/**
+ * Returns the lines of the script that format the node's new directories. They format nothing if a directory has data
+ * but no meta.properties.
+ */
 const buildFormatLines = ({ argv, dirs, guarded }: StorageFormat): readonly string[] => {
   const ignored = NON_DATA_FILES.map((name) => `-e ${shellQuote(`^${name.replace('.', '[.]')}`)}`).join(' ')
   return [

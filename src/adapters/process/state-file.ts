@@ -145,7 +145,7 @@ export const hasFolderDisks = ({ disks, tools, nodes }: ProcessState): boolean =
   nodes.every(({ name, dataDirs }) => dataDirs.every((path) => path.startsWith(`${join(dirname(tools), name)}/`)))
 
 /**
- * Which data directories count as disks, so that an empty or missing one is a lost disk: all, none, or the listed ones.
+ * Returns which data directories count as disks: all in a lab, and otherwise those that the operator has declared lost.
  */
 export const getDiskFolders = (state: ProcessState): DiskFolders => hasFolderDisks(state) || (state.lost ?? [])
 

@@ -48,14 +48,14 @@ export const resolveLogDirs = (
   properties: ReadonlyMap<string, string>,
   node: Pick<ProcessNode, 'dataDirs' | 'home'>,
 ): ProcessLogDirs => {
-  const named = (properties.get('log.dirs') ?? properties.get('log.dir') ?? '')
+  const configured = (properties.get('log.dirs') ?? properties.get('log.dir') ?? '')
     .split(',')
     .flatMap((path) => path.trim() || [])
-  const own = named.length > 0 ? named.map((path) => resolve(node.home, path)) : node.dataDirs
+  const logDirs = configured.length > 0 ? configured.map((path) => resolve(node.home, path)) : node.dataDirs
   const metadata = properties.get('metadata.log.dir')
     ? resolve(node.home, properties.get('metadata.log.dir') ?? '')
     : null
-  return { paths: unique(compact([...own, metadata])), metadata }
+  return { paths: unique(compact([...logDirs, metadata])), metadata }
 }
 
 /**
@@ -99,13 +99,13 @@ export const findUnwritableReason = async (path: string): Promise<'read-only' | 
 const readPropertiesFile = async (file: string): Promise<ReadonlyMap<string, string>> =>
   parseServerProperties(await readFile(file, 'utf8'))
 
-/** The node's own properties; empty where the file cannot be read. */
+/** Returns the node's own properties, which are empty if the file cannot be read. */
 export const readNodeProperties = async (node: ProcessNode): Promise<ReadonlyMap<string, string>> =>
   parseServerProperties(await readOrEmpty(node.file))
 
 const isZooKeeper = (node: ProcessNode): boolean => node.roles.includes('zookeeper')
 
-/** Every directory that holds the node's data. */
+/** Returns every directory that holds the node's data. */
 export const listNodeDataDirs = async (node: ProcessNode): Promise<readonly string[]> =>
   isZooKeeper(node) || !keepsClusterData(node)
     ? node.dataDirs
@@ -180,6 +180,7 @@ const readSpace = async (path: string): Promise<Pick<NodeVolume, 'usableBytes' |
     if ((await findUnwritableReason(path)) === 'read-only')
       return { usableBytes: known(0, `${by}: it is mounted read-only`), ...total, readOnly: true }
     return {
+      // A file system without a limit on inodes, such as btrfs, reports 0 `files`.
       usableBytes: files > 0 && ffree === 0 ? known(0, `${by}: it has no inode left`) : known(bavail * bsize, by),
       ...total,
     }
@@ -246,11 +247,13 @@ export const readProcessNodeId = async (node: ProcessNode, volumes: readonly Nod
     const ids = await Promise.all(volumes.map(({ path }) => readDiskNodeId(path)))
     const [first, ...others] = ids.filter((id) => id !== null)
     if (first === undefined) return await readConfiguredId(node)
-    const other = others.find((id) => id.known && first.known && id.value !== first.value)
-    if (!other?.known || !first.known) return first
+
+    // The id is unknown if two directories have different ones.
+    const conflicting = others.find((id) => id.known && first.known && id.value !== first.value)
+    if (!conflicting?.known || !first.known) return first
     return unknown(
-      `its directories belong to broker ${first.value} and broker ${other.value}`,
-      `${first.by}, ${other.by}`,
+      `its directories belong to broker ${first.value} and broker ${conflicting.value}`,
+      `${first.by}, ${conflicting.by}`,
     )
   } catch (error) {
     return unknown(errorMessage(error), node.home)
@@ -284,10 +287,10 @@ export const parseMountPoints = (text: string): readonly string[] =>
  */
 export const formatMountCommand = (path: string, fstab: string, mounts: string): string => {
   const mounted = parseMountPoints(mounts)
-  const [missing] = parseMountPoints(fstab)
+  const [unmounted] = parseMountPoints(fstab)
     .filter((point) => isInsideFolder(path, point) && !mounted.includes(point))
     .sort((a, b) => b.length - a.length)
-  return missing === undefined ? `mount /dev/______ ${shellQuote(path)}` : `mount ${shellQuote(missing)}`
+  return unmounted === undefined ? `mount /dev/______ ${shellQuote(path)}` : `mount ${shellQuote(unmounted)}`
 }
 
 /**
@@ -298,8 +301,8 @@ export const findUnmountedDataDirs = async (state: ProcessState): Promise<readon
   const folders = getDiskFolders(state)
   const [fstab, mounts] = await Promise.all([readOrEmpty('/etc/fstab'), readOrEmpty('/proc/self/mounts')])
   const found = state.nodes.filter(keepsClusterData).map(async (node) => {
-    const loose = (await readProcessVolumes(node, folders)).filter((volume) => mayBeUnmounted(volume.state))
-    return loose.map((volume): UnusedVolume => {
+    const maybeUnmounted = (await readProcessVolumes(node, folders)).filter((volume) => mayBeUnmounted(volume.state))
+    return maybeUnmounted.map((volume): UnusedVolume => {
       const what = `data directory of ${node.name}, empty or missing, and not a mounted file system`
       return { name: volume.path, what, state: volume.state, giveBack: formatMountCommand(volume.path, fstab, mounts) }
     })

@@ -82,9 +82,10 @@ const acquireRunLock = async (
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const file = openRunLockFile(folder, target)
   const tokenPath = `${toLockPath(folder, target)}.fence`
-  const canTakeOver = (before: LockHolder): boolean =>
-    before.run === takeOver || (before.run === run && checkHolderAlive(before) === false)
-  const holder = await file.acquire(canTakeOver, async (before) => {
+
+  const canTakeOver = (previous: LockHolder): boolean =>
+    previous.run === takeOver || (previous.run === run && checkHolderAlive(previous) === false)
+  const holder = await file.acquire(canTakeOver, async (previous) => {
     const { user, host, pid } = getLocalActor()
     const lastFencingToken = Number(await readFile(tokenPath, 'utf8').catch(onCode(0, 'ENOENT'))) || 0
     return {
@@ -94,9 +95,11 @@ const acquireRunLock = async (
       pid,
       processStart: readProcessStart(pid) ?? 'unknown',
       since: Date.now(),
-      fence: Math.max(lastFencingToken, before?.fence ?? 0) + 1,
+      // `fence` is the fencing token, which must be higher than that of every earlier holder.
+      fence: Math.max(lastFencingToken, previous?.fence ?? 0) + 1,
     }
   })
+
   // Ignore a failure to remove the lock file, as on a disk that has become read-only. The run's own result matters
   // more, and this process ends soon.
   const release = (): Promise<void> => file.release(holder, unlinkQuietly)
@@ -104,10 +107,13 @@ const acquireRunLock = async (
     await release()
     throw error
   })
+
+  // Throws `lock-lost` if this run no longer has the lock.
   const check = (): void => {
-    const now = file.readSync()
-    if (now?.fence === holder.fence && now.run === run) return
-    const who = now === null ? 'the lock file is gone' : `run ${now.run} (${now.user}@${now.host}) took it over`
+    const current = file.readSync()
+    if (current?.fence === holder.fence && current.run === run) return
+    const who =
+      current === null ? 'the lock file is gone' : `run ${current.run} (${current.user}@${current.host}) took it over`
     throw new KdrError(`run ${run} no longer holds the lock on ${target.cluster}: ${who}`, {
       code: 'lock-lost',
       hint: 'this run has stopped; find out who works on the cluster',

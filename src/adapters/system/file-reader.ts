@@ -34,7 +34,8 @@ const ZEROS = Buffer.alloc(MIB)
  */
 const createLogCollector = (budget: CopyMemoryBudget): ChunkCollector => {
   const parts: Buffer[] = []
-  let zeros = 0
+  // Zeros are only counted at first. They are appended if data follows them.
+  let pendingZeros = 0
   const append = (part: Buffer): void => {
     chargeBudget(budget, part.length)
     parts.push(part)
@@ -43,11 +44,12 @@ const createLogCollector = (budget: CopyMemoryBudget): ChunkCollector => {
     let end = part.equals(ZEROS.subarray(0, part.length)) ? 0 : part.length
     while (part[end - 1] === 0) end -= 1
     if (end > 0) {
-      for (; zeros > 0; zeros -= Math.min(zeros, ZEROS.length)) append(ZEROS.subarray(0, zeros))
+      for (; pendingZeros > 0; pendingZeros -= Math.min(pendingZeros, ZEROS.length))
+        append(ZEROS.subarray(0, pendingZeros))
       // A copy, because the caller reuses its memory.
       append(Buffer.from(part.subarray(0, end)))
     }
-    zeros += part.length - end
+    pendingZeros += part.length - end
   }
   return { add, finish: () => Buffer.concat(parts) }
 }
@@ -108,9 +110,12 @@ async function* readTarFiles(path: string, chooseCollector: ChooseCollector): As
   const file = createReadStream(path)
   const gunzip = createGunzip()
   file.on('error', (error) => gunzip.destroy(error)).pipe(gunzip)
-  const own: ChooseCollector = (name, size) =>
+  const chooseByBaseName: ChooseCollector = (name, size) =>
     ZOOKEEPER_FILE_PATTERN.test(getBaseName(name)) ? chooseCollector(getBaseName(name), size) : null
-  for await (const { name, folder, content } of readTarEntries(gunzip, { chooseCollector: own, requireEndMark: true }))
+  for await (const { name, folder, content } of readTarEntries(gunzip, {
+    chooseCollector: chooseByBaseName,
+    requireEndMark: true,
+  }))
     if (!folder && ZOOKEEPER_FILE_PATTERN.test(getBaseName(name))) yield { name: getBaseName(name), content }
 }
 
@@ -140,21 +145,25 @@ const readAllFiles = async (
 const SNAPSHOTS_TO_KEEP = 3
 
 /**
- * From these names, the files that a server reads at its start: the newest snapshots and the logs since the oldest of
+ * Returns those of these names that a server reads at its start: the newest snapshots, and the logs since the oldest of
  * them.
  */
 const selectNeededFiles = (names: readonly string[]): ReadonlySet<string> => {
-  const numbered = (group: 1 | 2) =>
+  // Group 1 of the pattern has the zxid of a snapshot, and group 2 that of a log.
+  const listNewestFirst = (group: 1 | 2) =>
     names
       .flatMap((name) => {
         const hex = ZOOKEEPER_FILE_PATTERN.exec(name)?.[group]
         return hex === undefined ? [] : [{ name, zxid: BigInt(`0x${hex}`) }]
       })
       .sort((one, other) => (one.zxid > other.zxid ? -1 : 1))
-  const snapshots = numbered(1).slice(0, SNAPSHOTS_TO_KEEP)
-  const logs = numbered(2)
-  const before = logs.findIndex(({ zxid }) => zxid <= (snapshots.at(-1)?.zxid ?? 0n))
-  const kept = [...snapshots, ...(before < 0 ? logs : logs.slice(0, before + 1))]
+  const snapshots = listNewestFirst(1).slice(0, SNAPSHOTS_TO_KEEP)
+  const logs = listNewestFirst(2)
+
+  // A log is named after its first transaction, so the last log that begins at or before the oldest snapshot is needed
+  // too.
+  const oldestNeeded = logs.findIndex(({ zxid }) => zxid <= (snapshots.at(-1)?.zxid ?? 0n))
+  const kept = [...snapshots, ...(oldestNeeded < 0 ? logs : logs.slice(0, oldestNeeded + 1))]
   return new Set([...kept.map(({ name }) => name), 'acceptedEpoch', 'currentEpoch'])
 }
 
@@ -175,6 +184,7 @@ const readWantedFiles = async (
 const readZooKeeperFiles = async (paths: readonly string[]): Promise<readonly ZooKeeperFile[]> => {
   const all = await readWantedFiles(paths, () => true).catch(onCode(null, 'copy-too-large'))
   if (all !== null) return all
+  // This pass skips all contents, to get only the names.
   const needed = selectNeededFiles((await readAllFiles(paths, () => null)).map(({ name }) => name))
   return readWantedFiles(paths, (name) => needed.has(name))
 }
@@ -185,8 +195,9 @@ const readZooKeeperFiles = async (paths: readonly string[]): Promise<readonly Zo
  */
 export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (paths) => {
   const files = await readZooKeeperFiles(paths)
-  const seen = new Set<string>()
-  const duplicate = files.find(({ name }) => seen.size === seen.add(name).size)?.name
+  const names = new Set<string>()
+  // The set does not grow when a name is added a second time.
+  const duplicate = files.find(({ name }) => names.size === names.add(name).size)?.name
   if (duplicate !== undefined)
     throw usageError(
       `${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`,

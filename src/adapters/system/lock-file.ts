@@ -108,16 +108,16 @@ export const openLockFile = <Owner>(
     if ((await rename(path, aside).catch(onCode('gone', 'ENOENT'))) === 'gone') return true
     // An unreadable file may be another owner's half-written lock, so it is put back too. Without hard links, it is
     // copied back, but never over another lock.
-    const found = await read(aside).catch(() => null)
-    const same = found?.[identity] === expected[identity]
-    if (!same)
+    const actual = await read(aside).catch(() => null)
+    const isExpected = actual?.[identity] === expected[identity]
+    if (!isExpected)
       await link(aside, path).catch((error: unknown) => {
         // A third kdr has created the lock since the rename. Report the former owner, which may still run.
-        if (hasCode(error, 'EEXIST')) throw lockedError(found ?? expected)
+        if (hasCode(error, 'EEXIST')) throw lockedError(actual ?? expected)
         return copyFile(aside, path, constants.COPYFILE_EXCL)
       })
     await unlink(aside)
-    return same
+    return isExpected
   }
 
   return {
@@ -134,14 +134,15 @@ export const openLockFile = <Owner>(
      * `canTakeOver` does not accept.
      */
     acquire: async (
-      canTakeOver: (before: Owner) => boolean,
-      createOwner: (before: Owner | null) => Owner | Promise<Owner>,
+      canTakeOver: (previous: Owner) => boolean,
+      createOwner: (previous: Owner | null) => Owner | Promise<Owner>,
     ): Promise<Owner> => {
-      const before = await read()
-      if (before !== null && !canTakeOver(before)) throw lockedError(before)
-      const owner = await createOwner(before)
-      if ((before === null || (await tryRemove(before))) && (await tryCreate(JSON.stringify(owner)))) return owner
-      throw lockedError((await read()) ?? before ?? owner)
+      const previous = await read()
+      if (previous !== null && !canTakeOver(previous)) throw lockedError(previous)
+      const owner = await createOwner(previous)
+      if ((previous === null || (await tryRemove(previous))) && (await tryCreate(JSON.stringify(owner)))) return owner
+      // Another kdr was faster. If its lock is gone again by now, the error names the best owner that is known.
+      throw lockedError((await read()) ?? previous ?? owner)
     },
     /** Removes the lock file, unless it has another owner by now. */
     release: async (owner: Owner, remove: (path: string) => Promise<void> = unlink): Promise<void> => {

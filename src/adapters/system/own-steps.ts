@@ -21,6 +21,7 @@ const OUTPUT_WAIT_MS = seconds(0.5)
 
 const toFactsDocument = (facts: OwnStepFacts) => ({ schema: 'kdr/step/1', ...facts })
 
+/** Runs a step's command until it exits. If `signal` aborts first, it ends the command with all its children. */
 const runCommand = async (
   { command: [program = '', ...args], cwd, env }: OwnCommand,
   facts: OwnStepFacts,
@@ -40,25 +41,30 @@ const runCommand = async (
   const { pid } = child
   if (pid === undefined)
     return { state: 'failed', detail: `it did not start: ${errorMessage((await exit).error)}`, output: '' }
+
   let output = ''
-  const keep = (text: string): void => {
+  const appendOutput = (text: string): void => {
     output += text
     // Drop the line that was cut, because redaction would not recognise the remaining part of a secret.
     if (output.length > 2 * MAX_OUTPUT_CHARS) output = output.slice(-MAX_OUTPUT_CHARS).replace(/^[^\n]*/, '')
   }
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', keep).resume()
-  const hasEnded = new Promise<boolean>((settle) => {
+  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', appendOutput).resume()
+
+  const exitsInTime = new Promise<boolean>((settle) => {
     child.once('exit', () => settle(true))
     signal.addEventListener('abort', () => settle(false), { once: true })
     if (signal.aborted || child.exitCode !== null || child.signalCode !== null) settle(!signal.aborted)
   })
   const start = readProcessStart(pid)
+  // The caller gets the process's id and start time, so that it can find the command again if kdr is killed.
   if (start !== null) onStart({ pid, start })
-  const isInTime = await hasEnded
+
+  const isInTime = await exitsInTime
   const isStopped = isInTime || (await stopProcessGroup(pid))
   await Promise.race([exit, sleep(OUTPUT_WAIT_MS, null, { ref: false })])
   for (const stream of [child.stdin, child.stdout, child.stderr]) stream?.destroy()
   child.unref()
+
   if (!isInTime)
     return { state: 'timeout', detail: isStopped ? 'kdr has ended it' : `kdr could not end process ${pid}`, output }
   if (child.exitCode === null) return { state: 'unknown', detail: `it was killed by ${child.signalCode}`, output }
@@ -67,17 +73,22 @@ const runCommand = async (
 
 const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
 
+/**
+ * Returns the headers and body of a request. Without a configured body, the facts are sent as JSON. In a configured
+ * one, they are filled in with the escaping that its content type needs.
+ */
 const encodeBody = ({ method, headers, body }: OwnRequest, facts: OwnStepFacts) => {
   if (body === undefined && (method === 'GET' || method === 'DELETE')) return { headers, body: '' }
-  const given = Object.entries(headers).find(([name]) => name.toLowerCase() === 'content-type')?.[1]
+  const configuredType = Object.entries(headers).find(([name]) => name.toLowerCase() === 'content-type')?.[1]
   const text = typeof body === 'string' ? body : JSON.stringify(body ?? toFactsDocument(facts))
   const type =
-    given ?? (typeof body !== 'string' || /^\s*(?:\{\s*"|\[\s*[{"])/.test(body) ? 'application/json' : 'text/plain')
+    configuredType ??
+    (typeof body !== 'string' || /^\s*(?:\{\s*"|\[\s*[{"])/.test(body) ? 'application/json' : 'text/plain')
   let encode = (fact: string) => fact
   if (typeof body !== 'string' || type.includes('json')) encode = escapeJson
   else if (type.includes('urlencoded')) encode = encodeURIComponent
   return {
-    headers: given === undefined ? { ...headers, 'content-type': type } : headers,
+    headers: configuredType === undefined ? { ...headers, 'content-type': type } : headers,
     body: body === undefined ? text : fillInFacts(text, facts, encode),
   }
 }
@@ -108,6 +119,7 @@ const sendRequest = async (
   } catch (error) {
     if (signal.aborted) return { state: 'timeout', detail: `${host} may have got the request`, output: '' }
     const code = error instanceof KdrError ? errorCode(error.cause) : errorCode(error)
+    // An error without a code is treated like a broken connection.
     const mayHaveArrived = BROKEN_CONNECTION_PATTERN.test(code ?? 'EPIPE')
     return { state: mayHaveArrived ? 'unknown' : 'failed', detail: errorMessage(error), output: '' }
   }

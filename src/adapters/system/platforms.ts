@@ -34,19 +34,22 @@ export const unknownNodeNameError = (
     'no-such-member',
   )
 
-const formatChange = (name: string, was: string | null, now: string | null): string =>
-  `${name} has changed since kdr checked it: it was ${was ?? 'not running'} and is ${now ?? 'not running'}`
+const formatChange = (name: string, was: string | null, current: string | null): string =>
+  `${name} has changed since kdr checked it: it was ${was ?? 'not running'} and is ${current ?? 'not running'}`
 
-export const nodeUidChangedError = ({ name, uid }: NodeRef, now: string | null): KdrError =>
-  refusedChangeError(formatChange(name, uid, now), advise`Look again: ${kdrNext('diagnose')}`, 'member-changed')
+/**
+ * Builds the refusal for a node that has started or stopped since kdr read it. A uid identifies one start of a node.
+ */
+export const nodeUidChangedError = ({ name, uid }: NodeRef, currentUid: string | null): KdrError =>
+  refusedChangeError(formatChange(name, uid, currentUid), advise`Look again: ${kdrNext('diagnose')}`, 'member-changed')
 
 export type SurveyedApplication = Pick<KafkaApplication, 'name' | 'version'>
 
 /** Throws `application-changed` if an application's version is no longer the one that kdr has checked. */
-export const requireSameAppVersion = ({ name, version }: SurveyedApplication, now: string): void => {
-  if (now !== version)
+export const requireSameAppVersion = ({ name, version }: SurveyedApplication, currentVersion: string): void => {
+  if (currentVersion !== version)
     throw refusedChangeError(
-      formatChange(name, version, now),
+      formatChange(name, version, currentVersion),
       'Look again: run the same command',
       'application-changed',
     )
@@ -83,7 +86,7 @@ export const toNodeExitStatus = (code: number, oomKilled: boolean): NodeExitStat
 /** How long kdr waits for a process to end after SIGKILL. The kernel needs longer only if a disk hangs. */
 export const SIGKILL_TIMEOUT_MS = seconds(30)
 
-/** Whole seconds, at least one, as `docker stop`, `timeout` and systemd take them. */
+/** Converts to whole seconds, at least one, as `docker stop`, `timeout` and systemd take them. */
 export const toGraceSeconds = (grace: Millis): number => Math.max(1, Math.ceil(grace / 1000))
 
 /** Adds the addresses of the brokers or of ZooKeeper, unless the arguments have some. */

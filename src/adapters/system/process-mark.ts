@@ -22,7 +22,9 @@ const readOwnProcessMark = (): ProcessIdentity => ({
 const isProcessGone = (other: ProcessIdentity): boolean => {
   const mine = readOwnProcessMark()
   if (other.host !== mine.host || other.machine !== mine.machine) return false
+  // A reboot has ended the process. But without a machine id, this may be another machine with the same host name.
   if (other.boot !== mine.boot) return other.machine !== ''
+  // A process id can be looked up only in its own PID namespace.
   return other.namespace === mine.namespace && readProcessStart(other.pid) !== other.processStart
 }
 

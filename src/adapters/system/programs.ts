@@ -69,6 +69,7 @@ export const setLibraryVariable = (name: string, value: string | null): void => 
   else if (process.env[name] !== wanted) process.env[name] = wanted
 }
 
+/** Undoes `setLibraryVariable` in `env`, except where the caller has set a value of its own. */
 const withOriginalVariables = (env: ProgramEnv): ProgramEnv => ({
   ...env,
   ...Object.fromEntries(Object.entries(originalVariables).filter(([name]) => env[name] === process.env[name])),
@@ -83,7 +84,7 @@ const canExecute = (path: string): boolean => {
   }
 }
 
-/** The first executable file of this name. */
+/** Returns the first executable file of this name in the folders, or null. */
 export const findProgram = (name: string, folders: readonly string[]): string | null =>
   folders.map((folder) => join(folder, name)).find((file) => canExecute(file) && statSync(file).isFile()) ?? null
 
@@ -139,6 +140,7 @@ export const startProgram = async (
   child.stderr?.setEncoding('utf8').on('data', (text: string) => {
     stderr = `${stderr}${text}`.slice(-MIB)
   })
+
   const exit = new Promise<ProgramExit>((resolve) => {
     const onAbort = () => resolve({ code: null, signal: null, error: null, stderr })
     if (forceKillAfter === undefined) {
@@ -229,10 +231,12 @@ const GROUP_STOP_MS = { grace: 2000, poll: 50 }
  */
 export const stopProcessGroup = async (pid: number): Promise<boolean> => {
   try {
+    // A negative id means a process group, but -1 would mean every process, and 0 kdr's own group.
     if (!Number.isInteger(pid) || pid <= 1) return false
     process.kill(-pid, 'SIGTERM')
     for (let waited = 0; waited < GROUP_STOP_MS.grace; waited += GROUP_STOP_MS.poll) {
       await sleep(GROUP_STOP_MS.poll)
+      // Signal 0 only tests the group. It throws ESRCH once the group is gone.
       process.kill(-pid, 0)
     }
     return process.kill(-pid, 'SIGKILL')
@@ -270,20 +274,23 @@ export const openProgramStream = (
   watch: (running: RunningProgram, stream: Duplex) => unknown,
 ): Duplex => {
   let child: ChildProcessWithoutNullStreams | undefined
-  let awaitReason = async (): Promise<unknown> => null
+  // Gives `watch` the time to report a failure before the stream ends. It does nothing once there has been output.
+  let waitForWatch = async (): Promise<unknown> => null
+
   const attach = (running: RunningProgram): void => {
     child = running.child
     const { stdout } = child
     const watched = watch(running, stream)
-    awaitReason = async () =>
+    waitForWatch = async () =>
       (await Promise.race([running.exit, sleep(EXIT_WAIT_MS, null, { ref: false })])) !== null && watched
     stdout.resume().on('data', (chunk: Buffer) => {
-      awaitReason = async () => null
+      waitForWatch = async () => null
       if (!stream.push(chunk)) stdout.pause()
     })
     // A program that did not start has no end of output, only an error.
-    if (child.pid !== undefined) stdout.once('end', () => void awaitReason().then(() => stream.push(null)))
+    if (child.pid !== undefined) stdout.once('end', () => void waitForWatch().then(() => stream.push(null)))
   }
+
   const stream: Duplex = new Duplex({
     construct: (done) => {
       startProgram(program, args, { stdin: 'pipe' })
@@ -292,7 +299,7 @@ export const openProgramStream = (
     },
     read: () => child?.stdout.resume(),
     write: (chunk: Buffer, _, done) =>
-      child?.stdin.write(chunk, (error) => (error ? void awaitReason().then(() => done(error)) : done())),
+      child?.stdin.write(chunk, (error) => (error ? void waitForWatch().then(() => done(error)) : done())),
     final: (done) => child?.stdin.end(done),
     destroy: (error, done) => {
       child?.kill()

@@ -101,6 +101,7 @@ const RUN_ID_PATTERN = /^[A-Za-z0-9][\w.-]*$/
  */
 const measureCompleteLines = (bytes: Buffer): number => bytes.lastIndexOf(0x0a) + 1
 
+/** Opens a journal for appending, after it has removed a last line that a crash has cut off. */
 const openJournalFile = (path: string): JournalFile => {
   const handle = fs.openSync(path, 'r+')
   let size = measureCompleteLines(fs.readFileSync(path))
@@ -151,6 +152,7 @@ const openRunFolder = (root: string, id: string, path: string): RunFolder => ({
   path,
   read: () => readJournalLines(join(path, JOURNAL_FILE)),
   open: () => openJournalFile(join(path, JOURNAL_FILE)),
+  // Both `evidence` and `keep` save a file of evidence: the first from a text, the second from a stream.
   evidence: (name, content) => {
     try {
       return writeEvidence(path, name, content)
@@ -168,17 +170,17 @@ const createRunFolder = (root: string, runs: string, id: string): RunFolder => {
   if (!RUN_ID_PATTERN.test(id))
     throw new KdrError(`${id} is not a name for a run`, { code: 'bad-run-name', exit: 'usage' })
   const path = join(runs, id)
-  let made = false
+  let isCreated = false
   try {
     makeFolderDurably(runs)
     fs.mkdirSync(path, { mode: 0o700 })
-    made = true
+    isCreated = true
     // Check the free space first. It is better not to start than to have the journal run out of space half-way.
     probeJournalSpace(join(path, JOURNAL_FILE))
     syncFolder(path)
     syncFolder(runs)
   } catch (error) {
-    if (made) fs.rmSync(path, { recursive: true, force: true })
+    if (isCreated) fs.rmSync(path, { recursive: true, force: true })
     throw stateFolderError(root, 'a journal', 'run-store-unwritable', error)
   }
   return openRunFolder(root, id, path)
@@ -212,14 +214,15 @@ const replaceFile = (path: string, text: string): void => {
 }
 
 /**
- * Writes these lines as the journal of a run on this machine, and creates the run if needed. An existing journal that
- * contradicts them is saved as evidence. Throws `run-store-unwritable`.
+ * Writes the journal of a run that kdr has fetched from the team's shared store, and creates the run on this machine if
+ * needed. An existing journal that contradicts these lines is saved as evidence. Throws `run-store-unwritable`.
  */
 export const installJournal = (root: string, id: string, lines: readonly string[]): RunFolder => {
   const store = createFileRunStore(root)
   const folder = store.list().includes(id) ? store.find(id) : store.create(id)
-  const own = folder.read().lines
-  if (own.some((line, at) => line !== lines[at])) folder.evidence('journal-diverged.ndjson', `${own.join('\n')}\n`)
+  const localLines = folder.read().lines
+  if (localLines.some((line, at) => line !== lines[at]))
+    folder.evidence('journal-diverged.ndjson', `${localLines.join('\n')}\n`)
   try {
     replaceFile(join(folder.path, JOURNAL_FILE), `${lines.join('\n')}\n`)
     syncFolder(folder.path)

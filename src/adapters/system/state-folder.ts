@@ -25,7 +25,7 @@ export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_
 const findExistingAncestor = (path: string): string =>
   fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path))
 
-/** The bytes that this user can still write to a folder, or to the parent in which it would be created. */
+/** Returns the bytes that this user can still write to a folder, or to the parent in which it would be created. */
 export const readFreeBytes = (path: string): number => {
   const { bavail, bsize } = fs.statfsSync(findExistingAncestor(path))
   return bavail * bsize
@@ -34,7 +34,7 @@ export const readFreeBytes = (path: string): number => {
 /** Magic numbers of statfs(2): tmpfs and ramfs. */
 const IN_MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
 
-/** Whether the path is on a file system in memory, which is lost at a reboot. */
+/** Returns whether the path is on a file system in memory, which is lost at a reboot. */
 export const isOnMemoryFileSystem = (path: string): boolean => {
   try {
     return process.platform === 'linux' && IN_MEMORY_FS_TYPES.has(fs.statfsSync(findExistingAncestor(path)).type)
@@ -50,12 +50,12 @@ const MIN_FREE_BYTES = 64 * MIB
  * is none.
  */
 const findOtherDisk = (root: string): string | null => {
-  const here = fs.statSync(findExistingAncestor(root)).dev
+  const rootDevice = fs.statSync(findExistingAncestor(root)).dev
   const fits = (path: string): boolean => {
     try {
       fs.accessSync(path, fs.constants.W_OK | fs.constants.X_OK)
       const { bavail, bsize } = fs.statfsSync(path)
-      return fs.statSync(path).dev !== here && bavail * bsize >= MIN_FREE_BYTES && !isOnMemoryFileSystem(path)
+      return fs.statSync(path).dev !== rootDevice && bavail * bsize >= MIN_FREE_BYTES && !isOnMemoryFileSystem(path)
     } catch {
       return false
     }

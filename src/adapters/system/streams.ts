@@ -6,7 +6,7 @@ import { omitUndefined } from '../../collections.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 
-/** Options for `connect` that let a plain socket read directly into the caller's buffer. */
+/** Returns options for `connect` that let a plain socket read directly into `intake`, the caller's buffer. */
 export const buildOnReadOptions = (intake: ReceiveBuffer | undefined): { readonly onread?: OnReadOpts } => {
   if (intake === undefined) return {}
   const callback = (bytes: number): boolean => {
@@ -125,7 +125,7 @@ export const createDeferredSocket = (
 
 export const socketError = (code: string, message: string): Error => Object.assign(new Error(message), { code })
 
-/** Whether this machine can connect to the address within `timeout`. */
+/** Returns whether this machine can connect to the address within `timeout`. */
 export const canConnect = ({ host, port }: SocketAddress, timeout: Millis, signal?: AbortSignal): Promise<boolean> =>
   new Promise((resolve) => {
     const socket = connect({ host, port, timeout, ...omitUndefined({ signal }) })

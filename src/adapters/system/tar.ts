@@ -90,6 +90,8 @@ export async function* readTarEntries(
   }
   try {
     for (let longName: string | null = null; ; ) {
+      // Each entry begins with a header block, and a block of zeros ends the archive. A header has the name at byte 0,
+      // the time at 136, the type at 156, the format at 257, and the name's prefix at 345.
       const block = await take(BLOCK_BYTES, createChunkCollector())
       if (block.length < BLOCK_BYTES || block[0] === 0) return
       const size = readSizeField(block)
@@ -97,12 +99,15 @@ export async function* readTarEntries(
         throw new Error('the archive is not tar')
       const padding = (BLOCK_BYTES - (size % BLOCK_BYTES)) % BLOCK_BYTES
       const type = String.fromCharCode(block[156] ?? 0)
+
+      // These entries (PAX and GNU) only carry the long name of the next entry.
       if (type === 'x' || type === 'L') {
         const content = await take(size, collectIfSmall('', size))
         await take(padding, null)
         longName = type === 'x' ? parsePaxPath(content) : readStringField(content, 0, content.length)
         continue
       }
+
       const prefix = readStringField(block, 345, 155)
       const name = longName ?? `${prefix === '' ? '' : `${prefix}/`}${readStringField(block, 0, 100)}`
       longName = null

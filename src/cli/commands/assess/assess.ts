@@ -75,7 +75,9 @@ type AssessInvocation = InvocationOf<typeof spec>
 interface AssessRequest {
   readonly invocation: AssessInvocation
   readonly ports: ReadPorts
+  /** The survey of the cluster as it is now. */
   readonly now: SavedSurvey
+  /** The partitions that runs on this machine have restored from a backup. */
   readonly restored: readonly RestoredPartitionReport[]
   /** The recoveries of this cluster that are recorded on this machine, oldest first. */
   readonly recoveries: readonly RecordedRecovery[]
@@ -97,6 +99,7 @@ const assessAgainst = async (
   const { assessLosses } = await import('../../../steps/checks/assess-loss.ts')
   const { signal } = invocation.interruption
   const assessment = await assessLosses(ports.kafka, { against, now, restored }, signal)
+  // `--against cluster:NAME` may name this very cluster. There are no records of another one to compare then.
   const isItself = against.name === now.cluster && against.survey.clusterId === now.clusterId
   if (against.kind !== 'cluster' || isItself) return { assessment, because: against.because }
 
@@ -107,6 +110,8 @@ const assessAgainst = async (
       signal,
     ),
   )
+  // Judge by the compared records, because the offsets of a mirrored cluster can look complete while records are
+  // missing.
   return { assessment: concludeAssessment({ ...assessment, partitions, changed: 0 }), because: against.because }
 }
 
@@ -116,59 +121,62 @@ const assessAgainst = async (
  */
 const compareWithOneBaseline = async (
   request: AssessRequest,
-  latest: readonly RecordedRecovery[],
+  latestRuns: readonly RecordedRecovery[],
 ): Promise<AssessResult> => {
   const { invocation, now, restored, recoveries } = request
   const { assessment, because } = await assessAgainst(
     request,
-    await findAssessBaseline(invocation, { now, restored, recovery: latest[0] ?? null }),
+    await findAssessBaseline(invocation, { now, restored, recovery: latestRuns[0] ?? null }),
   )
   const { time } = parseAgainstFlag(invocation)
-  const losing = recoveries.filter(
+  const laterRunsWithLoss = recoveries.filter(
     ({ began, lost, mayHaveLost }) => began > assessment.against.takenAt && (mayHaveLost || (lost ?? 0) > 0),
   )
+  // A baseline says nothing about later records. So doubt one that is much older than the named time, or than a run
+  // with a loss.
   const doubts = [
     ...(time === null
       ? []
       : listStaleBaselineDoubts(assessment, Math.min(time, now.takenAt), 'the time that you named')),
-    ...losing.flatMap((recovery) => listBaselineDoubts(assessment, recovery, recoveries)),
+    ...laterRunsWithLoss.flatMap((recovery) => listBaselineDoubts(assessment, recovery, recoveries)),
   ]
   return { assessment: mergeAssessments(assessment, [], doubts), because }
 }
 
-/** Compares the cluster with the last baseline before each run in `latest`, and merges the results. */
+/** Compares the cluster with the last baseline before each run of the latest recovery, and merges the results. */
 const compareWithEachRun = async (
   request: AssessRequest,
-  latest: readonly RecordedRecovery[],
+  latestRuns: readonly RecordedRecovery[],
 ): Promise<AssessResult> => {
   const { invocation, now, recoveries } = request
-  const compared = new Map<string, AssessResult>()
+  const resultsByBaseline = new Map<string, AssessResult>()
   const doubts: string[] = []
-  for (const recovery of latest) {
+  for (const recovery of latestRuns) {
     // Count only the topics that were restored up to the next successful run. Later restores belong to a later failure.
     const until =
-      latest.find(({ began, verified }) => verified && began >= recovery.began)?.began ?? Number.POSITIVE_INFINITY
+      latestRuns.find(({ began, verified }) => verified && began >= recovery.began)?.began ?? Number.POSITIVE_INFINITY
     const restored = request.restored.filter(({ restoredAt }) => restoredAt <= until)
     const against = await findAssessBaseline(invocation, { now, restored, recovery }).catch(
       onCode(null, 'nothing-to-compare'),
     )
-    // Skip a run that has itself measured that it lost nothing, unless there is a saved survey. A backup could add
-    // nothing.
+    // Skip a run that has itself measured that it lost nothing, unless its baseline is a saved survey. A comparison
+    // with a backup would add nothing to that measurement.
     if (against?.kind !== 'survey' && hasLostNothing(recovery)) continue
     if (against === null) {
       doubts.push(`there is no saved state and no backup from before run ${recovery.run}`)
       continue
     }
 
-    const found = compared.get(against.name) ?? (await assessAgainst(request, against))
-    compared.set(against.name, found)
-    doubts.push(...listBaselineDoubts(found.assessment, recovery, recoveries))
+    const result = resultsByBaseline.get(against.name) ?? (await assessAgainst(request, against))
+    resultsByBaseline.set(against.name, result)
+    doubts.push(...listBaselineDoubts(result.assessment, recovery, recoveries))
   }
 
-  const [first, ...others] = Array.from(compared.values(), ({ assessment }) => assessment)
-  if (first === undefined) return compareWithOneBaseline(request, latest)
+  const [first, ...others] = Array.from(resultsByBaseline.values(), ({ assessment }) => assessment)
+  // Nothing was compared if there was no recent recovery, or if the loop has skipped all of its runs.
+  if (first === undefined) return compareWithOneBaseline(request, latestRuns)
   const assessment = mergeAssessments(first, others, doubts)
-  return { assessment, because: compared.get(assessment.against.name)?.because ?? null }
+  return { assessment, because: resultsByBaseline.get(assessment.against.name)?.because ?? null }
 }
 
 /**
@@ -176,10 +184,10 @@ const compareWithEachRun = async (
  * `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup.
  */
 const compareWithBaselines = (request: AssessRequest): Promise<AssessResult> => {
-  const latest = findLatestRecoveryRuns(request.recoveries, request.now.takenAt)
+  const latestRuns = findLatestRecoveryRuns(request.recoveries, request.now.takenAt)
   return parseAgainstFlag(request.invocation).name === null
-    ? compareWithEachRun(request, latest)
-    : compareWithOneBaseline(request, latest)
+    ? compareWithEachRun(request, latestRuns)
+    : compareWithOneBaseline(request, latestRuns)
 }
 
 /**
@@ -260,20 +268,21 @@ const printSavedSurvey = (
   for (const what of survey.missing) printWrapped(terminal, `incomplete: ${what}`)
 }
 
+/** Runs `kdr assess --save`. It saves a survey to the file that the flag names, or else to the backup store. */
 const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> => {
   const { save, overwrite = false } = invocation.options
-  const named = typeof save === 'string' ? save : undefined
-  const chosen = named === undefined ? chooseBackupStore(invocation) : null
+  const file = typeof save === 'string' ? save : undefined
+  const chosenStore = file === undefined ? chooseBackupStore(invocation) : null
   const world = await openWorld(invocation, 'read')
   const busy = openBusyLine(invocation.terminal, await loadTextStyle(invocation.terminal))
-  const store = chosen === null ? null : await openBackupStore(chosen, { create: true })
+  const store = chosenStore === null ? null : await openBackupStore(chosenStore, { create: true })
 
   try {
     busy.update('reading the offsets of every partition')
     const survey = await captureOrExplain(world, invocation.interruption.signal)
     const saved =
       store === null
-        ? saveSurveyToFile(resolve(named ?? ''), survey, overwrite)
+        ? saveSurveyToFile(resolve(file ?? ''), survey, overwrite)
         : await saveSurveyToStore(store, survey, invocation)
     if (store !== null) await saveNodes(invocation, world, store, invocation.interruption.signal)
     busy.close()
@@ -313,6 +322,7 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
       onProgress: (text) => busy.update(text),
     })
     busy.close()
+
     if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment))
     else if (terminal.format === 'csv') printLines(terminal, formatAssessmentCsv(assessment))
     else

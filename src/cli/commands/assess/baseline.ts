@@ -73,19 +73,22 @@ const MAX_GAPS_SHOWN = 3
  * Surveys the other cluster of `--against cluster:NAME`. If that cluster does not answer and is mirrored to this one,
  * the error says up to what time MirrorMaker had copied its records.
  */
-const surveyOtherCluster = (invocation: Invocation, name: string, own: string): Promise<SavedSurvey> =>
+const surveyOtherCluster = (invocation: Invocation, name: string, ownCluster: string): Promise<SavedSurvey> =>
   withWorld(withClusterName(invocation, name), 'read', (world) => {
     const { signal } = invocation.interruption
     return captureSavedSurvey(world, signal).catch(
       onKdrError(signal, async (error) => {
-        const seen = await withPairOfCluster(invocation, own, (pair) => glanceAtPair(pair, world.surveyTimeout, signal))
-        if (seen?.source !== name || !seen.lag.known) throw error
-        const since = formatUtcTime(seen.at - seen.lag.value)
-        const message = `${error.message}; by its heartbeats, the mirror has copied the records up to ${since}`
+        const mirror = await withPairOfCluster(invocation, ownCluster, (pair) =>
+          glanceAtPair(pair, world.surveyTimeout, signal),
+        )
+        // The lag of the mirror helps only if the unreachable cluster is the mirror's source.
+        if (mirror?.source !== name || !mirror.lag.known) throw error
+        const copiedUntil = formatUtcTime(mirror.at - mirror.lag.value)
+        const message = `${error.message}; by its heartbeats, the mirror has copied the records up to ${copiedUntil}`
         throw new KdrError(message, {
           code: error.code,
           exit: error.exit,
-          hint: kdr('failover', seen.pair.name, '--dry-run'),
+          hint: kdr('failover', mirror.pair.name, '--dry-run'),
         })
       }),
     )
@@ -96,6 +99,7 @@ const readSurveyFile = async (path: string): Promise<SavedSurvey> =>
 
 const isArchiveFileName = (name: string): boolean => /\.tar\.gz$|\.manifest\.json$/.test(name)
 
+/** Reads the baseline that `--against` names: a survey in a local file, or a survey or backup in the store. */
 const readNamedBaseline = async (
   invocation: Invocation,
   given: string,

@@ -84,6 +84,7 @@ interface LossRow {
 /** Groups the partitions of a topic with the same state; the greatest loss comes first. */
 const groupLossRows = (partitions: readonly PartitionAssessment[]): readonly LossRow[] => {
   const rows = groupBy(partitions, ({ topic, state, lost }) => `${topic} ${state} ${lost === null ? '?' : lost > 0}`)
+  // An unknown loss counts as half a record, so that it sorts after a counted loss and before no loss.
   const lostIn = (row: readonly PartitionAssessment[]): number => sumBy(row, ({ lost }) => lost ?? 0.5)
   return [...rows.values()]
     .sort((a, b) => lostIn(b) - lostIn(a))
@@ -98,25 +99,26 @@ const formatLostCount = (partitions: readonly PartitionAssessment[]): string => 
   return lost === 0 ? 'nothing lost' : `${formatThousands(lost)} lost`
 }
 
+/** Formats the partitions of a row, and below them the reason for the one that has lost the most. */
 const formatLossRow = ({ topic, state, partitions }: LossRow, columns: number): readonly string[] => {
   const [worst] = [...partitions].sort((a, b) => (b.lost ?? 0) - (a.lost ?? 0))
-  const which = partitions.length === 1 || worst === undefined ? '' : `${formatPartition(worst)}: `
+  const worstLabel = partitions.length === 1 || worst === undefined ? '' : `${formatPartition(worst)}: `
   const ranges = formatIdRanges(partitions.map(({ partition }) => partition)).join(',')
   return [
     ...wrapText(`${topic} ${ranges}: ${state}, ${formatLostCount(partitions)}`, columns, '  ', '    '),
-    ...wrapText(`${which}${worst?.because ?? ''}`, columns, '    ', '    '),
+    ...wrapText(`${worstLabel}${worst?.because ?? ''}`, columns, '    ', '    '),
   ]
 }
 
 const formatPartitionLosses = (partitions: readonly PartitionAssessment[], columns: number): readonly string[] => {
   const rows = groupLossRows(partitions.filter((row) => !isSurelyIntact(row)))
   if (rows.length === 0) return []
-  const left = rows.length - MAX_ROWS
+  const hiddenRows = rows.length - MAX_ROWS
   return compact([
     '',
     'Partitions:',
     ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)),
-    left > 0 && `  and ${left} more: --output csv`,
+    hiddenRows > 0 && `  and ${hiddenRows} more: --output csv`,
   ])
 }
 
@@ -127,14 +129,16 @@ const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
   missing: 'is gone: its consumers start by their reset policy',
 }
 
+/** Lists the committed offsets that are wrong after the loss, with the command that repairs one as an example. */
 const formatGroupProblems = (
   groups: LossAssessment['groups'],
   commands: PlatformCommands,
   columns: number,
 ): readonly string[] => {
   if (groups === null || groups.length === 0) return []
-  const left = groups.length - MAX_ROWS
-  const repaired = groups.find(({ next }) => next !== null)
+  const hiddenRows = groups.length - MAX_ROWS
+  // `next` is the offset from which the group would miss no record, if kdr knows it.
+  const repairable = groups.find(({ next }) => next !== null)
 
   const formatRepair = ({ group, topic, partition, next }: GroupAssessment): string =>
     commands.kafka('kafka-consumer-groups', [
@@ -161,10 +165,10 @@ const formatGroupProblems = (
           '    ',
         ),
       ),
-    left > 0 && `  and ${left} more: --output json`,
-    ...(repaired === undefined
+    hiddenRows > 0 && `  and ${hiddenRows} more: --output json`,
+    ...(repairable === undefined
       ? []
-      : ['Stop the consumers of the group, then set its offset:', `  ${formatRepair(repaired)}`]),
+      : ['Stop the consumers of the group, then set its offset:', `  ${formatRepair(repairable)}`]),
   ])
 }
 
@@ -211,11 +215,11 @@ export const formatAssessment = (
   { because, commands, style, columns }: AssessmentLayout,
 ): readonly Message[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
-  const since =
+  const newerRecordsCaveat =
     changed > 0 && records.lost === 0
       ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`]
       : []
-  const written =
+  const lossPeriod =
     window &&
     `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} ` +
       `(${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`
@@ -224,9 +228,9 @@ export const formatAssessment = (
     ['against', `${nameBaselineKind(against.kind)} ${against.name}${because === null ? '' : ` (${because})`}`],
     ...alsoAgainst.map(({ kind, name }) => ['and against', `${nameBaselineKind(kind)} ${name}`] as const),
     ['as of', `${formatUtcTime(against.takenAt)}; later records are not counted`],
-    written !== null && (['written', written] as const),
+    lossPeriod !== null && (['written', lossPeriod] as const),
     ['partitions', partitions.length === 0 ? 'none' : formatStateCounts(partitions)],
-    ...[...listUnchecked(assessment), ...since].map((text) => ['not checked', text] as const),
+    ...[...listUnchecked(assessment), ...newerRecordsCaveat].map((text) => ['not checked', text] as const),
   ])
 
   const needsSurveys = against.kind === 'backup' && assessment.records.lost === null

@@ -58,6 +58,7 @@ const findCorruptChains = (
   parents: ChainLinks['parents'],
 ): ReadonlySet<string> => {
   const corrupt = new Set(damaged.flatMap(({ name, verified }) => (verified ? [name] : [])))
+  // One pass is enough, because the backups are ordered oldest first, so a parent comes before its child.
   for (const { name } of backups) if (corrupt.has(parents.get(name)?.name ?? '')) corrupt.add(name)
   return corrupt
 }
@@ -66,17 +67,22 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
   withStore(chooseBackupStore(invocation), async (store): Promise<ExitName> => {
     const { terminal, interruption } = invocation
     const { backups: readable, damaged, loose } = await scanBackupStore(store, interruption.signal)
-    const broken = new Map(damaged.map(({ name, why }) => [name, why]))
-    const { broken: unchained, parents } = linkBackups({ backups: readable, damaged })
+    const damageReasons = new Map(damaged.map(({ name, why }) => [name, why]))
+    const { broken: brokenChainReasons, parents } = linkBackups({ backups: readable, damaged })
     const corrupt = findCorruptChains(readable, damaged, parents)
+
+    // Loose archives have no manifest. They are of the old script (`legacy`), of kdr (`own`), or of something else.
     const { legacy, own, foreign } =
       loose.length === 0 ? NO_LOOSE_ARCHIVES : await classifyLooseArchives(store, loose, interruption.signal)
+
+    // A backup in `corrupt` still has a readable manifest, and so gets a full row. Any other damaged backup gets a row
+    // with only its name.
     const backups = [
       ...legacy.map((one) => ({ ...toBareListRow(one.name, 'lossy'), ...one, encrypted: false })),
       ...readable
-        .filter(({ name }) => !broken.has(name) || corrupt.has(name))
+        .filter(({ name }) => !damageReasons.has(name) || corrupt.has(name))
         .map((manifest): BackupListRow => {
-          const row = toBackupListRow(manifest, !unchained.has(manifest.name))
+          const row = toBackupListRow(manifest, !brokenChainReasons.has(manifest.name))
           return corrupt.has(manifest.name) ? { ...row, status: 'corrupt' } : row
         }),
       ...damaged.filter(({ name }) => !corrupt.has(name)).map(({ name }) => toBareListRow(name, 'corrupt')),
@@ -98,8 +104,9 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     const note = (text: Message): void => printWrapped(terminal, advise`note: ${text}`)
     if (deleted !== null) note(describeDeletedBackups(deleted))
     if (deleted?.undelete) terminal.err(deleted.undelete.command)
-    for (const [name, why] of broken) note(`${name} cannot be used: ${why}`)
-    for (const [name, why] of unchained) if (!broken.has(name)) note(`kdr cannot restore ${name}: ${why}`)
+    for (const [name, why] of damageReasons) note(`${name} cannot be used: ${why}`)
+    for (const [name, why] of brokenChainReasons)
+      if (!damageReasons.has(name)) note(`kdr cannot restore ${name}: ${why}`)
     for (const [kind, describe] of UNLISTED_NOTES) {
       const archives = own.filter((archive) => archive.kind === kind)
       const files = archives.flatMap(({ parts }) => parts)

@@ -89,6 +89,7 @@ export const formatBackupAge = (date: string | null, now: Instant): string => {
   return age < days(2) ? `${Math.floor(age / hours(1))} h` : `${Math.floor(age / days(1))} d`
 }
 
+/** Formats the timestamp of a record. Kafka uses -1 for a record that has none. */
 export const formatRecordTimestamp = (at: number): string => (at < 0 ? '-' : formatUtcTime(at))
 
 /** Formats a date as `20 Nov 03:15`, in UTC like the names of backups. */
@@ -97,7 +98,7 @@ const formatShortDate = (date: string): string => {
   return time === undefined ? '?' : `${day} ${month} ${time.slice(0, 5)}`
 }
 
-/** Returns a function that names the full backup with which a restore of a backup begins, by its date. */
+/** Returns a function that names, by its date, the full backup of a backup's chain. A full backup has `sequence` 0. */
 const createFullBackupNamer = (backups: readonly BackupListRow[]): ((backup: BackupListRow) => string) => {
   const dateByChain = new Map(backups.filter(({ sequence }) => sequence === 0).map(({ chain, date }) => [chain, date]))
   return ({ chain, sequence }) => {

@@ -135,6 +135,7 @@ const formatGroupOffsets = ({ offsets, manifest }: BackupDetailsView, limit: num
   ])
 }
 
+/** Formats the backup for people: its facts, what it lacks, a table of its topics, and its gaps. */
 const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly string[] => {
   const { manifest, backupManifest, where, links, status, incomplete, lossy, expires, deployment } = view
   const { partitions } = manifest
@@ -171,6 +172,7 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
       'resources',
       deployment === null ? 'encrypted, and kdr has no key' : formatDeploymentObjects(deployment),
     ])
+  // `kdr protect` merges many small backups into one archive, which then stands for the last of them.
   if (merged !== undefined)
     facts.push(['merged', `${chain.sequence - merged.first_sequence + 1} backups up to ${merged.stands_for.name}`])
   if (restarts !== undefined) facts.push(['begun again', joinWithLimit(restarts.map(({ why }) => why))])
@@ -288,6 +290,7 @@ const listGroupOffsets = (metadata: BackupMetadata, name: string | undefined): r
   )
 }
 
+/** Counts the records that a restore of the backup's chain would bring back. Returns null if kdr cannot open it. */
 const countChainRecords = async (
   store: BackupStoreReader,
   name: string,
@@ -315,10 +318,14 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     const archive = legacy?.archive ?? (await openArchive(store, name, await loadDecryptionKeys(chosen), signal))
     const chain = legacy === null ? await readChainLinks(store, name, signal) : [{ name, problem: null }]
     const links = chain.map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
-    const broken = chain.flatMap(({ problem }) => (problem === null ? [] : [`${problem.where}: ${problem.what}`]))
+    const chainProblems = chain.flatMap(({ problem }) =>
+      problem === null ? [] : [`${problem.where}: ${problem.what}`],
+    )
+
+    // The backup manifest is the small file beside the archive. `archive.manifest` is the detailed one inside it.
     const { backupManifest } = archive
     const damage = await describeKnownDamage(store, name, signal)
-    const status = broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete'
+    const status = chainProblems.length === 0 ? getBackupStatus(backupManifest) : 'incomplete'
     const metadata = await archive.metadata(signal).catch((error: unknown) => {
       // The settings and offsets are encrypted and kdr has no key. It can still show everything else.
       if (error instanceof KdrError && error.exit === 'wrongKey' && group === undefined) return null
@@ -326,19 +333,19 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     })
 
     const hasDeployment = archive.manifest.entries.some(({ path }) => path === METADATA_ENTRY_PATHS.deployment)
-    const summary = metadata?.deployment === undefined ? null : summarizeDeployment(metadata.deployment)
+    const deploymentSummary = metadata?.deployment === undefined ? null : summarizeDeployment(metadata.deployment)
     const view: BackupDetailsView = {
       manifest: archive.manifest,
       backupManifest,
       where: store.location,
       links,
-      restores: chain.length > 1 && broken.length === 0 ? await countChainRecords(store, name, signal) : null,
+      restores: chain.length > 1 && chainProblems.length === 0 ? await countChainRecords(store, name, signal) : null,
       status: damage === null ? status : 'corrupt',
-      incomplete: compact([...archive.manifest.incomplete, ...broken, damage]),
+      incomplete: compact([...archive.manifest.incomplete, ...chainProblems, damage]),
       lossy: legacy?.lossy ?? null,
       expires: metadata && findExpiringTopics(archive, metadata, Date.now()),
       offsets: metadata && listGroupOffsets(metadata, group),
-      deployment: hasDeployment ? summary : undefined,
+      deployment: hasDeployment ? deploymentSummary : undefined,
     }
     if (terminal.format === 'json') terminal.json(toBackupDetailsJson(view))
     else

@@ -60,9 +60,11 @@ export const run = async (invocation: CreateInvocation): Promise<ExitName> => {
     interruption.onFirstSignal(() =>
       line.note('Stopping: kdr deletes the unfinished archive. Press Ctrl-C again to exit at once.'),
     )
+
     const { createBackup } = await import('../../../../backup/create/create-backup.ts')
     const result = await createBackup(options, ports, onEvent, interruption.signal)
     line.close()
+
     const took = ports.clock.monotonic() - began
     if (terminal.format === 'text')
       printLines(terminal, formatBackupResult(result, ports.store.location, took, terminal.columns))

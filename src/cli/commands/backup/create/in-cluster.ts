@@ -34,6 +34,7 @@ const sumIfAllKnown = (values: readonly (number | null)[]): number | null =>
 /** Combines the progress of all worker pods into the progress of one backup. */
 export class BackupWorkersProgress {
   readonly #latest = new Map<number, BackupProgress>()
+  /** The number of workers. */
   #of = 1
 
   setWorkerCount(of: number): void {
@@ -59,11 +60,12 @@ export class BackupWorkersProgress {
 
   /** Returns the totals of all workers. The remaining time is that of the slowest worker. */
   all(): BackupProgress {
-    const each = [...this.#latest.values()]
+    const reports = [...this.#latest.values()]
     const total = (field: 'partitions' | 'ofPartitions' | 'bytes' | 'records' | 'rate'): number =>
-      sumBy(each, (progress) => progress[field])
-    const begun = each.length === this.#of
-    const remaining = begun ? each.map((progress) => progress.remaining) : [null]
+      sumBy(reports, (progress) => progress[field])
+    // The total size and the remaining time are unknown until every worker has reported.
+    const haveAllReported = reports.length === this.#of
+    const remaining = haveAllReported ? reports.map((progress) => progress.remaining) : [null]
 
     return {
       partitions: total('partitions'),
@@ -71,11 +73,12 @@ export class BackupWorkersProgress {
       bytes: total('bytes'),
       records: total('records'),
       rate: total('rate'),
-      estimatedBytes: begun ? sumIfAllKnown(each.map(({ estimatedBytes }) => estimatedBytes)) : null,
+      estimatedBytes: haveAllReported ? sumIfAllKnown(reports.map(({ estimatedBytes }) => estimatedBytes)) : null,
       remaining: remaining.some((left) => left === null) ? null : Math.max(...remaining.map(Number)),
     }
   }
 
+  /** Returns the totals for the progress line, with the finished fraction of each worker. */
   transfer(): TransferProgress {
     const all = this.all()
     const { partitions, ofPartitions, bytes, records, rate, remaining } = all
@@ -95,6 +98,7 @@ export class BackupWorkersProgress {
 /** The JSON document `kdr/backup/1`, which a worker prints when the backup is finished. */
 type BackupResultJson = Omit<CreateBackupResult, 'chain'> & { readonly seconds: number; readonly store: string }
 
+/** Builds the command line of the worker pods, which repeats the operator's flags for reading the records. */
 const buildWorkerArgs = ({ options }: ShardedCreateInvocation, workers: number): readonly string[] => {
   const { incremental, topic = [], excludeTopic = [], compression, rate, rack, parallel, schemas } = options
   return compact([
@@ -138,6 +142,7 @@ class BackupWorkerMonitor {
     this.#onEvent({ type: 'progress', progress: this.#progress.all() })
   }
 
+  /** Handles one JSON line of a worker's log. Returns the result of the backup if the line has it, or else null. */
   onMessage(message: WorkerMessage, worker: number): BackupResultJson | null {
     if (message['schema'] === 'kdr/backup/1') return message as unknown as BackupResultJson
     if (message['type'] === 'backup.note') this.note(`worker ${worker}: ${message['text']}`)
@@ -172,10 +177,10 @@ const discardUnfinishedBackup = async (
   note: (text: Message) => void,
 ): Promise<Message> => {
   if (name === null) return 'Nothing was stored.'
-  const left = advise`The unfinished files of ${name} stay in ${chosen.where};
+  const filesStayMessage = advise`The unfinished files of ${name} stay in ${chosen.where};
       ${kdr('backup', 'prune')} deletes them when they are a week old.`
   // A folder store is a volume of the pods. The same path on this machine is a different folder, so delete nothing.
-  if (!isBucketLocation(chosen.where)) return left
+  if (!isBucketLocation(chosen.where)) return filesStayMessage
 
   try {
     const { clock, actor } = await openLocalState(invocation.env)
@@ -196,7 +201,7 @@ const discardUnfinishedBackup = async (
     return sentences[result]
   } catch (error) {
     note(`kdr could not delete the unfinished files: ${errorMessage(error)}`)
-    return left
+    return filesStayMessage
   }
 }
 
@@ -212,14 +217,14 @@ export const createBackupInCluster = async (invocation: ShardedCreateInvocation)
   const store = chooseBackupStore(invocation)
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
   const monitor = new BackupWorkerMonitor(invocation, line)
-  const count = invocation.options.workers ?? 1
+  const workers = invocation.options.workers ?? 1
   const began = performance.now()
 
   try {
     const document = await runInClusterJob<BackupResultJson>(invocation, {
       commandPath: ['backup', 'create'],
-      args: buildWorkerArgs(invocation, count),
-      workers: count,
+      args: buildWorkerArgs(invocation, workers),
+      workers,
       store,
       needsCluster: true,
       onMessage: (message, worker) => monitor.onMessage(message, worker),
@@ -230,6 +235,7 @@ export const createBackupInCluster = async (invocation: ShardedCreateInvocation)
     })
     line.close()
 
+    // With --follow, the Job began before this kdr did, so the time since `began` is not the time of the backup.
     const took = invocation.options.follow === undefined ? performance.now() - began : null
     if (terminal.format === 'text')
       printLines(terminal, formatBackupResult(document, document.store, took, terminal.columns))

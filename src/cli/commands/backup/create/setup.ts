@@ -106,9 +106,11 @@ export const createDeploymentExporter = (
   { encryption }: CreateBackupOptions,
 ): NonNullable<CreateBackupPorts['deployment']> => {
   const { platform, kafka, clock } = world.ports
-  let last: { readonly at: Millis; readonly saved: SavedDeployment | null } | null = null
+  let cached: { readonly at: Millis; readonly saved: SavedDeployment | null } | null = null
   return async (signal) => {
-    if (last !== null && clock.monotonic() - last.at < DEPLOYMENT_MAX_AGE_MS) return last.saved
+    if (cached !== null && clock.monotonic() - cached.at < DEPLOYMENT_MAX_AGE_MS) return cached.saved
+
+    // Also save the roles of the nodes in the store, so that kdr still knows them when their containers are gone.
     await saveNodes(invocation, world, store, signal)
     const deadline = clock.deadline(DEPLOYMENT_TIMEOUT_MS, signal)
     const getId = async () => (await kafka.partialMetadata([], deadline)).clusterId
@@ -118,8 +120,9 @@ export const createDeploymentExporter = (
         lacks: [`the resources of its operator, so kdr cannot rebuild the cluster from it: ${errorMessage(error)}`],
       })),
     )
-    last = { at: clock.monotonic(), saved: saved ?? null }
-    return last.saved
+
+    cached = { at: clock.monotonic(), saved: saved ?? null }
+    return cached.saved
   }
 }
 
@@ -169,7 +172,7 @@ export const buildCreateOptions = async (
 export const computeBackupShare = ({ bytes, estimatedBytes }: BackupProgress): number | null =>
   estimatedBytes === null || estimatedBytes === 0 ? null : Math.min(1, bytes / estimatedBytes)
 
-/** Passes progress to the terminal line and, with ndjson, to stdout. */
+/** Returns the function that shows a backup's notes and progress on `line` and, with ndjson, also on stdout. */
 export const createBackupEventPrinter = (
   { terminal, env }: Invocation,
   line: TransferLine,
@@ -182,7 +185,7 @@ export const createBackupEventPrinter = (
       ...progress,
       remainingSeconds: remaining === null ? null : remaining / 1000,
     })
-  const json = isJobWorker(env) ? throttleProgress({ env }, () => performance.now(), print) : print
+  const printProgress = isJobWorker(env) ? throttleProgress({ env }, () => performance.now(), print) : print
   return (event) => {
     if (event.type === 'note') line.note(event.text)
     else {
@@ -190,9 +193,10 @@ export const createBackupEventPrinter = (
       const doing = `${partitions} of ${plural(ofPartitions, 'partition')}`
       line.update({ doing, bytes, records, share: computeBackupShare(event.progress), rate, remaining })
     }
+
     if (terminal.format !== 'ndjson') return
     if (event.type === 'note') terminal.json({ at: formatInstant(now()), type: 'backup.note', text: event.text })
-    else json(event.progress)
+    else printProgress(event.progress)
   }
 }
 
@@ -261,6 +265,7 @@ export const formatBackupResult = (
     ),
     ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  - ', '    ')),
     ...openTransactions
+      // The note says that the next backup will have the records, which does not hold for a hanging transaction.
       .filter(({ hanging }) => !hanging)
       .flatMap((open) => wrapText(formatOpenTransactionNote(open), columns, '  - ', '    ')),
     ...(result.inconsistent ?? []).flatMap(({ what, why }) =>

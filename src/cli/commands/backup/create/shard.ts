@@ -66,10 +66,10 @@ const toShardJson = (
   name: string,
   { shard, of }: ShardFlag,
   store: string,
-  done: BackupShardResult,
+  shardResult: BackupShardResult,
   took: Millis,
 ): unknown => {
-  const { partitions, records, bytes, incomplete } = done
+  const { partitions, records, bytes, incomplete } = shardResult
   return {
     schema: 'kdr/backup-shard/1',
     name,
@@ -89,13 +89,13 @@ const toShardJson = (
  * all shards, in order. Throws a usage error if that list has the wrong length.
  */
 const parseShardRacks = (given: string | null, { shard, of }: ShardFlag): ShardRacks => {
-  const named = shard === 1 && given !== null ? given.split(',') : [given]
-  if (named.length > 1 && named.length !== of)
+  const racks = shard === 1 && given !== null ? given.split(',') : [given]
+  if (racks.length > 1 && racks.length !== of)
     throw usageError(
-      `--rack lists ${plural(named.length, 'rack')} for ${plural(of, 'shard')}`,
+      `--rack lists ${plural(racks.length, 'rack')} for ${plural(of, 'shard')}`,
       'name the rack of each machine, in the order of the shards: --rack a,b,c',
     )
-  if (named.length > 1) return named
+  if (racks.length > 1) return racks
   return Array.from({ length: of }, (_, at) => (at === shard - 1 ? given : null))
 }
 
@@ -117,19 +117,19 @@ export const runCreateShard = async (invocation: ShardedCreateInvocation, flag: 
       planShardedBackup(options, ports, { of, lockTimeout: 0, racks: async () => racks }, onEvent, signal)
     const name = invocation.options.of ?? (await (shard === 1 ? plan() : waitForShardPlan(ports, flag, line, signal)))
     const began = ports.clock.monotonic()
-    const done = await backUpShard(options, ports, { name, shard }, onEvent, signal)
+    const shardResult = await backUpShard(options, ports, { name, shard }, onEvent, signal)
     line.close()
 
     const took = ports.clock.monotonic() - began
     if (terminal.format === 'text') {
       printWrapped(terminal, `Shard ${shard} of ${of} of ${name} is stored`, 'out')
-      printWrapped(terminal, `  ${formatShardSize(done)} in ${formatDuration(took)}`, 'out')
+      printWrapped(terminal, `  ${formatShardSize(shardResult)} in ${formatDuration(took)}`, 'out')
       printWrapped(
         terminal,
         advise`  When all shards are stored: ${kdr('backup', 'seal', name, '--store', where)}`,
         'out',
       )
-    } else terminal.json(toShardJson(name, flag, ports.store.location, done, took))
+    } else terminal.json(toShardJson(name, flag, ports.store.location, shardResult, took))
     return 'ok'
   })
 }
@@ -137,17 +137,17 @@ export const runCreateShard = async (invocation: ShardedCreateInvocation, flag: 
 const printWorkerResult = (
   terminal: Terminal,
   worker: BackupWorker,
-  { name, done, result }: BackupWorkerResult,
+  { name, done: shardResult, result }: BackupWorkerResult,
   where: string,
   took: Millis,
 ): void => {
   if (terminal.format === 'text') {
-    const size = done === null ? '' : `: ${formatShardSize(done)}`
+    const size = shardResult === null ? '' : `: ${formatShardSize(shardResult)}`
     printWrapped(terminal, `Worker ${worker.shard} of ${worker.of} has stored its part of ${name}${size}`, 'out')
     if (result !== null) printLines(terminal, formatBackupResult(result, where, null, terminal.columns))
     return
   }
-  if (done !== null) terminal.json(toShardJson(name, worker, where, done, took))
+  if (shardResult !== null) terminal.json(toShardJson(name, worker, where, shardResult, took))
   if (result !== null) terminal.json(toBackupResultJson(result, where, took))
 }
 
@@ -158,11 +158,11 @@ export const runCreateWorker = async (invocation: ShardedCreateInvocation): Prom
     machines: advise`on machines of your own, start ${kdr('backup', 'create', '--shard', '1/4')} on one, 2/4 on the next, and so on`,
     alone: 'without --workers, one pod makes the backup',
   })
-  return withBackupSetup(invocation, async ({ options: all, ports, line, onEvent }) => {
+  return withBackupSetup(invocation, async ({ options: jobOptions, ports, line, onEvent }) => {
     const { clock, store } = ports
     // --rate is for all workers together.
-    const bytesPerSecond = all.bytesPerSecond === null ? null : Math.ceil(all.bytesPerSecond / worker.of)
-    const options = { ...all, rack: all.rack ?? (env['KDR_RACK'] || null), bytesPerSecond }
+    const bytesPerSecond = jobOptions.bytesPerSecond === null ? null : Math.ceil(jobOptions.bytesPerSecond / worker.of)
+    const options = { ...jobOptions, rack: jobOptions.rack ?? (env['KDR_RACK'] || null), bytesPerSecond }
     const began = clock.monotonic()
 
     const onNamed = (name: string): void => {

@@ -14,6 +14,8 @@ export const hasEndedElsewhere = (history: RunHistory, run: string): boolean => 
   if (history.encrypted.includes(run) || !isContinuedElsewhere(history, run)) return false
 
   const summary = readRunSummary(history.store, run)
+  // A copy has `diverged` if it lacks lines that this machine has written. Its end then proves nothing about this
+  // machine's run.
   return summary.finished !== null && summary.shared?.copy?.diverged === false && !isResumable(summary)
 }
 
@@ -21,16 +23,21 @@ export const hasEndedElsewhere = (history: RunHistory, run: string): boolean => 
  * Returns the function that lists the backups in use. It reads the shared runs only if this machine has an open
  * restore.
  */
-export const createInUseLister = (invocation: Invocation, { store }: Pick<LocalState, 'store'>, where: string) => {
-  const ended = new Set<string>()
-  const listOpen = (now: Instant) => listBackupsInUse(store, where, now).filter(({ run }) => !ended.has(run))
+export const createInUseLister = (
+  invocation: Invocation,
+  { store }: Pick<LocalState, 'store'>,
+  storeLocation: string,
+) => {
+  const endedElsewhere = new Set<string>()
+  const listOpen = (now: Instant) =>
+    listBackupsInUse(store, storeLocation, now).filter(({ run }) => !endedElsewhere.has(run))
 
   return async (now: Instant): Promise<readonly BackupInUse[]> => {
     const open = listOpen(now)
     if (open.length === 0) return open
 
     const history = await openRunHistory(invocation)
-    for (const { run } of open) if (hasEndedElsewhere(history, run)) ended.add(run)
+    for (const { run } of open) if (hasEndedElsewhere(history, run)) endedElsewhere.add(run)
     return listOpen(now)
   }
 }

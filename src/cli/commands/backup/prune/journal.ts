@@ -49,6 +49,7 @@ export interface PruneJournal {
     readonly by: 'operator' | 'grant' | 'drill'
     readonly answer: string
   }): void
+  /** Writes each deletion to the journal, before and after it happens. */
   readonly record: RemovalJournal
   finish(exit: ExitName, why: string): void
   /** Ends the run after an error. Returns the error for the operator, with the deletions made so far. */
@@ -72,44 +73,53 @@ const describePruneResult = (plan: PrunePlan, { removed, locked, stopped }: Prun
   return `${plural(removed.length, 'deletion')} made${impossible}${interruption}`
 }
 
-/** Returns the exit of a prune, and a sentence that says what it has deleted. */
+/**
+ * Returns the exit of a prune, and a sentence that says what it has deleted. `signalExit` is the exit for the signal
+ * that has interrupted it, which applies only if nothing was deleted yet.
+ */
 export const summarisePrune = (
   plan: PrunePlan,
   result: PruneResult,
-  interrupted: ExitName,
+  signalExit: ExitName,
 ): { exit: ExitName; why: string } => {
   const { removed, locked, stopped } = result
   const why = describePruneResult(plan, result)
-  if (stopped) return { exit: removed.length === 0 ? interrupted : 'stopped', why }
+  if (stopped) return { exit: removed.length === 0 ? signalExit : 'stopped', why }
   if (locked.length === 0) return { exit: 'ok', why }
   return { exit: removed.length === 0 ? 'refused' : 'failed', why }
 }
 
 /** The deletions so far. An error message reports them, so that the operator knows which backups are gone. */
 interface PruneProgress {
+  /** The number of planned deletions. `gone` counts those that are done. */
   readonly of: number
   gone: number
   /** The backup whose deletion has begun, with an unknown result. */
   open: string | null
 }
 
-const partialPruneError = (error: unknown, { of, gone, open }: PruneProgress, where: string, run: string): KdrError => {
+const partialPruneError = (
+  error: unknown,
+  { of, gone, open }: PruneProgress,
+  storeLocation: string,
+  run: string,
+): KdrError => {
   const counts = `${gone} of ${plural(of, 'deletion')} made, ${of - gone} left`
   const partial = open === null ? '' : `; ${open} may be partly deleted`
   const causeHint = error instanceof KdrError && error.code !== 'journal-failed' ? error.hint : undefined
-  const record = advise`${kdrNext('runs', 'show', run)} lists the deleted backups, ${formatPruneAgainHint(where)}`
-  return new KdrError(`kdr could not finish pruning ${where}: ${counts}${partial}: ${errorMessage(error)}`, {
+  const next = advise`${kdrNext('runs', 'show', run)} lists the deleted backups, ${formatPruneAgainHint(storeLocation)}`
+  return new KdrError(`kdr could not finish pruning ${storeLocation}: ${counts}${partial}: ${errorMessage(error)}`, {
     code: error instanceof KdrError ? error.code : 'failed',
-    hint: causeHint === undefined ? record : joinAdvice([causeHint, record], '; '),
+    hint: causeHint === undefined ? next : joinAdvice([causeHint, next], '; '),
     cause: error,
   })
 }
 
 /** Adds the deletions made so far to an error. An error before the first deletion stays as it is. */
-const addPruneProgress = (error: unknown, progress: PruneProgress, where: string, run: string): unknown => {
-  if (progress.gone !== 0 || progress.open !== null) return partialPruneError(error, progress, where, run)
+const addPruneProgress = (error: unknown, progress: PruneProgress, storeLocation: string, run: string): unknown => {
+  if (progress.gone !== 0 || progress.open !== null) return partialPruneError(error, progress, storeLocation, run)
   if (!(error instanceof KdrError && error.code === 'journal-failed')) return error
-  const hint = advise`free disk space or fix the permissions of the run folder; ${formatPruneAgainHint(where)}`
+  const hint = advise`free disk space or fix the permissions of the run folder; ${formatPruneAgainHint(storeLocation)}`
   return new KdrError(error.text, { code: error.code, exit: error.exit, hint, cause: error })
 }
 
@@ -120,7 +130,7 @@ const addPruneProgress = (error: unknown, progress: PruneProgress, where: string
 export const openPruneJournal = (
   invocation: ApprovalInvocation,
   localState: LocalState,
-  where: string,
+  storeLocation: string,
   plan: PrunePlan,
   policy: PrunePolicy,
 ): PruneJournal => {
@@ -130,7 +140,7 @@ export const openPruneJournal = (
     run: id,
     scenario: PRUNE_RUNBOOK_ID,
     title: 'Prune backups',
-    cluster: where,
+    cluster: storeLocation,
     options: encodeJournalValue(policy),
     mode: canAskOperator(invocation) ? 'interactive' : 'scripted',
     actor,
@@ -140,9 +150,11 @@ export const openPruneJournal = (
   let deletion: JournalledDeletion | undefined
   const progress: PruneProgress = { of: listBackupRemovals(plan).length, gone: 0, open: null }
   const finish = (exit: ExitName, why: string): void => {
-    const deleted = exit === 'ok' ? toEvidence(progress.gone, 'deletion') : null
-    const outcome = deleted === null ? (PRUNE_OUTCOMES[exit] ?? 'failed') : claimGoodNews('finished', deleted)
-    journal.finish({ outcome, examined: deleted }, exit, why)
+    // The outcome `finished` needs evidence, which is the number of deletions. `toEvidence` returns null for 0, so a
+    // prune that has deleted nothing only counts as `ended`.
+    const evidence = exit === 'ok' ? toEvidence(progress.gone, 'deletion') : null
+    const outcome = evidence === null ? (PRUNE_OUTCOMES[exit] ?? 'failed') : claimGoodNews('finished', evidence)
+    journal.finish({ outcome, examined: evidence }, exit, why)
   }
   return {
     id,
@@ -165,7 +177,7 @@ export const openPruneJournal = (
     },
     finish,
     failed: (error) => {
-      const reported = addPruneProgress(error, progress, where, id)
+      const reported = addPruneProgress(error, progress, storeLocation, id)
       try {
         if (progress.open !== null) deletion?.fail(errorMessage(error), 'failed')
         finish(reported instanceof KdrError ? reported.exit : 'failed', errorMessage(reported))
@@ -197,6 +209,7 @@ const requireReadableStart = (summary: RunSummary, now: Instant): RunSummary => 
   if (
     summary.started !== null ||
     summary.broken === null ||
+    // A run's id begins with its start time, so this comparison tells its age without the journal.
     summary.run < formatRunStamp(now - RESTORE_ABANDONED_AFTER_MS)
   )
     return summary
@@ -209,6 +222,7 @@ const requireReadableStart = (summary: RunSummary, now: Instant): RunSummary => 
 
 const RESTORING_SCENARIOS = [RESTORE_RUNBOOK_ID, 'complete-loss', 'topic']
 
+/** Returns the store and the name of the backup that a restore or a rebuild reads, or null if it has none. */
 const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 'store' | 'name'> | null => {
   const options = decodeJournalValue(started?.options)
   return started?.scenario === RESTORE_RUNBOOK_ID
@@ -227,12 +241,13 @@ const listBackupsOfTopicRun = (lines: RunSummary['lines']): readonly string[] =>
   })
 
 /** Lists the backups that running, killed or stopped restores from the store `where` still need. */
-export const listBackupsInUse = (store: RunStore, where: string, now: Instant): readonly BackupInUse[] =>
+export const listBackupsInUse = (store: RunStore, storeLocation: string, now: Instant): readonly BackupInUse[] =>
   listRunsOf(store, ...RESTORING_SCENARIOS)
     .filter((summary) => summary.copyOf === null && isRestoreOpen(requireReadableStart(summary, now), now))
     .flatMap(({ run, started, lines }) => {
+      // Only the recovery of a topic has the option `data`.
       const data = (decodeJournalValue(started?.options) as RecoveryOptions | null)?.data
-      if (data?.store === where) return listBackupsOfTopicRun(lines).map((backup) => ({ backup, run }))
-      const from = getRestoreSource(started)
-      return from?.store === where ? [{ backup: from.name, run }] : []
+      if (data?.store === storeLocation) return listBackupsOfTopicRun(lines).map((backup) => ({ backup, run }))
+      const source = getRestoreSource(started)
+      return source?.store === storeLocation ? [{ backup: source.name, run }] : []
     })

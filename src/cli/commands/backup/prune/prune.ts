@@ -56,6 +56,7 @@ type PruneInvocation = InvocationOf<typeof spec>
 
 const sumBytes = (items: readonly { readonly bytes: number }[]): number => sumBy(items, ({ bytes }) => bytes)
 
+/** Says what --forget-topic does to one topic: `copies` chains have the topic, and the plan deletes `going` of them. */
 const formatForgottenTopic = ({ copies, going }: ForgottenTopic): string => {
   if (going === 0) return `kdr keeps ${copies === 1 ? 'its only copy' : `its ${copies} copies`} for other reasons`
   if (going === copies)
@@ -71,7 +72,10 @@ const REPLACED_REASON = 'replaced by a merged archive, which kdr has verified'
 const formatReplaced = (replaced: PrunePlan['replaced']): string =>
   `${plural(replaced.length, 'replaced archive')}, ${formatBytes(sumBytes(replaced))}`
 
-/** Formats the plan, with a line and a reason for each chain or file that kdr deletes or keeps. */
+/**
+ * Formats the plan, with a line and a reason for each chain or file that kdr deletes or keeps. `replaced` archives have
+ * been merged into a larger one, `loose` ones have no manifest, and `broken` backups are unreadable.
+ */
 const formatPrunePlan = (
   { replaced, chains, loose, broken, forgotten, notes }: Spelt<PrunePlan>,
   columns: number,
@@ -112,19 +116,21 @@ const formatDeletions = ({ replaced, chains, loose }: PrunePlan): string => {
   ]).join(', and ')
 }
 
-const buildPruneGate = (plan: PrunePlan, where: string): Gate => ({
+/** Builds the question before the deletion. The operator must type the store's location (the `challenge`). */
+const buildPruneGate = (plan: PrunePlan, storeLocation: string): Gate => ({
   effect: 'delete',
   ask: 'type',
-  challenge: where,
+  challenge: storeLocation,
   text: compact([
-    `delete ${formatDeletions(plan)}, from ${where} (delete)`,
+    `delete ${formatDeletions(plan)}, from ${storeLocation} (delete)`,
     listTopicsLosingLastCopy(plan).length > 0 &&
       `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
   ]),
-  flags: ['--allow delete', `--confirm ${shellQuote(where)}`],
+  flags: ['--allow delete', `--confirm ${shellQuote(storeLocation)}`],
 })
 
 const formatRemovedCounts = (removed: PruneResult['removed']): string => {
+  // `parts` counts the files of the archive. A backup has one more file, its manifest; an unfinished archive has none.
   const backups = removed.filter(({ objects, parts }) => objects.length > parts).length
   const unfinished = removed.length - backups
   return compact([
@@ -145,7 +151,12 @@ const listUntriedRemovals = (plan: PrunePlan, { removed, locked }: PruneResult):
 }
 
 /** Returns the JSON document of a prune. `pruned` is null if kdr deleted nothing, as in a dry run. */
-const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned: PruneResult | null): unknown => {
+const toPruneJson = (
+  plan: PrunePlan,
+  storeLocation: string,
+  run: string | null,
+  pruned: PruneResult | null,
+): unknown => {
   const backupsOf = (action: 'keep' | 'delete') =>
     plan.chains
       .filter((chain) => chain.action === action)
@@ -156,7 +167,7 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
       .map(({ name, bytes, why }) => ({ name, chain: null, bytes, why }))
   return {
     schema: 'kdr/backup-prune/1',
-    store: where,
+    store: storeLocation,
     run,
     delete: [
       ...plan.replaced.map(({ name, bytes }) => ({ name, chain: null, bytes, why: REPLACED_REASON })),
@@ -219,11 +230,15 @@ interface PruneTask {
 const makePrunePlan = async ({ store, policy, now, cache, listInUse, signal }: PruneTask): Promise<PrunePlan> =>
   planStorePrune(store, { ...policy, inUse: await listInUse(now) }, { now, cache }, signal)
 
-const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {
+const askPruneApproval = async (
+  invocation: PruneInvocation,
+  gate: Gate,
+  storeLocation: string,
+): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation
   for (const note of describeIgnoredGrants(invocation)) terminal.err(`note: ${note}`)
   if (!canAskOperator(invocation))
-    return createGrantApprover(parseGrants(invocation), where).ask(gate, interruption.signal)
+    return createGrantApprover(parseGrants(invocation), storeLocation).ask(gate, interruption.signal)
   const prompter = createPrompter({
     terminal,
     style: await loadTextStyle(terminal),
@@ -234,17 +249,17 @@ const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: 
 }
 
 /** Locks the store against new backups, checks that the approved plan is still valid, and then deletes. */
-const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJournal): Promise<PruneResult> => {
+const removePlanned = async (task: PruneTask, approved: PrunePlan, journal: PruneJournal): Promise<PruneResult> => {
   const { localState, store, signal } = task
-  return withDeletionLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async (locked) => {
-    const now = await makePrunePlan(task)
-    if (computePruneDigest(now) !== computePruneDigest(approved))
+  return withDeletionLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async (lockedStore) => {
+    const currentPlan = await makePrunePlan(task)
+    if (computePruneDigest(currentPlan) !== computePruneDigest(approved))
       throw new KdrError(`the store ${store.location} has changed since kdr showed the plan`, {
         code: 'plan-outdated',
         exit: 'refused',
         hint: advise`kdr deleted nothing; run ${kdr('backup', 'prune')} again`,
       })
-    return removeBackups(locked, listBackupRemovals(now), run.record, signal)
+    return removeBackups(lockedStore, listBackupRemovals(currentPlan), journal.record, signal)
   })
 }
 
@@ -252,16 +267,16 @@ const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJou
 const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, plan: PrunePlan): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const { localState, store, policy } = task
-  const run = openPruneJournal(invocation, localState, store.location, plan, policy)
+  const journal = openPruneJournal(invocation, localState, store.location, plan, policy)
 
   try {
     const gate = buildPruneGate(plan, store.location)
-    run.asked(gate)
+    journal.asked(gate)
     const answer = await askPruneApproval(invocation, gate, store.location)
-    run.answered(answer)
+    journal.answered(answer)
     if (!answer.approved) {
       terminal.err('Declined: nothing was deleted.')
-      run.finish('declined', 'declined')
+      journal.finish('declined', 'declined')
       return 'declined'
     }
 
@@ -269,10 +284,10 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
       terminal.err('Stopping: kdr finishes the current deletion. Press Ctrl-C again to exit at once.'),
     )
 
-    const pruned = await removePlanned(task, plan, run)
+    const pruned = await removePlanned(task, plan, journal)
     const { exit, why } = summarisePrune(plan, pruned, SIGNAL_EXITS[interruption.cause() ?? 'SIGINT'])
-    run.finish(exit, why)
-    if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, run.id, pruned))
+    journal.finish(exit, why)
+    if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, journal.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))
     if (pruned.stopped)
       terminal.err(
@@ -281,10 +296,10 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
           terminal.columns,
         ),
       )
-    terminal.err(advise`Record: ${kdr('runs', 'show', run.id)}`)
+    terminal.err(advise`Record: ${kdr('runs', 'show', journal.id)}`)
     return exit
   } catch (error) {
-    throw run.failed(error)
+    throw journal.failed(error)
   }
 }
 

@@ -33,8 +33,8 @@ interface RestoreJobContext {
 }
 
 /**
- * Returns the name of a run's Job. The name does not fit `--follow` on purpose, because that would remove the Job when
- * it ends.
+ * Returns the name of a run's Job. kdr deliberately uses a name that `--follow` does not accept, because `--follow`
+ * would remove the Job when it ends.
  */
 const getRestoreJobName = (what: 'load' | 'verify', run: string): string => `kdr-restore-${what}-${run.slice(-6)}`
 const formatRunsResume = (run: string): Message => kdr('runs', 'resume', run)
@@ -76,8 +76,8 @@ const verifyBackupInPods = async (
   const onMessage = (message: WorkerMessage, worker: number): WorkerMessage | null => {
     if (message['type'] === 'verify.progress') {
       shares.set(worker, Number(message['share'] ?? 0))
-      const all = sumBy(shares.values(), (share) => share) / workers
-      report(`${plural(workers, 'pod reads', 'pods read')} the backup: ${Math.floor(100 * all)} %`)
+      const meanShare = sumBy(shares.values(), (share) => share) / workers
+      report(`${plural(workers, 'pod reads', 'pods read')} the backup: ${Math.floor(100 * meanShare)} %`)
     }
     return message['schema'] === 'kdr/backup-verification/1' ? message : null
   }
@@ -88,9 +88,9 @@ const verifyBackupInPods = async (
 
   try {
     const { outcome, problems } = await jobs.follow(job, onMessage, formatRunsResume(run), signal)
-    const [first] = problems as readonly { readonly what: string; readonly where: string }[]
+    const [firstProblem] = problems as readonly { readonly what: string; readonly where: string }[]
     if (outcome === 'corrupt')
-      throw new KdrError(`${first?.where}: ${first?.what}`, {
+      throw new KdrError(`${firstProblem?.where}: ${firstProblem?.what}`, {
         code: 'archive-corrupt',
         exit: 'corrupt',
         hint: 'restore another backup',
@@ -109,6 +109,7 @@ interface RestoreLoadJob {
   /** Resolves when a pod has found the backup. Rejects with the error that stops all pods before that. */
   readonly begun: Promise<void>
   state: 'at-work' | 'done' | { readonly failed: unknown }
+  /** Whether a pod has reported progress. Before that, the pods only wait for the coordinator. */
   hasBegunLoading: boolean
 }
 
@@ -122,28 +123,29 @@ const followLoadJob = (
   run: string,
   closed: AbortSignal,
 ): RestoreLoadJob => {
-  const loaded = new Set<number>()
-  let begin = () => {}
-  let fail: (error: unknown) => void = () => {}
+  const finishedWorkers = new Set<number>()
+  let resolveBegun = () => {}
+  let rejectBegun: (error: unknown) => void = () => {}
   const begun = new Promise<void>((resolve, reject) => {
-    begin = resolve
-    fail = reject
+    resolveBegun = resolve
+    rejectBegun = reject
   })
+  // Avoid an unhandled rejection if the Job fails while nothing waits for `begun`.
   begun.catch(() => {})
 
   const loading: RestoreLoadJob = { job, run, begun, state: 'at-work', hasBegunLoading: false }
   const onMessage = (message: WorkerMessage, worker: number): true | null => {
     if (message['type'] === 'restore.progress') loading.hasBegunLoading = true
     // Progress also shows that a pod has begun, because Kubernetes may have dropped the first line of a long log.
-    if (message['type'] === 'restore.worker' || loading.hasBegunLoading) begin()
-    if (message['schema'] === 'kdr/restore-shard/1') loaded.add(worker)
-    return loaded.size === workers ? true : null
+    if (message['type'] === 'restore.worker' || loading.hasBegunLoading) resolveBegun()
+    if (message['schema'] === 'kdr/restore-shard/1') finishedWorkers.add(worker)
+    return finishedWorkers.size === workers ? true : null
   }
 
   jobs.follow(job, onMessage, formatRunsResume(run), closed).then(
     () => {
       loading.state = 'done'
-      begin()
+      resolveBegun()
     },
     (error: unknown) => {
       if (closed.aborted) return
@@ -151,8 +153,8 @@ const followLoadJob = (
       // gone.
       const complete = error instanceof KdrError && error.code === 'no-result' && error.exit === 'unknown'
       loading.state = complete ? 'done' : { failed: error }
-      if (complete) begin()
-      else fail(error)
+      if (complete) resolveBegun()
+      else rejectBegun(error)
     },
   )
   return loading
@@ -177,11 +179,13 @@ export class RestorePods implements RestoreWorkerPods {
   }
 
   async start(run: string, report: (detail: string) => void, signal: AbortSignal, verifies = false): Promise<void> {
+    // A string state is `at-work` or `done`. So this starts pods only if there are none, or if they have failed.
     if (this.#loading !== null && typeof this.#loading.state === 'string') return
     const { jobs } = this.#context
     if (verifies || this.#context.verifiesAlways) await verifyBackupInPods(this.#context, run, report, signal)
     report('waiting for the first pod')
 
+    // Without a run, the name is the prefix that all loading Jobs share.
     const running = await jobs.listRunning(getRestoreJobName('load', ''), 'other pods load a restore', signal)
     for (const { job, by } of running)
       if (job !== getRestoreJobName('load', run))
@@ -198,12 +202,14 @@ export class RestorePods implements RestoreWorkerPods {
     })
   }
 
+  /** Whether all pods have loaded their records. Throws the error with which they have failed. */
   done(): boolean {
     const state = this.#loading?.state ?? 'at-work'
     if (typeof state === 'string') return state === 'done'
     throw state.failed
   }
 
+  /** Like `done`, but also asks Kubernetes about a Job that has ended while no kdr followed it. */
   async finished(run: string, signal: AbortSignal): Promise<boolean> {
     if (this.#loading?.state === 'done') return true
     const job = getRestoreJobName('load', run)
@@ -235,6 +241,7 @@ export class RestorePods implements RestoreWorkerPods {
     }
 
     const { job, run, hasBegunLoading, state } = loading
+    // After an interrupt, pods that are loading records can go on without kdr, so they are not simply removed.
     if (state === 'at-work' && hasBegunLoading && invocation.interruption.signal.aborted) {
       const task = {
         clearProgress: () => {},
@@ -288,7 +295,7 @@ export const openRestoreJobs = async (
 ) => {
   const { workers, ...flags } = pods
   // Use the pod flags from the restore's options, because a resumed run has them only in its journal.
-  const given = {
+  const podInvocation = {
     ...invocation,
     options: {
       ...invocation.options,
@@ -299,7 +306,7 @@ export const openRestoreJobs = async (
   const hint = isRebuild
     ? 'without --in-cluster, this machine loads the records'
     : advise`on machines of your own, start ${kdr('backup', 'restore', backup, 'all', '--shard', '1/4')} on one, and so on`
-  const jobs = await openJobSupervisor(given, world, { store: chosen, note, hint, lock, isRebuild })
+  const jobs = await openJobSupervisor(podInvocation, world, { store: chosen, note, hint, lock, isRebuild })
 
   return {
     loaders: new RestorePods({ jobs, backup, workers, verifiesAlways }),

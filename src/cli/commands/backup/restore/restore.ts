@@ -137,8 +137,8 @@ type InterruptedRestore = { readonly resume: RunSummary } | { readonly takeOver:
  * store, because they change over time.
  */
 const isSameRestore = (journalled: unknown, options: RestoreOptions): boolean => {
-  const notes = { earlierTopics: null, otherBackups: null, measuredLoads: null }
-  return isDeepStrictEqual({ ...(journalled as object), ...notes }, { ...options, ...notes })
+  const ignoredFields = { earlierTopics: null, otherBackups: null, measuredLoads: null }
+  return isDeepStrictEqual({ ...(journalled as object), ...ignoredFields }, { ...options, ...ignoredFields })
 }
 
 const findRunSummary = (store: RunStore, run: string): RunSummary | null => {
@@ -161,25 +161,32 @@ export const findKilledRestore = async (
 ): Promise<InterruptedRestore> => {
   const lockState = await lock.inspect(await ports.platform.identity(signal))
   if (lockState === null || lockState.alive !== false) return null
+
   const { run } = lockState.holder
-  const past = findRunSummary(store, run)
+  const summary = findRunSummary(store, run)
   // A lock without a journal comes from a run that died before its first line, or from another user whose journal is
   // elsewhere. Take it over only if it is this user's restore.
-  if (past === null && (lockState.holder.user !== actor.user || !isRunOfScenario(run, RESTORE_RUNBOOK_ID))) return null
-  if (past === null || (past.broken === null && past.lines.length === 0) || past.finished !== null)
+  if (summary === null && (lockState.holder.user !== actor.user || !isRunOfScenario(run, RESTORE_RUNBOOK_ID)))
+    return null
+
+  // With no journal, an empty one or a finished one, there is nothing to resume, and only the lock is left.
+  if (summary === null || (summary.broken === null && summary.lines.length === 0) || summary.finished !== null)
     return { takeOver: run }
+
+  // `replayed` is the run's state as rebuilt from its journal, or null if the journal is unreadable.
   if (
-    past.replayed === null ||
-    past.replayed.scenario !== RESTORE_RUNBOOK_ID ||
-    !isSameRestore(decodeJournalValue(past.replayed.options), options)
+    summary.replayed === null ||
+    summary.replayed.scenario !== RESTORE_RUNBOOK_ID ||
+    !isSameRestore(decodeJournalValue(summary.replayed.options), options)
   )
     return null
-  return { resume: past }
+  return { resume: summary }
 }
 
 /**
  * Returns the newest run of the same restore that was stopped while its pods continued. Returns null if there is none,
- * if its pods are gone, or if another kdr works on this cluster and so may coordinate the same restore.
+ * or if its pods are gone. It also returns null if another kdr works on this cluster, because that kdr may be
+ * coordinating the same restore.
  */
 export const findDetachedRestore = async (
   { lock, ports }: Pick<World, 'lock' | 'ports'>,
@@ -190,12 +197,13 @@ export const findDetachedRestore = async (
 ): Promise<RunSummary | null> => {
   const target = await ports.platform.identity(signal)
   if ((await lock.inspect(target))?.alive === true) return null
+
   const isSame = ({ copyOf, replayed }: RunSummary): boolean =>
     copyOf === null &&
     replayed?.identity === target.identity &&
     isSameRestore(decodeJournalValue(replayed.options), options)
-  const same = listRunsOf(store, RESTORE_RUNBOOK_ID).find(isSame)
-  return same !== undefined && isResumable(same) && (await hasPods(same.run)) ? same : null
+  const earlierRun = listRunsOf(store, RESTORE_RUNBOOK_ID).find(isSame)
+  return earlierRun !== undefined && isResumable(earlierRun) && (await hasPods(earlierRun.run)) ? earlierRun : null
 }
 
 /**
@@ -251,6 +259,7 @@ const openRestoreSession = async (
     const baseWorld = await openWorld(invocation, dryRun ? 'read' : 'write')
     const session: RunSession = await openRunSession(invocation, baseWorld, dryRun, report)
     const shared = await openLoadSharing(invocation, baseWorld, { session, chosen, store, options })
+    // `loaders` are the pods of --in-cluster. `settlePods` removes them, unless they should go on without kdr.
     const { lock, loaders, sharing, close: settlePods } = shared
     const world = { ...baseWorld, lock }
 
@@ -310,6 +319,7 @@ const coordinateRestore = async (
   }
 }
 
+/** Runs a new restore or its dry run. If the same restore was interrupted earlier, it resumes that run instead. */
 const startRestore = (
   invocation: RestoreInvocation,
   chosen: ChosenStore,
@@ -324,10 +334,14 @@ const startRestore = (
 
     const { executeRun } = await import('../../../../engine/runner.ts')
     const interrupted = await findInterrupted()
-    const usual = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
+    const defaultDeps = await buildRunDeps(invocation, world, session, {
+      scenario,
+      options,
+      need: RESTORE_PLATFORM_NEED,
+    })
 
     // Do not show the times of earlier restores, which had other sizes. kdr shows a forecast instead.
-    const deps = { ...usual, pastRunsSeconds: [] }
+    const deps = { ...defaultDeps, pastRunsSeconds: [] }
     if (interrupted === null) return executeRun(deps)
     if ('takeOver' in interrupted) return executeRun({ ...deps, takeOver: deps.takeOver ?? interrupted.takeOver })
 
@@ -390,16 +404,16 @@ const completeFromStore = (
 ): Promise<RestoreOptions> =>
   withStore(chosen, async (store) => {
     const source = await createArchiveSource(chosen, store, { dryRun: true })
-    const pinned = await withEarlierChain(store, source, options, signal)
+    const completed = await withEarlierChain(store, source, options, signal)
     return latest === null
-      ? pinned
-      : withOmissions({ store, keyring: await loadDecryptionKeys(chosen) }, latest, pinned, signal)
+      ? completed
+      : withOmissions({ store, keyring: await loadDecryptionKeys(chosen) }, latest, completed, signal)
   })
 
 export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const { args, interruption, options } = invocation
   const inPods = isInClusterRequested(invocation)
-  const [given = '', what] = args
+  const [backupArgument = '', what] = args
   // Check the flags now, so that a typing error fails before kdr reads the cluster.
   parseForcedGuards(invocation)
   parseGrants(invocation)
@@ -407,7 +421,7 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
 
   // A worker is a pod of the Job that the coordinator has started.
   const isWorker = !inPods && options.workers !== undefined
-  const shard = isWorker ? readJobWorker(invocation, listWorkerHints(given)) : options.shard
+  const shard = isWorker ? readJobWorker(invocation, listWorkerHints(backupArgument)) : options.shard
   if (inPods && shard !== undefined)
     throw usageError(
       '--shard is for kdr on machines of your own, and --in-cluster starts pods',
@@ -416,13 +430,13 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   if (options.shardTimeout !== undefined && shard === undefined)
     throw usageError('--shard-timeout needs --shard', formatShardExample())
 
-  const chosen = chooseBackupStore(invocation, given)
+  const chosen = chooseBackupStore(invocation, backupArgument)
   const flags = readRestoreFlags(invocation, chosen)
   const isCoordinator = !isWorker && (shard === undefined || shard.shard === 1)
 
   // The coordinator replaces `latest` by the exact name, so that a resume restores the same backup. The other shards
   // keep `latest`, and load whichever backup the coordinator restores.
-  const takesLatest = toBackupName(given) === 'latest'
+  const takesLatest = toBackupName(backupArgument) === 'latest'
   const request = {
     identify: () => identifyCluster(invocation, (backup) => kdr('backup', 'restore', backup, what ?? 'all')),
     toTime: options.toTime ?? null,
@@ -433,7 +447,7 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
       : null
   const name = takesLatest
     ? (latest?.backup.name ?? 'latest')
-    : await withStore(chosen, (store) => resolveExistingBackup(store, given, interruption.signal))
+    : await withStore(chosen, (store) => resolveExistingBackup(store, backupArgument, interruption.signal))
   const damage = await withStore(chosen, (store) => describeKnownDamage(store, name, interruption.signal))
   if (damage !== null) printWrapped(invocation.terminal, `note: ${damage}`)
 
@@ -448,11 +462,13 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
     groups: options.groups !== false,
     ...(shard === undefined || shard.of === 1 ? {} : { shards: shard.of }),
   }
+
+  // The coordinator runs the restore. Any other shard only loads its part of the records.
   if (isCoordinator || shard === undefined) {
-    const checked = await completeFromStore(chosen, restore, latest, interruption.signal)
-    if (what === 'retention') return runRetentionRestore(invocation, { ...checked, what: 'metadata' })
+    const completed = await completeFromStore(chosen, restore, latest, interruption.signal)
+    if (what === 'retention') return runRetentionRestore(invocation, { ...completed, what: 'metadata' })
     const measuredLoads = await readMeasuredLoads(invocation, chosen)
-    return startRestore(invocation, chosen, { ...checked, measuredLoads }, options.dryRun === true)
+    return startRestore(invocation, chosen, { ...completed, measuredLoads }, options.dryRun === true)
   }
 
   return (await import('./shard.ts')).runRestoreShard(

@@ -69,6 +69,7 @@ const formatLoadProgress = ({ detail, measure }: Spelt<ProgressUpdate>): string 
     ? detail
     : `${Math.floor((100 * measure.done) / measure.total)} %, ${detail}`
 
+/** Builds the access to the cluster that the loader needs. Its surveys read only `topics`. */
 const buildShardLoadWorld = (
   world: World,
   topics: readonly string[],
@@ -76,15 +77,15 @@ const buildShardLoadWorld = (
   onProgress: LoadWorld['reportProgress'],
 ): LoadWorld => {
   if (world.write === null) throw new Error('loading needs a world with a write half')
-  let last: Survey | null = null
+  let lastSurvey: Survey | null = null
   return {
     ...pick(world.ports, ['clock', 'kafka', 'backup']),
     change: world.write,
     interruptSignal: signal,
     reportProgress: onProgress,
     survey: async (aspects = ['contents']) => {
-      last = await world.observe(aspects, last, signal, undefined, topics)
-      return last
+      lastSurvey = await world.observe(aspects, lastSurvey, signal, undefined, topics)
+      return lastSurvey
     },
   }
 }
@@ -112,10 +113,10 @@ export const createLoadProgressReporter = (
     terminal.json({ at: formatInstant(clock.now()), type: 'restore.progress', detail, ...measure })
   // Throttle the progress in a pod. It comes with every answer of a broker, and would push other lines out of the pod's
   // log.
-  const json = isJobWorker(env) ? throttleProgress({ env }, () => clock.monotonic(), print) : print
-  return (now: ProgressUpdate): void => {
-    if ((now.measure?.done ?? 0) > 0) interruption.setBackgroundWork('the restore, which another kdr leads')
-    if (terminal.format === 'ndjson') json(now)
+  const printProgress = isJobWorker(env) ? throttleProgress({ env }, () => clock.monotonic(), print) : print
+  return (update: ProgressUpdate): void => {
+    if ((update.measure?.done ?? 0) > 0) interruption.setBackgroundWork('the restore, which another kdr leads')
+    if (terminal.format === 'ndjson') printProgress(update)
   }
 }
 
@@ -136,16 +137,16 @@ export const runRestoreShard = async (
   const store = await openBackupStore(chosen, { create: false })
   const world = await openWorld(invocation, 'write')
   const { clock } = world.ports
-  let latest: ProgressUpdate | null = null
+  let lastUpdate: ProgressUpdate | null = null
   const line = openStatusLine(terminal, await loadTextStyle(terminal), () =>
-    latest === null ? null : formatLoadProgress(spellCommands(latest, terminal.selection)),
+    lastUpdate === null ? null : formatLoadProgress(spellCommands(lastUpdate, terminal.selection)),
   )
   const reportProgress = createLoadProgressReporter(invocation, clock)
 
-  const onProgress = (now: ProgressUpdate): void => {
-    latest = now
+  const onProgress = (update: ProgressUpdate): void => {
+    lastUpdate = update
     line.changed()
-    reportProgress(now)
+    reportProgress(update)
   }
 
   interruption.onFirstSignal(() =>
@@ -162,6 +163,7 @@ export const runRestoreShard = async (
     if (run !== null && terminal.format === 'ndjson')
       terminal.json({ at: formatInstant(clock.now()), type: 'restore.worker', worker: shard.shard, of: shard.of })
 
+    // The shards and the coordinator communicate through small files in the backup store, called markers.
     const markers = { store, processes: run === null ? processes : withPodReplacement(processes) }
     const loaded = await runRestoreWorker(
       {

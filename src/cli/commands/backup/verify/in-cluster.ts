@@ -17,8 +17,10 @@ type VerifyJobInvocation = Invocation<
 /** Combines the progress of all worker pods. Each has an equal part of the work. */
 export class VerifyWorkersProgress {
   readonly #latest = new Map<number, TransferProgress>()
+  /** The number of workers. */
   #of = 1
 
+  /** Records the progress of one worker out of `of`, and returns the combined progress. */
   update(worker: number, progress: TransferProgress, of: number): TransferProgress {
     this.#of = Math.max(this.#of, of, worker)
     this.#latest.set(worker, progress)
@@ -41,7 +43,7 @@ export const verifyBackupInCluster = async (invocation: VerifyJobInvocation): Pr
   const { workers = 1, relist, level } = invocation.options
   if (workers > 1 && relist) throw usageError('--relist reads the whole archive in one pod', 'leave out --workers')
 
-  const sharing = workers > 1 ? ['--workers', String(workers)] : []
+  const workerArgs = workers > 1 ? ['--workers', String(workers)] : []
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
   const store = chooseBackupStore(invocation, given)
   const progress = new VerifyWorkersProgress()
@@ -56,7 +58,7 @@ export const verifyBackupInCluster = async (invocation: VerifyJobInvocation): Pr
         '--level',
         level,
         relist && '--relist',
-        ...sharing,
+        ...workerArgs,
         '--output',
         'ndjson',
       ]),
@@ -66,9 +68,9 @@ export const verifyBackupInCluster = async (invocation: VerifyJobInvocation): Pr
       onMessage: (message, worker) => {
         if (message['schema'] === 'kdr/backup-verification/1') return message as unknown as BackupVerificationJson
         if (message['type'] !== 'verify.progress') return null
-        const all = progress.update(worker, message as unknown as TransferProgress, Number(message['of'] ?? 1))
-        line.update(all)
-        if (terminal.format === 'ndjson') terminal.json({ at: message['at'], type: 'verify.progress', ...all })
+        const combined = progress.update(worker, message as unknown as TransferProgress, Number(message['of'] ?? 1))
+        line.update(combined)
+        if (terminal.format === 'ndjson') terminal.json({ at: message['at'], type: 'verify.progress', ...combined })
         return null
       },
       note: (text) => line.note(text),

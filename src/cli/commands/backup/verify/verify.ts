@@ -122,14 +122,14 @@ const withJsonProgress = (invocation: Invocation, line: TransferLine, worker: Ve
       ...(worker && { of: worker.of }),
     })
 
-  const json = throttleProgress(invocation, () => performance.now(), print)
+  const printThrottled = throttleProgress(invocation, () => performance.now(), print)
   return {
     ...line,
-    update: (now) => {
-      line.update(now)
+    update: (progress) => {
+      line.update(progress)
       // Never throttle a worker's final progress: the kdr that follows its log must see that it is done.
-      if (worker !== null && now.share === 1) print(now)
-      else json(now)
+      if (worker !== null && progress.share === 1) print(progress)
+      else printThrottled(progress)
     },
   }
 }
@@ -149,14 +149,16 @@ const submitWorkerFindings = async (
   return collectVerifyFindings(store, worker, signal)
 }
 
+/** Returns which of the Job's workers this process is, or null without --workers. */
 const readVerifyWorker = (invocation: BackupVerifyInvocation): VerifyWorker | null => {
   if (invocation.options.workers === undefined) return null
   if (invocation.options.relist) throw usageError('--relist reads the whole archive at once', 'leave out --workers')
-  const alone = 'without --workers, one kdr verifies the backup'
-  const { jobToken, shard, of } = readJobWorker(invocation, { machines: alone, alone })
+  const hint = 'without --workers, one kdr verifies the backup'
+  const { jobToken, shard, of } = readJobWorker(invocation, { machines: hint, alone: hint })
   return { jobToken, index: shard - 1, of }
 }
 
+/** Returns the name of the backup. Workers agree on it through the store, so that `latest` is the same for all. */
 const chooseBackupToVerify = async (
   invocation: Invocation,
   store: BackupStore,
@@ -189,7 +191,7 @@ const verifyBackup = async (
   const rebuilt = relist ? await rebuildManifestFile(store, name, signal) : null
   const legacy = rebuilt === null ? await openIfLegacyArchive(store, name, signal) : null
 
-  const document = (result: BackupVerifyResult, relisted = false): BackupVerificationJson => ({
+  const toDocument = (result: BackupVerifyResult, relisted = false): BackupVerificationJson => ({
     schema: 'kdr/backup-verification/1',
     ...result,
     relisted,
@@ -197,8 +199,9 @@ const verifyBackup = async (
 
   // An archive of the old script is one compressed text, so workers cannot split it. The first one reports it.
   if (legacy !== null)
-    return worker === null || worker.index === 0 ? document(toLegacyVerification(legacy.archive, level)) : null
+    return worker === null || worker.index === 0 ? toDocument(toLegacyVerification(legacy.archive, level)) : null
 
+  // The read lease is a marker in the store, which keeps `kdr protect` from deleting the backups while kdr reads them.
   const lease = createReadLease(store, (await openLocalState(invocation.env)).clock)
   const reader = rebuilt === null ? lease.store : overlayManifestFile(store, rebuilt)
   const task = {
@@ -210,7 +213,7 @@ const verifyBackup = async (
     signal,
   }
 
-  const work = async (): Promise<VerifyFindings> => {
+  const checkChain = async (): Promise<VerifyFindings> => {
     const links = await readChainLinks(task.store, name, signal)
     await lease.hold(
       links.map((link) => link.name),
@@ -219,12 +222,13 @@ const verifyBackup = async (
     return checkBackupChain(task, links).finally(() => lease.release(signal))
   }
 
-  const findings = worker === null ? [await work()] : await submitWorkerFindings(store, worker, work, signal)
+  const findings =
+    worker === null ? [await checkChain()] : await submitWorkerFindings(store, worker, checkChain, signal)
   if (findings === null) return null
   const result = mergeVerifyFindings(findings, level)
   const relisted = rebuilt !== null && result.outcome !== 'corrupt'
   if (relisted) await relistBackup(store, rebuilt, signal)
-  return document(result, relisted)
+  return toDocument(result, relisted)
 }
 
 export const run = async (invocation: BackupVerifyInvocation): Promise<ExitName> => {

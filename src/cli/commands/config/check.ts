@@ -32,6 +32,7 @@ interface ConfigCheck {
   readonly check: () => unknown
 }
 
+/** Runs one check, which throws if something is wrong. Returns that error as a problem, or else an empty list. */
 const runConfigCheck = async (
   { path, check }: ConfigCheck,
   selection?: CommandSelection,
@@ -76,9 +77,9 @@ const validateCluster = (config: LoadedConfig, name: string, request: ConfigRequ
 
 /** Throws `bad-config` if the client certificate has expired. */
 const requireValidCertificate = (tls: TlsPem | null = null): void => {
-  const until = tls?.cert ? Date.parse(new X509Certificate(tls.cert).validTo) : Number.POSITIVE_INFINITY
-  if (until < Date.now())
-    throw usageError(`has a client certificate that expired at ${formatInstant(until)}`, 'renew it', 'bad-config')
+  const expiresAt = tls?.cert ? Date.parse(new X509Certificate(tls.cert).validTo) : Number.POSITIVE_INFINITY
+  if (expiresAt < Date.now())
+    throw usageError(`has a client certificate that expired at ${formatInstant(expiresAt)}`, 'renew it', 'bad-config')
 }
 
 const listCertificateChecks = ({ name, tls, zookeeperAccess }: ClusterSettings): readonly ConfigCheck[] => [
@@ -86,7 +87,10 @@ const listCertificateChecks = ({ name, tls, zookeeperAccess }: ClusterSettings):
   { path: `clusters.${name}.zookeeper`, check: () => requireValidCertificate(zookeeperAccess?.tls) },
 ]
 
-/** Checks the secrets with which kdr calls people. Otherwise a missing one would be noticed only during an incident. */
+/**
+ * Checks the secrets with which kdr calls people. Otherwise a missing one would be noticed only during an incident. If
+ * `name` is null, it checks the general section `escalation`.
+ */
 const listEscalationChecks = (
   config: LoadedConfig,
   name: string | null,
@@ -96,6 +100,7 @@ const listEscalationChecks = (
   const channels = resolveEscalation(config, name, request)?.levels.flatMap((level) => level.channels) ?? []
   return channels
     .flatMap((channel) => {
+      // `key` and `url` are functions that read the secret, so calling one is the check.
       if ('key' in channel) return [channel.key]
       return 'url' in channel ? [channel.url] : []
     })
@@ -104,12 +109,16 @@ const listEscalationChecks = (
 
 /** Checks that both clusters of each failover pair exist, in the configuration or as labs (practice clusters). */
 const listPairChecks = async ({ env }: Invocation, { settings }: LoadedConfig): Promise<readonly ConfigCheck[]> => {
-  const known = [...Object.keys(settings.clusters ?? {}), ...(settings.pairs ? (await openLabLookup(env)).list() : [])]
+  const knownClusters = [
+    ...Object.keys(settings.clusters ?? {}),
+    ...(settings.pairs ? (await openLabLookup(env)).list() : []),
+  ]
   return Object.entries(settings.pairs ?? {}).map(([name, { clusters }]) => ({
     path: `pairs.${name}.clusters`,
     check: () => {
-      const absent = Object.values(clusters).find((cluster) => !known.includes(cluster))
-      if (absent !== undefined) throw usageError(`there is no cluster ${absent}${formatDidYouMean(absent, known)}`, '')
+      const unknownCluster = Object.values(clusters).find((cluster) => !knownClusters.includes(cluster))
+      if (unknownCluster !== undefined)
+        throw usageError(`there is no cluster ${unknownCluster}${formatDidYouMean(unknownCluster, knownClusters)}`, '')
     },
   }))
 }
@@ -120,6 +129,8 @@ const listPairChecks = async ({ env }: Invocation, { settings }: LoadedConfig): 
  */
 const checkOwnSteps = async (invocation: Invocation, config: LoadedConfig, request: ConfigRequest) => {
   const names = [null, ...Object.keys({ ...config.settings.clusters, ...config.settings.pairs })]
+  // The name null stands for the general steps. Those have no `owner`, and are left out of each cluster's steps so that
+  // they are checked only once.
   const steps = names.flatMap((name) =>
     resolveOwnSteps(config, name, request).filter(({ owner }) => name === null || owner !== null),
   )
@@ -178,16 +189,16 @@ const checkConfiguration = async (invocation: Invocation) => {
     ...(await listPairChecks(invocation, config)),
   ]
 
-  const own = await checkOwnSteps(invocation, config, request)
+  const ownSteps = await checkOwnSteps(invocation, config, request)
   const { selection } = invocation.terminal
   const problems = [
     ...(await Promise.all(checks.map((check) => runConfigCheck(check, selection)))).flat(),
-    ...own.problems,
+    ...ownSteps.problems,
   ]
 
   // Platforms are checked only if all clusters resolve: a cluster that does not resolve is reported already.
   const resolved = problems.length > 0 ? [] : clusters.map((name) => resolveClusterSettings(config, name, request))
-  const optional = resolved.flatMap((settings) => [
+  const machineChecks = resolved.flatMap((settings) => [
     {
       path: `clusters.${settings.name}.platform`,
       check: () => validatePlatformFiles(settings.platform, invocation.env),
@@ -199,12 +210,14 @@ const checkConfiguration = async (invocation: Invocation) => {
     { path: '', check: () => settings.withRebuildLogin?.() },
   ])
 
-  const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
+  const escalationChecks = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
   const warnings =
     problems.length > 0
       ? []
-      : (await Promise.all([...optional, ...calls].map((check) => runConfigCheck(check, selection)))).flat()
-  return { path: config.path, clusters, problems, warnings: [...warnings, ...own.warnings] }
+      : (
+          await Promise.all([...machineChecks, ...escalationChecks].map((check) => runConfigCheck(check, selection)))
+        ).flat()
+  return { path: config.path, clusters, problems, warnings: [...warnings, ...ownSteps.warnings] }
 }
 
 /** Checks the certificate and the login of a client.properties. Reading it has already opened its stores and keys. */

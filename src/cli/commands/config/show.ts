@@ -17,10 +17,12 @@ interface EffectiveSetting {
   readonly origin: string
 }
 
+/** Flattens nested settings into one entry for each value, with a path such as `clusters.prod.kafka.bootstrap`. */
 const flattenSettings = (value: unknown, path: string, origin: string): readonly EffectiveSetting[] => {
   if (typeof value === 'string' && /(?:^|\.)backup\.store$/.test(path))
     return [{ path, value: redactLocation(value), origin }]
 
+  // A list stays one value, except for `steps`, whose items have settings of their own.
   const isPlainList = Array.isArray(value) && !/(?:^|\.)steps$/.test(path)
   if (value === null || typeof value !== 'object' || isPlainList || Object.keys(value).length === 0)
     return [{ path, value, origin }]
@@ -31,12 +33,12 @@ const flattenSettings = (value: unknown, path: string, origin: string): readonly
 
 /** Lists the defaults of the settings that the file does not set. `present` has the paths of those that it sets. */
 const listDefaultSettings = (name: string, present: ReadonlySet<string>): readonly EffectiveSetting[] => {
-  const at = `clusters.${name}`
-  const all = [
-    ...flattenSettings(DEFAULT_HEALTH_THRESHOLDS, `${at}.thresholds`, 'default'),
-    { path: `${at}.stability.interval`, value: DEFAULT_STABILITY_WAIT_MS, origin: 'default' },
+  const prefix = `clusters.${name}`
+  const defaults = [
+    ...flattenSettings(DEFAULT_HEALTH_THRESHOLDS, `${prefix}.thresholds`, 'default'),
+    { path: `${prefix}.stability.interval`, value: DEFAULT_STABILITY_WAIT_MS, origin: 'default' },
   ]
-  return all.filter(({ path }) => !present.has(path))
+  return defaults.filter(({ path }) => !present.has(path))
 }
 
 const formatPlainValue = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value))
@@ -53,9 +55,9 @@ const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { env, globals, terminal } = invocation
   const config = loadCommandConfig(invocation)
-  const where = config.path ?? 'none'
+  const configPath = config.path ?? 'none'
   const listSection = (name: 'clusters' | 'pairs' | 'backup' | 'restore' | 'escalation' | 'steps') =>
-    flattenSettings(config.settings[name] ?? {}, name, where).filter(({ path }) => path !== name)
+    flattenSettings(config.settings[name] ?? {}, name, configPath).filter(({ path }) => path !== name)
 
   /** Returns a global setting from its first source: flag, environment, file or default. */
   const resolveGlobal = (
@@ -66,13 +68,15 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   ): EffectiveSetting => {
     if (globals[path] !== undefined) return { path, value: globals[path], origin: 'flag' }
     if (env[variable]) return { path, value: env[variable], origin: `$${variable}` }
-    return file === undefined ? { path, value: otherwise, origin: 'default' } : { path, value: file, origin: where }
+    return file === undefined
+      ? { path, value: otherwise, origin: 'default' }
+      : { path, value: file, origin: configPath }
   }
 
   const clusters = listSection('clusters')
   const present = new Set(clusters.map(({ path }) => path))
   const settings: readonly EffectiveSetting[] = [
-    resolveGlobal('config', 'KDR_CONFIG', undefined, where),
+    resolveGlobal('config', 'KDR_CONFIG', undefined, configPath),
     resolveGlobal('cluster', 'KDR_CLUSTER', config.settings.default, null),
     resolveGlobal('output', 'KDR_OUTPUT', undefined, 'text'),
     { path: 'state', value: resolveStateDir(env), origin: env['XDG_STATE_HOME'] ? '$XDG_STATE_HOME' : 'default' },

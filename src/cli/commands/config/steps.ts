@@ -28,19 +28,24 @@ interface ListedPlace {
   readonly number: number
 }
 
-/** Flattens `parts` into a list of phases and tasks. `runbook` is the same without the team's own steps. */
-const outlinePlaces = (parts: readonly RunbookPart[], runbook: readonly RunbookPart[]): readonly ListedPlace[] => {
+/** Flattens `parts` into a list of phases and tasks. `withoutOwnSteps` has the same parts, but only those of kdr. */
+const flattenPlaces = (
+  parts: readonly RunbookPart[],
+  withoutOwnSteps: readonly RunbookPart[],
+): readonly ListedPlace[] => {
   let number = 1
   const list = (part: RunbookPart, repeated: boolean): readonly ListedPlace[] => {
     const listAll = (inner: readonly RunbookPart[], isRepeated = repeated) =>
       inner.flatMap((each) => list(each, isRepeated))
     const { id, title } = part
+    // A part without a number belongs to the same numbered step as the part before it.
     number = part.number ?? number
+    // `sample` returns the tasks of a loop for one example item.
     if (part.kind === 'forEach') return listAll(part.sample(), true)
     if (part.kind === 'choose') return part.branches.flatMap((branch) => listAll(branch.parts))
     if (part.kind === 'phase') {
-      const isAnchor = runbook.some((each) => each.id === id)
-      return [{ kind: 'phase', id: isAnchor ? id : null, title, repeated, number }, ...listAll(part.parts)]
+      const isPhaseOfKdr = withoutOwnSteps.some((each) => each.id === id)
+      return [{ kind: 'phase', id: isPhaseOfKdr ? id : null, title, repeated, number }, ...listAll(part.parts)]
     }
     const own = getOwnStep(part)
     return [{ kind: own ? 'own' : 'step', id: own?.id ?? id, title, repeated, number }]
@@ -51,8 +56,8 @@ const outlinePlaces = (parts: readonly RunbookPart[], runbook: readonly RunbookP
 /** Removes duplicates within a phase, because the same task can appear in several branches or loops. */
 const dropRepetitions = (places: readonly ListedPlace[]): readonly ListedPlace[] =>
   places.filter((place, index) => {
-    const phase = places.findLastIndex(({ kind }, at) => at <= index && kind === 'phase')
-    return !places.slice(phase + 1, index).some(({ kind, id }) => kind === place.kind && id === place.id)
+    const phaseIndex = places.findLastIndex(({ kind }, at) => at <= index && kind === 'phase')
+    return !places.slice(phaseIndex + 1, index).some(({ kind, id }) => kind === place.kind && id === place.id)
   })
 
 const ID_COLUMNS = 30
@@ -87,7 +92,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const scenarios = chosen.map(({ names: [id = ''], outline, parts }) => ({
     id,
     outline,
-    places: dropRepetitions(outlinePlaces(withOwnSteps(parts, { steps: selectSteps(id), answers: new Map() }), parts)),
+    places: dropRepetitions(flattenPlaces(withOwnSteps(parts, { steps: selectSteps(id), answers: new Map() }), parts)),
   }))
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/config-steps/1', scenarios })
   else {

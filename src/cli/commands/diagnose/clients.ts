@@ -40,16 +40,17 @@ export const layOutClientFindings = (
       : ['Clients:', [...wrapText(finding.text, width), ...advice]]
   }
 
-  for (let advised = findings.length; advised > 0; advised -= 1) {
+  // Begin with advice for all findings, and drop that of the last one until the rest fits.
+  for (let advisedCount = findings.length; advisedCount > 0; advisedCount -= 1) {
     const blocks = compact<LabelledLines>([
-      ...findings.map((finding, at) => formatFinding(finding, at < advised)),
-      advised < findings.length && ['', [MORE_ADVICE]],
+      ...findings.map((finding, at) => formatFinding(finding, at < advisedCount)),
+      advisedCount < findings.length && ['', [MORE_ADVICE]],
     ])
     if (sumBy(blocks, ([, lines]) => sumBy(lines, countRows)) <= rows) return blocks
   }
   if (findings.length === 0) return []
 
   const texts = findings.flatMap(({ kind, text }) => (kind === verdictFinding ? [] : [text]))
-  const cut = fitTexts(texts, rows - 1, width, style.busy).map((lines): LabelledLines => ['Clients:', lines])
-  return [...cut, ['', [MORE_ADVICE]]]
+  const clippedBlocks = fitTexts(texts, rows - 1, width, style.busy).map((lines): LabelledLines => ['Clients:', lines])
+  return [...clippedBlocks, ['', [MORE_ADVICE]]]
 }

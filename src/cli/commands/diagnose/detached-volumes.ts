@@ -7,7 +7,10 @@ import { wrapText } from '../../output/text.ts'
 export const listDetachedVolumes = ({ members }: Survey) =>
   valueOr(members, []).flatMap(({ name, detached }) => (detached === undefined ? [] : [{ node: name, ...detached }]))
 
-/** Formats a block of lines for each node that may have left a volume. */
+/**
+ * Formats a block of lines for each node that may have left a volume. `matches` are the volumes that may be the node's.
+ * The command `search` shows their contents, and `attach` creates the node's container on them.
+ */
 export const formatDetachedVolumes = (survey: Survey, width: number): readonly (readonly string[])[] =>
   listDetachedVolumes(survey).map(({ node, matches, isChosen, attach, search }) => [
     ...wrapText(`${node} may have left its data on an anonymous volume`, width),

@@ -96,6 +96,7 @@ const formatDiagnosisLogLine = (view: DiagnosisView): string => {
  */
 export const toDiagnosisJson = (view: DiagnosisView): unknown => {
   const { cluster, survey, diagnosis, serverDiagnosis, clients, openRun, doNot, mirror } = view
+  // `isClientFinding` is only for the layout of the screen.
   const { isClientFinding: _, ...impact } = view.impact
   const { next, instead } =
     openRun === null ? view : buildDiagnosisView(view, survey, serverDiagnosis, null, mirror, clients)
@@ -167,6 +168,7 @@ const WATCH_INTERVAL_MS: Millis = seconds(5)
  */
 const STORE_TIMEOUT_MS = { usual: seconds(3), slow: seconds(1) } as const
 
+/** Finds the schemas that the backups have and the registry lacks. Returns undefined if kdr cannot compare them. */
 const findLostSchemas = async (chosen: ChosenStore, survey: Survey, signal: AbortSignal) => {
   if (getRegistryView(survey)?.stored.known !== true) return undefined
   const { compareWithBackups } = await import('../../wiring/backup-schemas.ts')
@@ -187,7 +189,8 @@ const diagnoseWithStore = async (
 ): Promise<Diagnosis> => {
   const diagnosis = diagnoseCluster(survey)
   const problem = world.ports.platform.listener?.current()?.problem
-  // If kdr has no usable login, report that as the cause, instead of whichever fact the diagnosis missed first.
+  // The platform, such as Strimzi, may supply the Kafka listener and the login. If kdr certainly cannot connect with
+  // them (exit `usage`), report that as the cause, instead of whichever fact the diagnosis missed first.
   if (diagnosis.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known)
     return { ...diagnosis, brokers: [], because: problem.message, instead: problem.hint ?? diagnosis.instead }
   if (diagnosis.verdict !== 'healthy' && diagnosis.verdict !== 'schema-registry') return diagnosis
@@ -197,33 +200,38 @@ const diagnoseWithStore = async (
     if (chosen === null) return diagnosis
     const { readEarlierTopics } = await import('../../../backup/earlier-topics.ts')
     const { clock } = world.ports
-    const [timeout, short] = [
+    const [usualDeadline, shortDeadline] = [
       clock.deadline(STORE_TIMEOUT_MS.usual, signal),
       clock.deadline(STORE_TIMEOUT_MS.slow, signal),
     ]
-    const reading = withStore(withoutOutageWait(chosen), (store) =>
-      readEarlierTopics(store, world.name, survey, timeout),
+    const readingTopics = withStore(withoutOutageWait(chosen), (store) =>
+      readEarlierTopics(store, world.name, survey, usualDeadline),
     )
 
     // Opening a large or encrypted backup may need the time of --timeout.
-    const limit = clock.deadline(invocation.globals.timeout ?? STORE_TIMEOUT_MS.usual, signal)
-    const comparing = findLostSchemas(withoutOutageWait(chosen), survey, limit).catch(errorMessage)
-    const earlier = await raceAbort(reading, short).catch(async (error: unknown) => {
+    const schemasDeadline = clock.deadline(invocation.globals.timeout ?? STORE_TIMEOUT_MS.usual, signal)
+    const comparingSchemas = findLostSchemas(withoutOutageWait(chosen), survey, schemasDeadline).catch(errorMessage)
+
+    // After the short deadline, give up if the store has already failed to deliver the shared runs. Otherwise wait
+    // until the usual deadline.
+    const earlier = await raceAbort(readingTopics, shortDeadline).catch(async (error: unknown) => {
       if ((await history).views.some(({ problem }) => problem !== null)) throw error
-      return raceAbort(reading, timeout)
+      return raceAbort(readingTopics, usualDeadline)
     })
-    const lostSchemas = await comparing
+
+    // A string is the error message of a comparison that has failed.
+    const lostSchemas = await comparingSchemas
     if (typeof lostSchemas !== 'string') return diagnoseCluster(survey, { earlier, lostSchemas })
 
-    const found = diagnoseCluster(survey, { earlier })
+    const withoutSchemas = diagnoseCluster(survey, { earlier })
     return {
-      ...found,
-      notSeen: [...found.notSeen, `whether the registry has the schemas of the backups: ${lostSchemas}`],
+      ...withoutSchemas,
+      notSeen: [...withoutSchemas.notSeen, `whether the registry has the schemas of the backups: ${lostSchemas}`],
     }
   } catch (error) {
     signal.throwIfAborted()
-    const open = `whether saved states have topics that the cluster lacks: ${errorMessage(error)}`
-    return { ...diagnosis, notSeen: [...diagnosis.notSeen, open] }
+    const unanswered = `whether saved states have topics that the cluster lacks: ${errorMessage(error)}`
+    return { ...diagnosis, notSeen: [...diagnosis.notSeen, unanswered] }
   }
 }
 
@@ -234,8 +242,8 @@ const diagnoseWithStore = async (
 const LOCK_TIMEOUT_MS: Millis = seconds(1)
 
 /**
- * Reads the mirror between this cluster and its standby or primary. Returns a function that judges the mirror once the
- * survey is done, or null if the cluster has no such partner.
+ * Reads the state of the mirror (MirrorMaker 2) between this cluster and its standby or primary. Returns a function
+ * that judges the mirror once the survey is done, or null if the cluster has no such partner.
  */
 const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal: AbortSignal) => {
   const pair = await findPairOfCluster(invocation, world.name)
@@ -266,6 +274,7 @@ const surveyForDiagnosis = async ({ observe, ports }: World, signal: AbortSignal
   return volumes === null ? survey : { ...survey, volumes: known(volumes, 'volumes of the platform') }
 }
 
+/** Reads the state of the consumer groups and other clients, while the survey and the diagnosis are under way. */
 const observeClients = (
   { ports, settings, surveyTimeout, timeout }: World,
   surveying: Promise<Survey>,
@@ -275,6 +284,7 @@ const observeClients = (
 ): Promise<ClientView> => {
   const ignored = (settings.thresholds.ignoreGroups ?? DEFAULT_IGNORED_GROUPS).map(topicGlobToRegExp)
   const isIgnored = (group: string) => ignored.some((pattern) => pattern.test(group))
+  // A second sample of a group takes `OUTSIDE_LOG_WINDOW_MS`. Skip it if the operator's --timeout is not longer.
   const mayWait = timeout === undefined || timeout > OUTSIDE_LOG_WINDOW_MS
   return readClientView(ports, surveying, { timeout: surveyTimeout, diagnosing, mayWait, isIgnored, previous }, signal)
 }
@@ -290,13 +300,15 @@ export const diagnoseOnce = async (
   signal: AbortSignal,
   previous?: ClientView,
 ): Promise<DiagnosisView> => {
-  const [surveying, reading] = [surveyForDiagnosis(world, signal), runs.read()]
-  const diagnosing = surveying.then((taken) => diagnoseWithStore(world, invocation, taken, reading, signal))
-  const [survey, clientView, found, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
+  const [surveying, readingHistory] = [surveyForDiagnosis(world, signal), runs.read()]
+  const diagnosing = surveying.then((takenSurvey) =>
+    diagnoseWithStore(world, invocation, takenSurvey, readingHistory, signal),
+  )
+  const [survey, clientView, ofServers, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
     surveying,
     observeClients(world, surveying, diagnosing, previous, signal),
     diagnosing,
-    reading,
+    readingHistory,
     import('./open-run.ts'),
     startMirrorDiagnosis(world, invocation, signal),
   ])
@@ -311,9 +323,13 @@ export const diagnoseOnce = async (
   const unreadRuns = history.views.flatMap(({ problem }) =>
     problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
   )
-  const general = { ...found, notSeen: [...found.notSeen, ...unreadRuns] }
+  const withUnreadRuns = { ...ofServers, notSeen: [...ofServers.notSeen, ...unreadRuns] }
   const hasPlatform = world.settings.platform.kind !== 'none'
-  const diagnosis = hasPlatform ? general : (await import('../../wiring/no-platform.ts')).withManualRecovery(general)
+  // Without a platform, kdr cannot start or stop nodes, so the advice becomes a recovery by hand.
+  const diagnosis = hasPlatform
+    ? withUnreadRuns
+    : (await import('../../wiring/no-platform.ts')).withManualRecovery(withUnreadRuns)
+
   const run = findOpenRun(history.store, lock, survey.target, clock.now(), diagnosis.unfinishedRestore !== undefined)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
@@ -349,10 +365,10 @@ const diagnose = async (
   let previous: ClientView | undefined
 
   const poll = async (signal: AbortSignal): Promise<DiagnosisView> => {
-    const found = await diagnoseOnce(world, invocation, runs, signal, previous)
-    previous = found.clientView
-    await endDiagnosedIncident(invocation, found)
-    return found
+    const diagnosed = await diagnoseOnce(world, invocation, runs, signal, previous)
+    previous = diagnosed.clientView
+    await endDiagnosedIncident(invocation, diagnosed)
+    return diagnosed
   }
 
   if (interval !== null)

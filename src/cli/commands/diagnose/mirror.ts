@@ -72,6 +72,7 @@ export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock
 export const isClusterDown = ({ verdict }: Diagnosis, { partitions }: Survey): boolean =>
   ['complete-loss', 'multi-broker', 'zookeeper'].includes(verdict) || (verdict !== 'healthy' && !partitions.known)
 
+/** Judges the mirror by its lag. `record` is the stored state of the pair, which shows a failover or failback. */
 const judgeMirror = ({ pair, source, target, record, lag }: MirrorGlance): Pick<MirrorDiagnosis, 'state' | 'text'> => {
   if (record?.movingTo != null)
     return { state: 'moving', text: `run ${record.run} has not finished moving the clients` }
@@ -89,11 +90,13 @@ const describeFailoverLoss = ({ at, lag, bookmarks, source }: MirrorGlance): str
   const copiedUntil = at - lag.value
   // `kdr protect` saves bookmarks (the positions of groups) only while the source answers. So the last one shows how
   // long the source kept working after the mirror's last copy.
-  const longer: Millis = bookmarks.known ? bookmarks.value.at - copiedUntil : 0
-  const least = longer > seconds(5) ? `; ${source} worked for at least ${formatDuration(longer)} longer` : ''
-  return `loses the records after ${formatUtcTime(copiedUntil)}${least}`
+  const workedLongerBy: Millis = bookmarks.known ? bookmarks.value.at - copiedUntil : 0
+  const extraNote =
+    workedLongerBy > seconds(5) ? `; ${source} worked for at least ${formatDuration(workedLongerBy)} longer` : ''
+  return `loses the records after ${formatUtcTime(copiedUntil)}${extraNote}`
 }
 
+/** Lists the ways to restore service: the recovery that the diagnosis advises, a rebuild, and last a failover. */
 const listChoices = (glance: MirrorGlance, { next }: Diagnosis, backedUpAt: Instant | null): RecoveryChoice[] => {
   const backup = backedUpAt === null ? 'the last backup' : `the backup of ${formatUtcTime(backedUpAt)}`
   const recoveries = SCENARIOS.filter(({ id }) => id === 'complete-loss' || (next[0] === 'recover' && id === next[1]))
@@ -134,23 +137,24 @@ export const diagnoseMirror = (
   { cluster, diagnosis, survey }: { readonly cluster: string; readonly diagnosis: Diagnosis; readonly survey: Survey },
   backedUpAt: Instant | null,
 ): MirrorDiagnosis => {
-  const unseen = { known: false, why: String(glance), by: 'kdr' } as const
+  // If the mirror could not be read, assume the usual direction, with an unknown lag.
+  const unknownValue = { known: false, why: String(glance), by: 'kdr' } as const
   const sides = { source: pair.primary.cluster, target: pair.standby.cluster }
-  const seen: MirrorGlance =
+  const reading: MirrorGlance =
     typeof glance === 'string'
-      ? { pair, ...sides, record: null, at: survey.takenAt, lag: unseen, bookmarks: unseen }
+      ? { pair, ...sides, record: null, at: survey.takenAt, lag: unknownValue, bookmarks: unknownValue }
       : glance
-  const { state, text } = judgeMirror(seen)
-  const canFailOver = seen.source === cluster && state !== 'failed-over' && state !== 'moving'
+  const { state, text } = judgeMirror(reading)
+  const canFailOver = reading.source === cluster && state !== 'failed-over' && state !== 'moving'
 
   return {
     pair: pair.name,
-    source: seen.source,
-    target: seen.target,
+    source: reading.source,
+    target: reading.target,
     state,
     text,
-    lag: valueOr(seen.lag, null),
-    advice: adviseOnMirror(state, seen, cluster),
-    choices: canFailOver && isClusterDown(diagnosis, survey) ? listChoices(seen, diagnosis, backedUpAt) : [],
+    lag: valueOr(reading.lag, null),
+    advice: adviseOnMirror(state, reading, cluster),
+    choices: canFailOver && isClusterDown(diagnosis, survey) ? listChoices(reading, diagnosis, backedUpAt) : [],
   }
 }

@@ -38,7 +38,10 @@ const computeIdleTime = ({ lines }: RunSummary, now: Instant): number => now - p
 
 const findScenarioOfRun = ({ started }: RunSummary) => SCENARIOS.find(({ id }) => id === started?.scenario)
 
-/** Whether the run restores records. The cluster may then look healthy although the run has not done its work. */
+/**
+ * Whether the run restores records: it rebuilds the cluster, or has no scenario, as a plain restore. The cluster may
+ * then look healthy although the run has not done its work.
+ */
 const isRestoring = (summary: RunSummary): boolean => {
   const scenario = findScenarioOfRun(summary)
   return scenario === undefined || scenario.rebuilds === true
@@ -93,11 +96,15 @@ export const findOpenRun = (
     const summary = store.list().includes(run) ? readRunSummary(store, run) : null
     return { id: run, state: state[`${lock.alive}`], by: `${user}@${host}`, hasLock: true, summary }
   }
+
   const summary = (showsRestore ? findResumableRestore(store, target) : null) ?? findLatestRecovery(store, target)
   const last = summary?.lines.at(-1)
   if (summary === null || last === undefined || !isStillOpen(summary, now, showsRestore)) return null
-  const unfinished = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
-  const state = summary.finished === null ? unfinished : 'stopped'
+
+  // A journal without an end shows a crash only if the lock is known to be free. Also, an incomplete copy of a
+  // colleague's journal may just lack the end.
+  const stateWithoutEnd = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
+  const state = summary.finished === null ? stateWithoutEnd : 'stopped'
   return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary }
 }
 
@@ -128,13 +135,18 @@ const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean =>
   const { verdict, brokers, next, unfinishedRestore } = diagnosis
   const scenario = findScenarioOfRun(summary)
   if (verdict === 'healthy' || scenario?.rebuilds === true) return true
+  // A run without a scenario, such as `kdr backup restore`, helps only if the cluster shows an unfinished restore.
   if (scenario === undefined) return unfinishedRestore !== undefined
+
+  // The recovery of one broker does not repair another broker.
   if ('broker' in scenario.flags && brokers.length > 0) {
     const broker = findBrokerOfRun(summary.lines)
     if (broker !== undefined && !brokers.includes(Number(broker))) return false
   }
+
   // Lagging replicas (`at-risk`) have no command of their own. Treat them as the scenario `partitions`.
   const advised = SCENARIOS.find(({ id }) => id === (next[1] ?? (verdict === 'at-risk' ? 'partitions' : null)))
+  // The Schema Registry is outside that order, because no recovery of brokers repairs it.
   if (advised === undefined || advised.verdict === 'schema-registry') return advised === scenario
   return SCENARIOS.indexOf(advised) >= SCENARIOS.indexOf(scenario)
 }
@@ -153,7 +165,10 @@ const awaitsVerification = (summary: RunSummary): boolean => {
   return !isRestoring(summary) && hasChanged && !isVerified && !hasFailedTwice
 }
 
-/** The advice of a diagnosis, with the open run taken into account. */
+/**
+ * The advice of a diagnosis, with the open run taken into account. `next` has the words of the kdr command to run. If
+ * it is empty, `instead` says what to do by hand.
+ */
 export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'> {
   readonly run: OpenRun
   /** A description of the run: who runs it, since when, and how it ended. */
@@ -165,9 +180,9 @@ const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string 
   const formatAge = (at: string): string => formatDuration(Math.round((now - parseInstant(at)) / 1000) * 1000)
   const [first, last] = [summary?.lines[0], summary?.lines.at(-1)]
   if (state === 'running') {
-    const asked = summary?.lines.findLast(isLineType('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
+    const lastEvent = summary?.lines.findLast(isLineType('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
     const since = first === undefined ? '' : `, begun ${formatAge(first.at)} ago`
-    return `${subject} is under way${since}${asked?.type === 'gate.asked' ? ', and waits for an answer' : ''}`
+    return `${subject} is under way${since}${lastEvent?.type === 'gate.asked' ? ', and waits for an answer' : ''}`
   }
   if (state === 'unknown') return `${subject} has not ended; kdr cannot see from here whether it still works`
   const ago = last === undefined ? '' : ` ${formatAge(last.at)} ago`
@@ -185,37 +200,44 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   const unchanged = { run, next, instead, doNot, text: describeRun(run, now) }
   const takeOver = hasLock ? ['--take-over', id] : []
   if (state === 'running') {
-    const first = { ...unchanged, doNot: [NO_SECOND_RECOVERY_WARNING, ...doNot] }
+    const warned = { ...unchanged, doNot: [NO_SECOND_RECOVERY_WARNING, ...doNot] }
     return summary === null
-      ? { ...first, next: [], instead: `wait until that run has ended, or ask ${by}` }
-      : { ...first, next: ['runs', 'show', id, '--follow'], instead: null }
+      ? { ...warned, next: [], instead: `wait until that run has ended, or ask ${by}` }
+      : { ...warned, next: ['runs', 'show', id, '--follow'], instead: null }
   }
 
-  const open = summary !== null && isStillOpen(summary, now, diagnosis.unfinishedRestore !== undefined) ? summary : null
+  const resumable =
+    summary !== null && isStillOpen(summary, now, diagnosis.unfinishedRestore !== undefined) ? summary : null
   const resume = ['runs', 'resume', id]
-  const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis)
+  const wouldRepair = resumable !== null && repairsDiagnosis(resumable, diagnosis)
   const shouldResume =
-    isOnTrack && (canEndDifferently(open) || (diagnosis.verdict === 'healthy' && awaitsVerification(open)))
+    wouldRepair && (canEndDifferently(resumable) || (diagnosis.verdict === 'healthy' && awaitsVerification(resumable)))
+
+  // The run may still be working, so advise no command before the operator has asked its owner.
   if (state === 'unknown') {
     const command = shouldResume ? resume : next
-    const then = command.length === 0 ? '' : advise`. If it does not: ${formatKdrCommand([...command, ...takeOver])}`
-    return { ...unchanged, next: [], instead: advise`ask ${by} whether that run still works${then}` }
+    const otherwise =
+      command.length === 0 ? '' : advise`. If it does not: ${formatKdrCommand([...command, ...takeOver])}`
+    return { ...unchanged, next: [], instead: advise`ask ${by} whether that run still works${otherwise}` }
   }
+
   if (shouldResume) return { ...unchanged, next: resume, instead: null }
-  if (isOnTrack && isRestoring(open))
+  // The restore must still be finished, but a resume would fail again at the same step.
+  if (wouldRepair && isRestoring(resumable))
     return { ...unchanged, next: [], instead: advise`repair what ended that run, then: ${formatKdrCommand(resume)}` }
   if (diagnosis.verdict === 'healthy' && !hasLock) return null
 
   // Mention a later resume if the run is an unfinished restore, or if the diagnosis has no other recovery to offer.
-  const isForLater = open !== null && (isRestoring(open) || (next.length === 0 && canEndDifferently(open)))
-  const more = compact([
+  const isForLater =
+    resumable !== null && (isRestoring(resumable) || (next.length === 0 && canEndDifferently(resumable)))
+  const remarks = compact([
     hasLock && `It still has the lock${next.length === 0 ? `: a recovery needs --take-over ${id}` : ''}`,
     isForLater && advise`To continue it later: ${formatKdrCommand(resume)}`,
   ])
 
   return {
     ...unchanged,
-    text: joinAdvice([unchanged.text, ...more], '. '),
+    text: joinAdvice([unchanged.text, ...remarks], '. '),
     next: next.length === 0 ? next : [...next, ...takeOver],
   }
 }

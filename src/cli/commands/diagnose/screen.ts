@@ -54,8 +54,8 @@ const formatClusterLabel = ({ cluster, hasPlatform, survey }: DiagnosisView, wid
   const platform = hasPlatform ? target.platform : null
   const format = (...facts: readonly (string | null)[]): string =>
     facts.some(Boolean) ? `${cluster} (${compact(facts).join(', ')})` : cluster
-  const whole = format(platform, clusterId.known ? `cluster id ${clusterId.value}` : null)
-  return measureColumns(whole) <= width ? whole : format(platform)
+  const withId = format(platform, clusterId.known ? `cluster id ${clusterId.value}` : null)
+  return measureColumns(withId) <= width ? withId : format(platform)
 }
 
 /** Formats the impact on clients. If it is unknown, it does not repeat a reason that the verdict already gives. */
@@ -80,13 +80,14 @@ const nameAffectedPart = ({ layer, brokers }: Incident, survey: Survey): string 
 const listOtherFailures = ({ diagnosis, survey }: DiagnosisView): readonly ScreenEntry[] => {
   const others = diagnosis.incidents.filter(({ layer }) => layer !== diagnosis.mainLayer)
   const affected = others.flatMap((each) => (each.consequenceOf === null ? [] : nameAffectedPart(each, survey)))
-  const first = diagnosis.next.length > 0 ? diagnosis.incidents.find(({ next }) => next.length > 0) : undefined
+  // The failure that the next command repairs is labelled `First:`.
+  const repairedFirst = diagnosis.next.length > 0 ? diagnosis.incidents.find(({ next }) => next.length > 0) : undefined
   const separate = others.filter(({ consequenceOf }) => consequenceOf === null)
   return compact<ScreenEntry>([
     affected.length > 0 && ['', `also affected: ${affected.join('; ')}`],
     ...separate.map(
       (each): ScreenEntry => [
-        each === first ? 'First:' : 'Also:',
+        each === repairedFirst ? 'First:' : 'Also:',
         `${nameVerdict(each.verdict, survey)}: ${each.because}`,
       ],
     ),
@@ -106,15 +107,19 @@ const getFirstClause = (text: string): string => text.split(': ')[0] ?? text
 /** Summarises in one line what kdr has not seen or checked on a healthy cluster. Returns null if there is nothing. */
 const summarizeCaveats = ({ diagnosis, survey, unreadRuns = [] }: DiagnosisView): ScreenEntry | null => {
   const notSeen = diagnosis.notSeen.filter((text) => !unreadRuns.includes(text))
-  const [only, ...more] = notSeen
+  const [firstUnseen, ...more] = notSeen
   const unchecked = listNotChecked(survey).map(getFirstClause).join(', ')
-  if (only === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
-  const open = more.length === 0 && unchecked === '' ? only.split('. ').slice(0, 1) : notSeen.map(getFirstClause)
-  return ['Unknown:', compact([...open, unchecked !== '' && `not checked: ${unchecked}`]).join('; ')]
+  if (firstUnseen === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
+  // A single caveat gets its whole first sentence. Of several, there is room only for their first clauses.
+  const caveats =
+    more.length === 0 && unchecked === '' ? firstUnseen.split('. ').slice(0, 1) : notSeen.map(getFirstClause)
+  return ['Unknown:', compact([...caveats, unchecked !== '' && `not checked: ${unchecked}`]).join('; ')]
 }
 
+/** Lists the entries of the story, which is the summary at the top of the screen. */
 const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean): readonly ScreenEntry[] => {
   const { diagnosis, survey, run, mirror, unreadRuns = [] } = view
+  // On a healthy cluster of a pair, the line about the mirror takes the place of the impact.
   const isMirrorImpact = mirror !== null && diagnosis.verdict === 'healthy' && !verbose
   // If the impact is a finding about clients, leave it out here, because those findings get their own lines.
   const isFindingImpact = view.impact.isClientFinding === true
@@ -137,6 +142,7 @@ const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean):
 const listWarningEntries = ({ doNot }: DiagnosisView, limit?: number): readonly ScreenEntry[] =>
   doNot.slice(0, limit).map((text) => ['Do not:', text.replace(/^do not /, '')])
 
+/** Formats the details for -v: the clues for and against the verdict, what kdr could not see, and the nodes. */
 const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): readonly string[] => {
   const { verdict, evidence, notSeen, incidents, next, instead } = diagnosis
   const listClues = (side: 'for' | 'against'): readonly string[] =>
@@ -147,9 +153,10 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
         return `${about === verdict ? '' : `${nameVerdict(about, survey)}: `}${item.what} [${item.source}]`
       })
 
-  const said = [diagnosis.because, ...notSeen].join()
+  // Say why the cluster id is unknown only if no other text has given that reason.
+  const givenReasons = [diagnosis.because, ...notSeen].join()
   const { clusterId } = survey
-  const noId = !clusterId.known && !said.includes(clusterId.why) && `the cluster id: ${clusterId.why}`
+  const noId = !clusterId.known && !givenReasons.includes(clusterId.why) && `the cluster id: ${clusterId.why}`
   const lists: readonly (readonly [head: string, items: readonly string[]])[] = [
     ['For:', listClues('for')],
     ['Against:', listClues('against')],
@@ -176,6 +183,7 @@ const fitAdvice = (
 ): readonly string[] => {
   if (measureColumns(instead ?? '') <= width) return wrapText(instead ?? '', width)
 
+  // A part is either prose, as a string, or `{ line }`, which stays whole. A kdr command in the middle becomes prose.
   const parts = mergeProse<{ readonly line: string }>(
     adviceLayout.map((part, at) => {
       if (typeof part === 'string' || isShellLine(part)) return part
@@ -198,8 +206,8 @@ const formatChoices = ({ mirror, selection }: DiagnosisView, style: TextStyle, w
     const isFailover = command[0] === 'failover'
     const what = isFailover ? `failover to ${mirror?.target}` : command[1]
     const lines = wrapText(`${what}: target ${formatDuration(rto)}; ${loss}`, width, '', '  ')
-    const own = isFailover ? [`  ${style.bold(spellCommand({ words: command }, selection))}`] : []
-    return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...own])
+    const commandLines = isFailover ? [`  ${style.bold(spellCommand({ words: command }, selection))}`] : []
+    return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...commandLines])
   })
 
 /** Returns the last line for a cluster whose servers need no repair. */
@@ -217,14 +225,16 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
   if (command !== null) return labelLines('Next:', [style.bold(command)])
   if (instead === null || advice === null)
     return labelLines('Next:', [spellCommands(describeNextForClients(view), selection)])
+  // The advice has a kdr command to run. That becomes `Next:`, with the rest as a note above it.
   if (advice.command !== null) {
     const note = fitTexts(compact([describeNextCommand(advice, selection)]), rows - 1, width, style.busy).flat()
     return [...labelLines('Note:', note), ...labelLines('Next:', [style.bold(spellCommand(advice.command, selection))])]
   }
 
-  const whole = formatRepair(advice.text, { columns: width, selection })
-  const hasRoom = advice.text.some(isCommandPart) && sumBy(whole, (line) => countScreenRows(line, width)) < rows
-  const repair = hasRoom ? whole : fitAdvice(view, rows - 1, width, style)
+  // Otherwise the repair is done by hand. Print it uncut if it has commands and fits.
+  const uncutRepair = formatRepair(advice.text, { columns: width, selection })
+  const hasRoom = advice.text.some(isCommandPart) && sumBy(uncutRepair, (line) => countScreenRows(line, width)) < rows
+  const repair = hasRoom ? uncutRepair : fitAdvice(view, rows - 1, width, style)
   if (repair.length === 1) return labelLines('Next:', repair)
 
   return [
@@ -234,8 +244,8 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
 }
 
 /**
- * Names the nodes whose roles (such as broker or controller) kdr is not sure of. With the verdict `unknown`, the advice
- * does that.
+ * Names the nodes whose roles (such as broker or controller) kdr is not sure of. It returns nothing for the verdict
+ * `unknown`, whose advice already names them.
  */
 const formatUnknownRoles = ({ survey, diagnosis }: DiagnosisView, width: number): readonly string[] => {
   const roles = diagnosis.verdict === 'unknown' ? null : findDoubtfulRoles(survey)
@@ -258,13 +268,14 @@ export const formatDiagnosis = (
   const width = columns - LABEL_COLUMNS
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
-  const left = spellCommands(listLeftChanges(view.survey), view.selection).flatMap(({ what, command }) =>
+  // These are changes that kdr has left in the cluster, each with the command that undoes it.
+  const leftChanges = spellCommands(listLeftChanges(view.survey), view.selection).flatMap(({ what, command }) =>
     labelLines('Left:', [...wrapText(what, width), command]),
   )
 
   // These lines can have any length, so the story is not cut to make room for them.
   const volumes = formatDetachedVolumes(view.survey, width).flatMap((lines) => labelLines('Volume:', lines))
-  const choices = [...left, ...formatUnknownRoles(view, width), ...formatChoices(view, style, width)]
+  const extraLines = [...leftChanges, ...formatUnknownRoles(view, width), ...formatChoices(view, style, width)]
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
 
@@ -278,23 +289,30 @@ export const formatDiagnosis = (
     const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], width))
     const warnings = listWarningEntries(view).flatMap(formatWhole)
     const clients = formatClients(Number.POSITIVE_INFINITY)
-    const ending = [...clients, ...choices, ...formatEnding(view, style, width, Number.POSITIVE_INFINITY)]
+    const ending = [...clients, ...extraLines, ...formatEnding(view, style, width, Number.POSITIVE_INFINITY)]
     return [...entries.flatMap(formatWhole), ...formatEvidence(view, columns), ...warnings, ...volumes, ...ending]
   }
 
-  const all = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
+  // Share out the rows. The advice comes first, but leaves one row for each entry of the story. The findings about
+  // clients come next, and leave up to `STORY_ROWS_BESIDE_CLIENTS` rows for each entry. The story gets the rest.
+  const storyEntries = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
   const countAllRows = (lines: readonly string[]) => sumBy(lines, (line) => countScreenRows(line, columns))
-  const advice = [...choices, ...formatEnding(view, style, width, SCREEN_ROWS - all.length - choices.length)]
-  const storyRows = sumBy(all, ([, text]) => Math.min(wrapText(text, width).length, STORY_ROWS_BESIDE_CLIENTS))
+  const advice = [
+    ...extraLines,
+    ...formatEnding(view, style, width, SCREEN_ROWS - storyEntries.length - extraLines.length),
+  ]
+  const storyRows = sumBy(storyEntries, ([, text]) => Math.min(wrapText(text, width).length, STORY_ROWS_BESIDE_CLIENTS))
   const ending = [...formatClients(SCREEN_ROWS - storyRows - countAllRows(advice)), ...advice]
+
+  // If the cluster is healthy and there is nothing else to tell, each entry gets only one row.
   const unseen = [...(view.unreadRuns ?? []), ...view.clients.notSeen]
   const isQuiet = verdict === 'healthy' && view.run === null && unseen.length === 0
-  const rows = isQuiet ? all.length : SCREEN_ROWS - countAllRows(ending)
-  const texts = all.map(([, text]) => text)
+  const rows = isQuiet ? storyEntries.length : SCREEN_ROWS - countAllRows(ending)
+  const texts = storyEntries.map(([, text]) => text)
   const fitted = fitTexts(texts, rows, width, style.busy)
 
   // Cut a single word that is longer than a line. A command is not cut, so that it can be copied.
   const clip = (line: string): string =>
     line.includes(' ') && splitOutsideCommands(line).length === 1 ? line : clipText(line, width, style.busy)
-  return [...all.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...volumes, ...ending]
+  return [...storyEntries.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...volumes, ...ending]
 }

@@ -3,6 +3,9 @@
 //
 // The advice is either `next`, the kdr command to run, or `instead`, a text for what must be done by hand. A pair is a
 // primary cluster and a standby that MirrorMaker 2 copies it to.
+//
+// `spellCommands` turns each message into a string whose kdr commands have the operator's flags, such as --cluster.
+// `Spelt<T>` is the type `T` after that.
 import {
   addClientReport,
   type ClientFinding,
@@ -29,6 +32,7 @@ import type { Millis } from '../../../units.ts'
 import type { OpenRun, RunAdvice } from './open-run.ts'
 
 interface DiagnosedCluster {
+  /** The flags that a printed command needs to select this cluster. */
   readonly selection?: CommandSelection | undefined
   readonly cluster: string
   /** Whether kdr knows what runs the nodes, such as Kubernetes. If not, it knows only the addresses of the brokers. */
@@ -96,16 +100,18 @@ export const buildDiagnosisView = (
   cluster: DiagnosedCluster,
   survey: Survey,
   serverDiagnosis: Diagnosis,
-  advice: RunAdvice | null,
+  runAdvice: RunAdvice | null,
   mirror: MirrorDiagnosis | null = null,
   clients = EMPTY_CLIENT_REPORT,
 ): DiagnosisView => {
   const diagnosis = addClientReport(serverDiagnosis, clients)
-  const { next, instead } = advice ?? serverDiagnosis
-  const { doNot } = advice ?? diagnosis
+  const { next, instead } = runAdvice ?? serverDiagnosis
+  const { doNot } = runAdvice ?? diagnosis
   const { selection } = cluster
+  // Advise on the mirror only if the cluster itself needs nothing.
   const mirrorAdvice = serverDiagnosis.verdict === 'healthy' && next.length === 0 ? (mirror?.advice ?? null) : null
   const repair = instead ?? mirrorAdvice
+
   const texts = {
     diagnosis,
     serverDiagnosis,
@@ -118,7 +124,7 @@ export const buildDiagnosisView = (
         command: nameNextCommand(choice.command, survey),
       })),
     },
-    run: advice?.text ?? null,
+    run: runAdvice?.text ?? null,
     doNot,
     next: addSelection(next, selection),
     command: next.length === 0 ? null : formatKdrCommand(nameNextCommand(next, survey)),
@@ -130,7 +136,7 @@ export const buildDiagnosisView = (
     ...spellCommands(texts, selection),
     survey,
     verdictFinding: findVerdictFinding(serverDiagnosis, clients)?.kind ?? null,
-    openRun: advice?.run ?? null,
+    openRun: runAdvice?.run ?? null,
     advice: repair === null ? null : toAdviceRecord(repair),
     adviceLayout: repair === null ? [] : listLayoutParts(repair),
   }

@@ -25,6 +25,7 @@ const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'o
 const RPO_TARGET_MS: Millis =
   SCENARIOS.find(({ rebuilds }) => rebuilds === true)?.objectives.rpoWindow ?? Number.POSITIVE_INFINITY
 
+/** Checks that the backup which a rebuild would choose is of this cluster, and recent enough. */
 const checkNewestBackup = async (
   chosen: ChosenStore,
   world: World,
@@ -47,11 +48,11 @@ const checkNewestBackup = async (
   )
   if (selected === null) return BACKUP.fail(`${chosen.where} has no backup`, kdr('backup', 'create'))
   if (clusterId.known && selected.clusterId !== clusterId.value) {
-    const other =
+    const mismatch =
       `the newest backup, ${selected.name}, has cluster id ${selected.clusterId ?? 'unknown'}, ` +
       `but this cluster has ${clusterId.value}`
     return BACKUP.fail(
-      `${other}: a rebuilt cluster has a new id, and needs a backup of its own`,
+      `${mismatch}: a rebuilt cluster has a new id, and needs a backup of its own`,
       kdr('backup', 'create'),
     )
   }

@@ -72,9 +72,9 @@ const checkNodeWorkloads = (nodes: readonly ClusterNode[]): DoctorFinding => {
 
 const checkOperators = (nodes: readonly ClusterNode[]): readonly DoctorFinding[] =>
   [...new Set(nodes.flatMap((node) => findRestartingOperator(node) ?? []))].map((name) => {
-    const own = nodes.filter((node) => findRestartingOperator(node) === name).map((node) => node.name)
+    const nodeNames = nodes.filter((node) => findRestartingOperator(node) === name).map((node) => node.name)
     const detail =
-      `${name} restarts ${joinTruncated(own)} itself: ` +
+      `${name} restarts ${joinTruncated(nodeNames)} itself: ` +
       `kdr diagnoses these nodes and prints the commands that make ${name} restart them`
     return defineDoctorCheck('operator', 'Operator', 'optional').fail(detail)
   })
@@ -97,18 +97,21 @@ export const checkPlatformVisible = ({ members, target }: Survey): readonly Doct
 const checkCapabilities = (survey: Survey): readonly DoctorFinding[] => {
   if (!isManagedService(survey)) return []
   const check = defineDoctorCheck('capabilities', 'Requests for backups and restores', 'required')
-  const needed = describeLacks(survey, RESTORE_CAPABILITIES)
-  const what = describeLacks(survey, BACKUP_CAPABILITIES).length > 0 ? 'back up or restore' : 'restore'
-  const others = (Object.keys(CAPABILITY_NAMES) as Capability[])
+  const restoreLacks = describeLacks(survey, RESTORE_CAPABILITIES)
+  const impossibleTasks = describeLacks(survey, BACKUP_CAPABILITIES).length > 0 ? 'back up or restore' : 'restore'
+  const otherLacks = (Object.keys(CAPABILITY_NAMES) as Capability[])
     .filter((capability) => !RESTORE_CAPABILITIES.includes(capability) && findLack(survey, capability) !== null)
     .map((capability) => CAPABILITY_NAMES[capability])
 
   return compact([
-    needed.length === 0
+    restoreLacks.length === 0
       ? check.pass(toEvidence(RESTORE_CAPABILITIES.length, 'capability'), 'this service offers them')
-      : check.fail(`kdr cannot ${what} here: ${needed.join('; ')}`, 'ask its vendor for these requests'),
-    others.length > 0 &&
-      defineDoctorCheck('not-offered', 'Not offered by this service', 'optional').skip(others.join(', ')),
+      : check.fail(
+          `kdr cannot ${impossibleTasks} here: ${restoreLacks.join('; ')}`,
+          'ask its vendor for these requests',
+        ),
+    otherLacks.length > 0 &&
+      defineDoctorCheck('not-offered', 'Not offered by this service', 'optional').skip(otherLacks.join(', ')),
   ])
 }
 
@@ -178,9 +181,12 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
     .map(({ id }) => getBrokerStatus(survey, id))
   const answering = brokers.value.length - unresponsive.length
   const summary = `${answering} of ${brokers.value.length} answer`
+  // A broker that does not answer is either known to be down, or has the status `unknown`: it may be running where kdr
+  // cannot reach it.
   const unreached = unresponsive.filter(({ status }) => status === 'unknown').map(({ because }) => because)
   const why = unreached.length === 0 ? '' : `; ${joinTruncated(unreached, 3)}`
   const expired = listExpiredCertificates(survey).map((id) => getBrokerStatus(survey, id).because)
+
   if (expired.length > 0)
     return [
       check.fail(
@@ -201,6 +207,7 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
   ]
 }
 
+/** Checks that kdr sees ZooKeeper or the KRaft controllers, that they have quorum, and that they are this cluster's. */
 export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   const { coordination } = survey
   if (isQuorumHidden(survey))
@@ -222,9 +229,9 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
     )
   if (!view.quorum.value) return check.fail('lost its quorum', fix)
 
-  const [other, unproven] = [findClusterMismatch(survey, null), findUnfollowedQuorum(survey)]
-  if (other !== null) return check.fail(other, advise`restart no broker: ${kdr('diagnose')} says what to do`)
-  if (unproven !== null) return check.unknown(unproven, kdr('diagnose'))
+  const [mismatch, doubt] = [findClusterMismatch(survey, null), findUnfollowedQuorum(survey)]
+  if (mismatch !== null) return check.fail(mismatch, advise`restart no broker: ${kdr('diagnose')} says what to do`)
+  if (doubt !== null) return check.unknown(doubt, kdr('diagnose'))
 
   const nodes = view.kind === 'zookeeper' ? view.servers : valueOr(view.voters, [])
   return check.pass(toEvidence(nodes.length, 'node'), 'has quorum', fix)
@@ -264,10 +271,13 @@ const checkLockIsFree = async (invocation: Invocation, world: World, { target }:
   if (typeof lockState === 'string')
     return check.unknown(lockState, 'let kdr read its Lease: the missing Role above has the permission')
 
+  // If runs are shared through a backup store that answers, the lock also covers the kdr of colleagues. `team`
+  // describes that store. Its errors are ignored here, because the store has a check of its own.
   const team = findTeamOfRun(invocation, world, undefined, () => {})
   const view = history.views.find((each) => each.team.folder === team?.folder)
-  const shared = view?.problem === null && `every kdr that shares its runs in ${view.team.where}`
-  if (lockState === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${shared || world.lock.covers}`)
+  const sharedScope = view?.problem === null && `every kdr that shares its runs in ${view.team.where}`
+  if (lockState === null)
+    return check.pass(toEvidence(1, 'lock'), `free; it covers ${sharedScope || world.lock.covers}`)
 
   const { run, user, host, pid, since } = lockState.holder
   const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`
@@ -286,8 +296,12 @@ export const checkClusterAccess = async (
   survey: Survey,
 ): Promise<readonly DoctorFinding[]> => {
   const { signal } = invocation.interruption
-  const allowed = await checkPlatformPermissions(world, signal)
-  const onKafka = await checkRecoveryAcls(world, survey, world.ports.clock.deadline(world.surveyTimeout, signal))
+  const platformPermissions = await checkPlatformPermissions(world, signal)
+  const kafkaPermissions = await checkRecoveryAcls(
+    world,
+    survey,
+    world.ports.clock.deadline(world.surveyTimeout, signal),
+  )
 
   return [
     ...(world.settings.platform.kind === 'none'
@@ -301,7 +315,7 @@ export const checkClusterAccess = async (
       : checkPlatformVisible(survey)),
     ...checkRolesKnown(survey),
     ...checkCapabilities(survey),
-    ...allowed,
+    ...platformPermissions,
     ...(await checkDeclaredLogin(world.ports.platform, signal)),
     ...(await checkPlatformAccess(world.ports.platform, signal)),
     ...(await checkOperatorVersion(world.ports.platform, survey, signal)),
@@ -310,7 +324,7 @@ export const checkClusterAccess = async (
     ...checkServicesVisible(survey),
     checkClusterIdVisible(survey.clusterId),
     checkTopicsVisible(survey),
-    onKafka,
+    kafkaPermissions,
     await checkLockIsFree(invocation, world, survey),
   ]
 }

@@ -11,6 +11,7 @@ const CHECK = defineDoctorCheck('deployment-data', 'Deployment without broker da
 /** The search is limited, because a compose file may lie in a home folder or a large repository. */
 const MAX_DEPTH = 4
 const SKIPPED_FOLDERS = ['.git', '.local', '.cache', 'node_modules']
+/** A data folder of Kafka has the file `meta.properties`, and one of ZooKeeper has the folder `version-2`. */
 const DATA_MARKERS = ['meta.properties', 'version-2']
 
 const findDataFolders = (folder: string, depth = 0): readonly string[] => {

@@ -18,17 +18,20 @@ import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')
 const PLAN_TIMEOUT_MS = minutes(1)
 
+/** Plans the rebuild and the start of the applications. The finding fails if anything would be in their way. */
 const planRebuild = async (
   reader: RebuildReader,
   { rebuild }: World['settings'],
   signal: AbortSignal,
 ): Promise<DoctorFinding> => {
   const files = rebuild?.deployment ?? []
-  const named = (rebuild?.applications ?? []).map(({ name }) => name)
+  const configuredNames = (rebuild?.applications ?? []).map(({ name }) => name)
   const { source, changes } = await reader.plan(files, signal)
-  const applications = await reader.applications(named, signal)
-  const forecast = await reader.services?.forecast({ applications: named, deployment: files }, signal)
-  const started = forecast?.names ?? applications.filter((each) => !isSwitchedOffInPattern(each))
+  const applications = await reader.applications(configuredNames, signal)
+  // Only Docker Compose has `services`. The forecast says which of them a rebuild would start.
+  const forecast = await reader.services?.forecast({ applications: configuredNames, deployment: files }, signal)
+  const toStart = forecast?.names ?? applications.filter((each) => !isSwitchedOffInPattern(each))
+
   const obstacles = [
     ...((await reader.findObstacles?.(files, signal)) ?? []),
     ...(forecast?.obstacles ?? []),
@@ -36,7 +39,7 @@ const planRebuild = async (
       why: because,
       fix: instead,
     })),
-    ...named
+    ...configuredNames
       .filter((name) => !forecast?.names.includes(name) && !applications.some((each) => isNamedBy(name, each)))
       .map((name) => ({ why: `there is no application ${name}`, fix: 'correct applications in the configuration' })),
   ]
@@ -47,7 +50,7 @@ const planRebuild = async (
     )
 
   const detail = compact([
-    `kdr has planned the rebuild from ${source}, with ${plural(started.length, 'application')}`,
+    `kdr has planned the rebuild from ${source}, with ${plural(toStart.length, 'application')}`,
     ...describeLeftOut(applications),
     changes.length > 0 && `the cluster differs now in ${joinTruncated(changes.map(({ what }) => what))}`,
   ])

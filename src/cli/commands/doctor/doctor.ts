@@ -41,7 +41,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
   try {
     return await withWorld(invocation, 'read', async (world) => {
       const survey = await surveyAllAspects(world, signal)
-      const ofCluster = [
+      const clusterFindings = [
         ...(await checkClusterAccess(invocation, world, survey)),
         ...checkDeploymentData(world.settings.rebuild?.deployment ?? [], survey),
         await checkBackupAcls(world, signal),
@@ -50,11 +50,13 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkRebuildPlan(world, survey, signal)),
         ...toRebuildLoginFindings(await checkRebuildLogin(invocation, world, survey)),
       ]
-      return { cluster: world.name, findings: [...findings, ...blameUnreachableBrokers(ofCluster, survey)] }
+      return { cluster: world.name, findings: [...findings, ...blameUnreachableBrokers(clusterFindings, survey)] }
     })
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
+
+    // The cluster could not be checked. That fails the command only if the operator meant a particular cluster.
     const cluster = invocation.globals.cluster ?? null
     const isChosen = cluster !== null || error.code === 'no-bootstrap'
     const { fail, unknown } = defineDoctorCheck('cluster', 'Cluster', isChosen ? 'required' : 'optional')
@@ -68,13 +70,16 @@ const formatFindingLabel = (style: TextStyle, { result, required }: DoctorFindin
   return (required ? style.red : style.yellow)(required ? result.padEnd(7) : 'limited')
 }
 
-/** Prints each finding with its fix, and then a summary. `missing` has the required findings that did not pass. */
+/**
+ * Prints each finding with its fix, and then a summary. `failedRequired` has the required findings that did not pass.
+ */
 export const printDoctorReport = (
   terminal: Pick<Terminal, 'out' | 'columns' | 'selection'>,
   style: TextStyle,
   { cluster, findings }: DoctorReport,
-  missing: readonly DoctorFinding[],
+  failedRequired: readonly DoctorFinding[],
 ): void => {
+  // A finding has `blockedBy` if it failed only because no broker answers. Such findings share one line.
   const hasOwnCause = ({ blockedBy }: DoctorFinding): boolean => blockedBy === undefined
   for (const each of spellCommands(findings.filter(hasOwnCause), terminal.selection)) {
     terminal.out(
@@ -92,7 +97,7 @@ export const printDoctorReport = (
     terminal.out(...wrapText(`Not checked until a broker answers: ${blocked.join(', ')}.`, terminal.columns))
   terminal.out('')
 
-  const what = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
+  const subject = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
   const limited = findings
     .filter(hasOwnCause)
     .filter(({ required, result }) => !required && isFailedOrUnknown({ result }))
@@ -109,15 +114,15 @@ export const printDoctorReport = (
       "an empty cluster would refuse kdr's login",
   ])
 
-  const usable =
+  const clusterReadyText =
     lacks.length === 0
-      ? `${what} has everything it needs.`
+      ? `${subject} has everything it needs.`
       : `kdr has the access that it needs to ${cluster}. A complete loss could not be recovered as planned: ${lacks.join(', and ')}.`
-  const ready = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : usable
+  const readyText = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : clusterReadyText
   const verdict =
-    missing.length === 0
-      ? ready
-      : `${what} lacks: ${missing
+    failedRequired.length === 0
+      ? readyText
+      : `${subject} lacks: ${failedRequired
           .filter(hasOwnCause)
           .map(({ title }) => title)
           .join(', ')}.`
@@ -128,14 +133,14 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
   const { cluster, findings } = await runDoctorChecks(invocation)
   const report = { cluster, findings }
-  const missing = report.findings.filter(({ required, result }) => required && result !== 'PASS')
+  const failedRequired = report.findings.filter(({ required, result }) => required && result !== 'PASS')
   if (terminal.format === 'json')
     terminal.json({
       schema: 'kdr/doctor/1',
       cluster: report.cluster,
-      ready: missing.length === 0,
+      ready: failedRequired.length === 0,
       findings: report.findings,
     })
-  else printDoctorReport(terminal, await loadTextStyle(terminal), report, missing)
-  return missing.length === 0 ? 'ok' : 'failed'
+  else printDoctorReport(terminal, await loadTextStyle(terminal), report, failedRequired)
+  return failedRequired.length === 0 ? 'ok' : 'failed'
 }

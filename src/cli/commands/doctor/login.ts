@@ -19,14 +19,16 @@ export const checkDeclaredLogin = async (
   platform: Pick<PlatformReader, 'listener' | 'permissions'>,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> => {
+  // `reads` are the Kubernetes objects that kdr must read to learn the login. `problem` is why it may not connect.
   const { problem = null, reads = [] } = platform.listener?.current() ?? {}
   if (problem === null && reads.length === 0) return []
+
   const check = defineDoctorCheck('login', 'Listener and login from the platform', 'required')
-  const all = await platform.permissions('login', signal)
-  const missing = listMissingPermissions(all)
+  const permissions = await platform.permissions('login', signal)
+  const missing = listMissingPermissions(permissions)
   if (missing.length > 0) {
     // Print the whole Role, not only the missing rules, because it replaces an earlier one of that name.
-    const role = renderRole(SECRETS_ROLE, all[0]?.namespace ?? null, all)
+    const role = renderRole(SECRETS_ROLE, permissions[0]?.namespace ?? null, permissions)
     const fix =
       "ask an administrator to apply this Role and to bind it to kdr's account " +
       `(kubectl create rolebinding ${SECRETS_ROLE} --role=${SECRETS_ROLE} --user=…, or --serviceaccount=…):\n${role}`
@@ -35,7 +37,7 @@ export const checkDeclaredLogin = async (
   if (problem !== null) return [check.fail(problem.message, problem.hint)]
 
   const secrets = reads.flatMap(({ resource, name }) => (resource === 'secrets' ? `Secret ${name}` : []))
-  return [check.pass(toEvidence(all.length, 'permission'), `kdr reads ${secrets.join(' and ') || 'no Secret'}`)]
+  return [check.pass(toEvidence(permissions.length, 'permission'), `kdr reads ${secrets.join(' and ') || 'no Secret'}`)]
 }
 
 const REBUILD_LOGIN = defineDoctorCheck('loss-login', 'Login for a complete loss', 'optional')

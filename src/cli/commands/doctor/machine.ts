@@ -163,16 +163,16 @@ const checkLabTools = async (env: Invocation['env']): Promise<readonly DoctorFin
 
 const checkLoopbackPorts = async (): Promise<DoctorFinding> => {
   const { createServer } = await import('node:net')
-  const detail = await new Promise<string | null>((done) => {
+  const problem = await new Promise<string | null>((done) => {
     const server = createServer()
     server.once('error', (error) => done(error.message))
     server.listen(0, '127.0.0.1', () => server.close(() => done(null)))
   })
   const check = defineDoctorCheck('lab-ports', 'Loopback ports for a lab', 'optional')
   return check.passIf(
-    detail === null,
+    problem === null,
     'port',
-    detail ?? 'can listen on 127.0.0.1',
+    problem ?? 'can listen on 127.0.0.1',
     'allow this user to listen on 127.0.0.1',
   )
 }

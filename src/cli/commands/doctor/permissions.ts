@@ -133,8 +133,10 @@ const hasAcl = (
     answer?.known === true ? answer.value?.has(operation) === true : null
   if (on === 'cluster') return has(authorized.cluster)
   if (on === 'group') return has(authorized.groups.get(group))
+
   const topicsByScope = { own: [SAMPLE_CANARY_TOPIC], schemas: [topic], topics: [...authorized.topics.keys()] }
   const answers = topicsByScope[on].map((name) => has(authorized.topics.get(name)))
+  // In Kafka, CREATE on the cluster allows creating any topic.
   if (operation === 'CREATE' && has(authorized.cluster) === true) return true
   if (answers.includes(false)) return false
   return answers.includes(null) ? null : true
@@ -163,6 +165,7 @@ const formatAcls = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclT
 const toAclOperationArg = (operation: string): string =>
   operation.toLowerCase().replaceAll(/(?:^|_)(\w)/g, (_, letter: string) => letter.toUpperCase())
 
+/** Returns the kafka-acls commands that grant these ACLs, one for each resource. */
 const formatGrantCommands = (
   acls: readonly RequiredAcl[],
   { topic, group }: RegistryAclTargets,
@@ -221,6 +224,7 @@ const findCanaryPolicyRefusal = async (
 /** Returns the platform's commands with an administrator's login, because kdr's own may be unable to grant ACLs. */
 const asAdministrator = ({ ports: { platform }, settings }: World) => {
   const { bootstrap } = settings
+  // The configuration comes first. Otherwise use the TLS and login that the platform, such as Strimzi, declares.
   const declared = platform.listener?.current()
   const [tls, sasl] = [settings.tls ?? declared?.tls ?? null, settings.sasl ?? declared?.sasl ?? null]
   const commands = { ...platform.commands, hasKafkaLogin: () => false }
@@ -233,9 +237,11 @@ const asAdministrator = ({ ports: { platform }, settings }: World) => {
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('kafka-permission', 'Permissions on Kafka', 'required')
-  const view = valueOr(survey.registry, null)
-  const registry = view ?? world.settings.schemaRegistry
-  const hasRegistry = view === null ? world.settings.schemaRegistry.urls.length > 0 : view.standalone !== true
+  const surveyedRegistry = valueOr(survey.registry, null)
+  const registry = surveyedRegistry ?? world.settings.schemaRegistry
+  // A `standalone` registry, such as Apicurio, keeps its schemas in no topic that kdr knows, so it needs no ACLs here.
+  const hasRegistry =
+    surveyedRegistry === null ? world.settings.schemaRegistry.urls.length > 0 : surveyedRegistry.standalone !== true
   let authorized: AuthorizedOperations
 
   try {
@@ -253,6 +259,7 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   const acls = listRequiredAcls(survey, hasRegistry)
   const missing = acls.filter((acl) => hasAcl(authorized, acl, registry) === false)
   const unanswered = acls.filter((acl) => hasAcl(authorized, acl, registry) === null)
+  // Do not advise ACLs for a principal such as User:ANONYMOUS, because other clients would get them too.
   if (missing.length > 0 && isSharedPrincipal(authorized.principal))
     return check.fail(
       `missing for ${authorized.principal}: ${formatAcls(missing, registry)}`,
@@ -271,8 +278,8 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
       'ask the administrator of the ACLs',
     )
 
-  const refused = await findCanaryPolicyRefusal(world, survey, signal)
-  if (refused === null)
+  const refusal = await findCanaryPolicyRefusal(world, survey, signal)
+  if (refusal === null)
     return check.pass(
       toEvidence(acls.length, 'permission'),
       `kdr has all ${acls.length} permissions that recoveries need`,
@@ -280,7 +287,7 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
 
   const fix = 'change the cluster policy for new topics (create.topic.policy.class.name) to accept them'
   return check.fail(
-    `the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refused}`,
+    `the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refusal}`,
     fix,
   )
 }
@@ -303,15 +310,15 @@ export const checkJobPermissions = async (
 
   try {
     const signal = ports.clock.deadline(surveyTimeout, interruption.signal)
-    const [all, seen] = await Promise.all([jobs.permissions(signal), jobs.policy(signal)])
-    const needs = [POD_NEEDS_TEXT, ...describePodPolicy(choosePodPolicy({}, seen))].join('; ')
-    const missing = listMissingPermissions(all)
-    const lack = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
+    const [permissions, namespacePolicy] = await Promise.all([jobs.permissions(signal), jobs.policy(signal)])
+    const needs = [POD_NEEDS_TEXT, ...describePodPolicy(choosePodPolicy({}, namespacePolicy))].join('; ')
+    const missing = listMissingPermissions(permissions)
+    const caveat = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
     if (canRunJobsWithout(missing))
       return [
         check.pass(
-          toEvidence(all.length - missing.length, 'permission'),
-          advise`kdr may run Jobs there${lack}; ${needs}; ${adviseInstallingWorkers()}`,
+          toEvidence(permissions.length - missing.length, 'permission'),
+          advise`kdr may run Jobs there${caveat}; ${needs}; ${adviseInstallingWorkers()}`,
         ),
       ]
 
@@ -333,12 +340,12 @@ export const checkPlatformPermissions = async (
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> => {
   const ask = (scope: 'everything' | 'operator') => ports.platform.permissions(scope, signal)
-  const all = (await Promise.all([ask('everything'), ask('operator')])).flat()
-  if (all.length === 0) return []
+  const permissions = (await Promise.all([ask('everything'), ask('operator')])).flat()
+  if (permissions.length === 0) return []
 
   const check = defineDoctorCheck('platform-permission', 'Permissions on the platform', 'required')
-  const [first] = all
-  if (first?.allowed.known === false && all.every(({ allowed }) => !allowed.known))
+  const [first] = permissions
+  if (first?.allowed.known === false && permissions.every(({ allowed }) => !allowed.known))
     return [
       check.unknown(
         `could not ask: ${first.allowed.why}`,
@@ -346,20 +353,24 @@ export const checkPlatformPermissions = async (
       ),
     ]
 
-  const missing = listMissingPermissions(all)
-  const required = filterNamespaced(missing)
+  const missing = listMissingPermissions(permissions)
+  // Only the permissions inside a namespace are required. The cluster-wide ones just let kdr see more.
+  const missingRequired = filterNamespaced(missing)
   if (missing.length === 0)
     return [
-      check.pass(toEvidence(all.length, 'permission'), `kdr has all ${all.length} permissions that a recovery needs`),
+      check.pass(
+        toEvidence(permissions.length, 'permission'),
+        `kdr has all ${permissions.length} permissions that a recovery needs`,
+      ),
     ]
 
-  const toFinding = required.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
+  const toFinding = missingRequired.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
   const where = missing.some(({ isForApplications }) => isForApplications) ? ' in the namespace of the Role' : ''
   const fix =
     `ask an administrator to apply this Role and to bind it to kdr's account${where} ` +
     '(kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n' +
     renderMissingRoles(missing)
-  return [{ ...toFinding(formatMissingPermissions(missing), fix), required: required.length > 0 }]
+  return [{ ...toFinding(formatMissingPermissions(missing), fix), required: missingRequired.length > 0 }]
 }
 
 /** Checks the permissions for a backup by sending the same requests. A refused one would make a backup incomplete. */
@@ -379,22 +390,22 @@ export const checkBackupAcls = async (
     }
   }
 
-  const missing = await Promise.all([
+  const results = await Promise.all([
     tryRead('every topic', async () => (await backup.topics(null, signal)).complete),
     tryRead('ACLs', () => backup.acls(signal)),
     tryRead('quotas', () => backup.quotas(signal)),
     tryRead('SCRAM users', () => backup.scramUsers(signal)),
   ])
 
-  const lacking = missing.filter((why) => why !== null)
+  const refusals = results.filter((why) => why !== null)
   const fix =
     'give kdr a login that has READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, ' +
     'DESCRIBE and DESCRIBE_CONFIGS on the cluster'
   const check = defineDoctorCheck('backup-rights', 'Permissions for a backup', 'optional')
-  if (lacking.length > 0) return check.fail(`kdr cannot see ${lacking.join('; ')}`, fix)
+  if (refusals.length > 0) return check.fail(`kdr cannot see ${refusals.join('; ')}`, fix)
 
   return check.pass(
-    toEvidence(missing.length, 'list'),
+    toEvidence(results.length, 'list'),
     'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records',
   )
 }

@@ -21,6 +21,7 @@ const CHECKS_BY_NEED = {
   logs: defineDoctorCheck('host-logs', 'Logs of nodes', 'optional'),
 } satisfies Record<AccessCheck['need'], unknown>
 
+/** Combines the checks of one kind of access into a finding. It is unknown if none of their problems is proven. */
 const toFinding = (need: AccessCheck['need'], checks: readonly AccessCheck[]): DoctorFinding => {
   const { pass, fail, unknown } = CHECKS_BY_NEED[need]
   const failed = checks.flatMap(({ subject, problem }) => (problem === null ? [] : [{ subject, ...problem }]))

@@ -23,6 +23,7 @@ const STORE = defineDoctorCheck('backup-store', 'Backup store', 'optional')
 const probeStore = (store: BackupStore, signal: AbortSignal): Promise<boolean> => {
   const name = `kdr-doctor-${randomBytes(6).toString('hex')}`
   const probe = async (): Promise<boolean> => {
+    // Use a signal that never aborts, so that the test file is also deleted after Ctrl-C.
     const remove = () => store.remove([name], new AbortController().signal, { hide: true })
     await putSmallObject(store, name, name, signal)
     try {

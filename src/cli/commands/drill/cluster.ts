@@ -24,6 +24,7 @@ export interface DrillCluster {
   readonly world: World
   readonly write: WritePorts
   readonly faults: FaultInjector
+  /** The version of Kafka, for the report. */
   readonly kafka: string
   /** The application that uses the cluster; null if there is none. */
   readonly application: DrillApplication | null
@@ -35,6 +36,7 @@ export interface DrillCluster {
   saveFile(name: string, text: string): string
   /** Stops the clock during `work`. This exists only for a simulated cluster. */
   readonly pauseDuring?: <T>(work: () => Promise<T>) => Promise<T>
+  /** The time that kdr has already spent on starting the cluster, for the report. */
   readonly phases: DrillReport['phases']
   close(): Promise<void>
 }

@@ -145,18 +145,21 @@ const formatDrillReport = (
   return formatDrillResult({ ...report, ...shown }, spellCommands(rows, selection), style, columns)
 }
 
+/** Runs the drill on the opened cluster, then prints and saves its result. */
 const runDrillOn = async (
   invocation: DrillInvocation,
   drillCluster: DrillCluster,
   session: RunSession,
-  entry: Scenario,
+  scenario: Scenario,
   fault: Fault,
 ): Promise<ExitName> => {
   const { terminal } = invocation
-  const { prepares, grantsLoss } = entry.drill.faults[fault] ?? {}
+  // `prepares` says what the drill needs before the fault: schemas, or some kind of backup. `grantsLoss` is set if the
+  // recovery will ask to accept a possible loss.
+  const { prepares, grantsLoss } = scenario.drill.faults[fault] ?? {}
   const backups =
     prepares === undefined || prepares === 'schemas' ? null : await openDrillBackups(invocation, drillCluster)
-  const scenario = await loadRunbook(withClusterTitle(entry, drillCluster.world), {
+  const runbook = await loadRunbook(withClusterTitle(scenario, drillCluster.world), {
     ...NO_SCENARIO_SOURCES,
     ...(backups && { archives: backups.source, openStore: backups.openStore }),
   })
@@ -164,7 +167,7 @@ const runDrillOn = async (
     invocation,
     drillCluster,
     session,
-    scenario,
+    runbook,
     prepares === 'backups' || grantsLoss === true,
   )
 
@@ -181,14 +184,16 @@ const runDrillOn = async (
     }),
     faults: drillCluster.faults,
     fault,
-    expects: getExpectedResult(entry, fault, drillCluster),
+    expects: getExpectedResult(scenario, fault, drillCluster),
     kafka: drillCluster.kafka,
     before: drillCluster.phases,
     onPhase,
+    // With --protect, `kdr protect` makes the backups, so this replaces the `save` above.
     ...(protect && { save: protect.save }),
   }).finally(protect?.stop)
   session.close()
 
+  // The cluster has a `store` only if the journal is temporary, and `coordination` only if it has ZooKeeper.
   const view = { kept: drillCluster.store === null, isKraft: drillCluster.world.ports.coordination === null }
   if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, view, session.style, terminal))
   else terminal.json(report)
@@ -199,41 +204,45 @@ const runDrillOn = async (
 
 export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
-  const { fault: named, backupOf } = invocation.options
+  const { fault: namedFault, backupOf } = invocation.options
   requireFittingBackupFlags(invocation)
   requireAskable(invocation)
   if (backupOf !== undefined) return (await import('./backup/drill.ts')).runBackupDrill(invocation, backupOf)
   if (args[0] === 'failover') return (await import('./failover.ts')).runFailoverDrill(invocation)
 
-  const entry = resolveScenario(args[0])
+  const scenario = resolveScenario(args[0])
   rejectStandbyFlags(invocation.options, 'drill failover')
   if (invocation.options.planned)
     throw usageError('--planned applies to failover only', 'remove --planned, or drill failover')
 
-  const fitting = listScenarioFaults(entry)
-  if (named === true) {
-    terminal.out(`Faults that lead to ${entry.id}:`, ...formatFaultList(fitting))
+  const scenarioFaults = listScenarioFaults(scenario)
+  // The value is true if --fault was given without a name.
+  if (namedFault === true) {
+    terminal.out(`Faults that lead to ${scenario.id}:`, ...formatFaultList(scenarioFaults))
     return 'ok'
   }
 
   // Reject a fault that leads to another scenario, before a cluster is started.
-  if (named !== undefined && !fitting.includes(named))
-    throw usageError(`${named} does not lead to ${entry.id}`, `faults that fit ${entry.id}: ${fitting.join(', ')}`)
+  if (namedFault !== undefined && !scenarioFaults.includes(namedFault))
+    throw usageError(
+      `${namedFault} does not lead to ${scenario.id}`,
+      `faults that fit ${scenario.id}: ${scenarioFaults.join(', ')}`,
+    )
 
-  if (named !== undefined) requireLossGrant(invocation, entry, named)
+  if (namedFault !== undefined) requireLossGrant(invocation, scenario, namedFault)
   // Check --store now, so that a wrong location fails before a cluster is started.
   if (invocation.options.store !== undefined) chooseBackupStore(invocation)
-  if (entry.rebuilds !== true && invocation.options.protect)
+  if (scenario.rebuilds !== true && invocation.options.protect)
     throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')
 
-  const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
+  const drillCluster = await openDrillCluster(invocation, scenario.drill.services ?? [])
   refineSelection(invocation.terminal, { cluster: drillCluster.world })
   try {
-    const fault = named ?? chooseDefaultFault(entry, drillCluster)
-    requirePossibleFault(fault, entry, drillCluster)
-    requireLossGrant(invocation, entry, fault)
+    const fault = namedFault ?? chooseDefaultFault(scenario, drillCluster)
+    requirePossibleFault(fault, scenario, drillCluster)
+    requireLossGrant(invocation, scenario, fault)
     const session = await openRunSession(invocation, drillCluster.world, false)
-    return await runDrillOn(invocation, drillCluster, session, entry, fault).finally(() => session.close())
+    return await runDrillOn(invocation, drillCluster, session, scenario, fault).finally(() => session.close())
   } finally {
     await drillCluster.close()
   }
@@ -273,8 +282,8 @@ const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] =
   ALL_FAULTS.filter((fault) => fault in faults)
 
 /**
- * Chooses the fault to inject if the operator names none. On Kubernetes it takes the scenario's fault `revived` if
- * there is one, because Kubernetes would restart a killed pod before kdr could recover it.
+ * Chooses the fault to inject if the operator names none. Besides its `usual` fault, a scenario may name one for KRaft,
+ * and one called `revived` for Kubernetes, which would restart a killed pod before kdr could recover it.
  */
 const chooseDefaultFault = ({ drill }: Scenario, { world: { ports } }: DrillCluster): Fault => {
   const fault = ports.platform.kind === 'kubernetes' ? (drill.revived ?? drill.usual) : drill.usual
@@ -282,11 +291,12 @@ const chooseDefaultFault = ({ drill }: Scenario, { world: { ports } }: DrillClus
 }
 
 /** The faults of the scenario that kdr can cause on this cluster and that the platform does not repair itself. */
-const listPossibleFaults = (entry: Scenario, { faults, world }: DrillCluster): readonly Fault[] =>
-  listScenarioFaults(entry).filter(
-    (fault) => faults.supported.includes(fault) && entry.drill.faults[fault]?.undoneOn !== world.ports.platform.kind,
+const listPossibleFaults = (scenario: Scenario, { faults, world }: DrillCluster): readonly Fault[] =>
+  listScenarioFaults(scenario).filter(
+    (fault) => faults.supported.includes(fault) && scenario.drill.faults[fault]?.undoneOn !== world.ports.platform.kind,
   )
 
+/** Returns what the drill expects after the fault. On the platforms in `refusedOn`, the recovery must refuse. */
 const getExpectedResult = (
   { drill: { faults } }: Scenario,
   fault: Fault,
@@ -297,8 +307,8 @@ const getExpectedResult = (
 }
 
 /** Throws `not-on-this-platform` (exit usage) if this cluster cannot have the fault, or would repair it itself. */
-const requirePossibleFault = (fault: Fault, entry: Scenario, drillCluster: DrillCluster): void => {
-  const possible = listPossibleFaults(entry, drillCluster)
+const requirePossibleFault = (fault: Fault, scenario: Scenario, drillCluster: DrillCluster): void => {
+  const possible = listPossibleFaults(scenario, drillCluster)
   if (possible.includes(fault)) return
   const { name, ports } = drillCluster.world
   const why = drillCluster.faults.supported.includes(fault)
@@ -307,8 +317,8 @@ const requirePossibleFault = (fault: Fault, entry: Scenario, drillCluster: Drill
   throw usageError(
     `${fault} ${why} ${name} (${ports.platform.kind})`,
     possible.length === 0
-      ? `no fault of ${entry.id} is possible there`
-      : `faults of ${entry.id} that are possible there: ${possible.join(', ')}`,
+      ? `no fault of ${scenario.id} is possible there`
+      : `faults of ${scenario.id} that are possible there: ${possible.join(', ')}`,
     'not-on-this-platform',
   )
 }
@@ -351,27 +361,30 @@ const buildDrillDeps = async (
   invocation: DrillInvocation,
   drillCluster: DrillCluster,
   session: RunSession,
-  scenario: RunDeps<RecoveryOptions>['scenario'],
-  /** Whether the recovery can lose at most the records that the drill itself wrote after its last backup. */
-  losesItsOwn: boolean,
+  runbook: RunDeps<RecoveryOptions>['scenario'],
+  /**
+   * Whether the drill approves a loss of records without --allow lose-data. It does so if only its own records since
+   * its last backup can be lost, or if it checks afterwards that none was lost.
+   */
+  approvesLoss: boolean,
 ): Promise<RunDeps<RecoveryOptions>> => {
   const { world, write } = drillCluster
   const store = drillCluster.store ?? session.localState.store
   const { identity } = await world.ports.platform.identity(invocation.interruption.signal)
 
   return {
-    ...buildRehearsalDeps(invocation, world, session, scenario, buildScenarioOptions(world.settings, {})),
+    ...buildRehearsalDeps(invocation, world, session, runbook, buildScenarioOptions(world.settings, {})),
     write,
     baseline: createBaselineCapture(world),
     store,
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world, true),
-    approver: createDrillApprover(losesItsOwn || invocation.options.allow === 'lose-data'),
+    approver: createDrillApprover(approvesLoss || invocation.options.allow === 'lose-data'),
     failureHandler: STOP_ON_FAILURE,
     ...(invocation.options.ask && openDrillQuestions(invocation, drillCluster, session.style)),
     mode: 'drill',
     takeOver: null,
-    pastRunsSeconds: listPastRtoSeconds(store, scenario.id, identity),
+    pastRunsSeconds: listPastRtoSeconds(store, runbook.id, identity),
     pace: RUN_PACE,
     timeout: world.timeout,
   }

@@ -51,6 +51,7 @@ interface DrillPair {
   cleanUp(): Promise<void>
 }
 
+/** Deploys the primary and the standby into two new namespaces on Kubernetes. */
 const openNamespaces = async (invocation: DrillClusterInvocation): Promise<DrillPair> => {
   const { env, terminal, interruption, options, globals } = invocation
   const { kafka = DEFAULT_DRILL_KAFKA_VERSION, image = '', keep, fault } = options
@@ -101,11 +102,11 @@ const openDrillPair = async (invocation: DrillClusterInvocation): Promise<DrillP
     )
   if (platform === 'kubernetes') return openNamespaces(invocation)
 
-  const named = await findNamedLab(invocation)
+  const namedLab = await findNamedLab(invocation)
   const { name, phases, cleanUp } =
-    named === null
+    namedLab === null
       ? await startDrillLab(invocation, platform, [], toStandbyOptions(options))
-      : { name: named, phases: [], cleanUp: async () => {} }
+      : { name: namedLab, phases: [], cleanUp: async () => {} }
   const { findLab, findLabPair, openLabFaults } = await loadLabApi()
   const [lab, pair] = [findLab(name, getLabsFolder(env)), findLabPair(name, getLabsFolder(env))]
   if (lab === null || pair === null)
@@ -115,7 +116,7 @@ const openDrillPair = async (invocation: DrillClusterInvocation): Promise<DrillP
     )
 
   const faults = openLabFaults(lab.stateFile)
-  return { pair, labs: await openLabLookup(env), faults, kafka: named === null ? kafka : lab.kafka, phases, cleanUp }
+  return { pair, labs: await openLabLookup(env), faults, kafka: namedLab === null ? kafka : lab.kafka, phases, cleanUp }
 }
 
 /** Returns the fault to inject, or null for a planned drill. Throws `usageError` for flags of other drills. */
@@ -170,6 +171,10 @@ const buildReport = (
   phases: [...phases, ...result.phases],
 })
 
+/**
+ * Lists the rows of the result. The ledger counts the drill's test records. Stranded records are those that had not
+ * reached the standby at the failover.
+ */
 const listReportRows = (report: ReturnType<typeof buildReport>): readonly (readonly Message[])[] => {
   const { ledger, standby, fault, clientsSeconds, stranded, strandedFound } = report
   const mirror = `MirrorMaker 2 ${report.mirror === 'connect' ? 'on Connect' : 'dedicated'}, ${report.policy} policy`
@@ -197,6 +202,7 @@ const listReportRows = (report: ReturnType<typeof buildReport>): readonly (reado
   ])
 }
 
+/** Runs the drill on the opened pair, and prints its result. */
 const drillPair = async (
   invocation: DrillClusterInvocation,
   lab: DrillPair,
@@ -208,6 +214,7 @@ const drillPair = async (
   const { store: runs, actor } = await openLocalState(env)
   const folder = join(resolveStateDir(env), 'drills', lab.pair.primary, 'backups')
 
+  // A failover takes the ACLs and schemas of a lost primary from its backup.
   const backUp = async () => {
     rmSync(folder, { recursive: true, force: true })
     const store = await openBackupStore(chooseStoreByLocation(invocation, folder), { create: true })

@@ -47,11 +47,11 @@ const chooseDrillPlatform = async ({
     throw usageError(`--simulated and --platform ${platform} contradict each other`, 'use one of them')
   if (simulated) return 'simulated'
   if (platform !== undefined) return platform
-  const missing = await describeProcessLabBlocker(env)
-  if (missing === null)
+  const blocker = await describeProcessLabBlocker(env)
+  if (blocker === null)
     terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
-  else terminal.err(`The drill is simulated: ${missing}. With Java 17 and Maven it runs on real Kafka.`)
-  return missing === null ? 'process' : 'simulated'
+  else terminal.err(`The drill is simulated: ${blocker}. With Java 17 and Maven it runs on real Kafka.`)
+  return blocker === null ? 'process' : 'simulated'
 }
 
 /** Opens or starts the cluster that the drill will break. Throws the errors of starting a lab, and `usageError`. */
@@ -246,27 +246,30 @@ export const openDrillBackups = async (
 ): Promise<DrillBackups & { readonly source: ArchiveSource; readonly openStore: RecoveryStoreOpener }> => {
   const folder = join(resolveStateDir(invocation.env), 'drills', cluster, 'backups')
   rmSync(folder, { recursive: true, force: true })
-  const own = await openBackupStore(chooseStoreByLocation({ ...invocation, options: {} }, folder), { create: true })
-  const named = await openStoreFromFlag(invocation, cluster)
-  const first = named ?? own
+  const localStore = await openBackupStore(chooseStoreByLocation({ ...invocation, options: {} }, folder), {
+    create: true,
+  })
+  const namedStore = await openStoreFromFlag(invocation, cluster)
+  // The recovery reads from the store of --store if there is one, and otherwise from the local folder.
+  const recoveryStore = namedStore ?? localStore
   const source: ArchiveSource = {
     open: async (name, progress, signal) => ({
-      archives: await openVerifiedChain(first, name, null, progress, signal),
+      archives: await openVerifiedChain(recoveryStore, name, null, progress, signal),
       lossy: null,
     }),
   }
 
   const remove = async (): Promise<void> => {
-    if (named !== null) await clearStore(named, AbortSignal.timeout(20_000))
-    await Promise.all([named?.close(), own.close()])
+    if (namedStore !== null) await clearStore(namedStore, AbortSignal.timeout(20_000))
+    await Promise.all([namedStore?.close(), localStore.close()])
     rmSync(folder, { recursive: true, force: true })
   }
 
   const saveOptions = async () => ({ encryption: null, kdrVersion: VERSION, holder: `the drill of ${cluster}` })
-  const openStore = async () => ({ store: first, keyring: null, saveOptions })
+  const openStore = async () => ({ store: recoveryStore, keyring: null, saveOptions })
   return {
     openStore,
-    stores: named === null ? [own] : [named, own],
+    stores: namedStore === null ? [localStore] : [namedStore, localStore],
     kdrVersion: VERSION,
     application,
     deployment,

@@ -100,6 +100,7 @@ export const chooseDrillBackup = async (
   }
   const { backup, listing, passedOver } = await chooseLatest(store, { identify: async () => target }, signal)
 
+  // The latest backup may have only some topics. Look back from it for the newest usable one of the whole cluster.
   const links = linkBackups(listing)
   const history = listClusterHistory(listing.backups, backup.cluster_id)
   const older = history.slice(0, history.indexOf(backup)).filter((each) => links.isUsable(each.name))

@@ -93,6 +93,7 @@ const openDrillBackup = async (
   }
 }
 
+/** Restores the backup into the lab and compares the two. `endPhase` records the time of a phase that has ended. */
 const restoreAndCompare = async (
   invocation: BackupDrillInvocation,
   { world, write, state }: TemporaryWorld,
@@ -123,10 +124,10 @@ const restoreAndCompare = async (
 
   printProgress(invocation, 'comparing every record and offset with the backup')
   const line = openTransferLine(terminal, style, () => state.clock.monotonic())
-  let bytes = 0
-  const { comparison, problems } = await compareLab(deps, backup, (more) => {
-    bytes += more
-    line.update({ doing: 'comparing', bytes, records: null, share: bytes / backup.bytes })
+  let comparedBytes = 0
+  const { comparison, problems } = await compareLab(deps, backup, (moreBytes) => {
+    comparedBytes += moreBytes
+    line.update({ doing: 'comparing', bytes: comparedBytes, records: null, share: comparedBytes / backup.bytes })
   }).finally(line.close)
   endPhase('compare')
   return { comparison, problems: [...restored.problems, ...problems] }
@@ -145,6 +146,7 @@ const drillInLab = async (
   const { scope, topics, labBytes, bytes } = backup
   const phases: { name: string; seconds: number }[] = []
   const findings = { scope, topics: topics.length, phases }
+  // A backup without records needs no lab. The drill then fails, because it has compared nothing.
   if (bytes === 0) return { ...findings, comparison: null, problems: [] }
 
   const lab = await prepareTemporaryLab(invocation, createLabProgressPrinter(terminal))

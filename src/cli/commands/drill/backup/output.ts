@@ -64,10 +64,11 @@ export const formatBackupDrillReport = (
     wrapText(value, columns - LABEL_COLUMNS).map((line, at) => [at === 0 ? label : '', line]),
   )
 
-  const more = problems.length - MAX_PROBLEMS_SHOWN
+  const hiddenProblems = problems.length - MAX_PROBLEMS_SHOWN
   const shown = compact([
     ...problems.slice(0, MAX_PROBLEMS_SHOWN).map(({ what }) => what),
-    more > 0 && `and ${plural(more, 'more problem')}: the stored result and --output json have them all`,
+    hiddenProblems > 0 &&
+      `and ${plural(hiddenProblems, 'more problem')}: the stored result and --output json have them all`,
   ])
   const scenario = `complete-loss, with the backup of ${report.cluster}`
   return formatDrillResult({ ...report, scenario, problems: shown }, rows, style, columns)

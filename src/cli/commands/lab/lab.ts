@@ -81,13 +81,13 @@ const formatLabStatus = (lab: LabStatus): readonly string[] => {
   ])
 
   const table = formatTable([['NODE', 'ROLE', 'ID', 'PID', 'STATE', 'ADDRESS'], ...rows])
-  const own = [heading, ...table, `Bootstrap: ${lab.bootstrap}`]
+  const labLines = [heading, ...table, `Bootstrap: ${lab.bootstrap}`]
   const { standby } = lab
-  if (standby === undefined) return own
+  if (standby === undefined) return labLines
 
-  const runs = standby.connect === null ? 'dedicated' : `on Connect at ${standby.connect}`
-  const mirror = `Mirror: MirrorMaker 2, ${runs}, ${standby.policy} policy; it calls ${lab.name} a and ${standby.name} b`
-  return [...own, '', ...formatLabStatus(standby), '', mirror]
+  const how = standby.connect === null ? 'dedicated' : `on Connect at ${standby.connect}`
+  const mirror = `Mirror: MirrorMaker 2, ${how}, ${standby.policy} policy; it calls ${lab.name} a and ${standby.name} b`
+  return [...labLines, '', ...formatLabStatus(standby), '', mirror]
 }
 
 export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
@@ -99,8 +99,8 @@ const FAULT_PLATFORMS = ['process', 'docker', 'kubernetes'] as const
 
 /** Names the platforms that support a fault. Returns an empty text if all do. */
 const formatFaultPlatforms = (fault: Fault): string => {
-  const having = FAULT_PLATFORMS.filter((platform) => FAULTS_BY_PLATFORM[platform].includes(fault))
-  return having.length === FAULT_PLATFORMS.length ? '' : ` (${having.join(', ')})`
+  const platforms = FAULT_PLATFORMS.filter((platform) => FAULTS_BY_PLATFORM[platform].includes(fault))
+  return platforms.length === FAULT_PLATFORMS.length ? '' : ` (${platforms.join(', ')})`
 }
 
 export const formatFaultList = (faults: readonly Fault[]): readonly string[] => {

@@ -22,6 +22,7 @@ export const listDeleteGrantFlags = (where: string): readonly string[] => [
   `--confirm ${shellQuote(where)}`,
 ]
 
+/** How long kdr writes to one journal before it starts the next. */
 const RUN_LENGTH_MS = days(1)
 
 /**
@@ -38,6 +39,7 @@ export const openProtectDeletions = async (
   const grants = parseGrants(invocation)
   if (grants.allow.length === 0 && grants.confirm === null) return null
 
+  // The flags answer the question that `kdr backup prune` would ask. Each journal records that answer.
   const gate: Gate = {
     effect: 'delete',
     ask: 'type',
@@ -67,6 +69,7 @@ export const openProtectDeletions = async (
     if (run === null) return
     const { journal, deleted, failures } = run
     run = null
+    // The outcome `finished` needs evidence, so a journal without a deleted object only counts as `ended`.
     const examined = toEvidence(deleted, 'deletion')
     const why = `${plural(deleted, 'object')} deleted`
     if (failures > 0)

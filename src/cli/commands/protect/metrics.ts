@@ -53,7 +53,7 @@ const formatMetrics = (setup: ProtectServerSetup): string => {
     samples,
   })
 
-  const ofPairs = (getValue: (pair: PairProtection) => number | undefined) =>
+  const samplePairs = (getValue: (pair: PairProtection) => number | undefined) =>
     status.pairs.flatMap((pair) =>
       compact([getValue(pair)]).map((value) => sample(value, { pair: pair.settings.name })),
     )
@@ -66,13 +66,13 @@ const formatMetrics = (setup: ProtectServerSetup): string => {
     ...(status.pairs.length === 0 ? [] : [sample(hasFailedBookmarks, { task: 'bookmarks' })]),
   )
 
-  const always = [
+  const commonMetrics = [
     metric('healthy', '1 if /healthz answers 200, else 0.', sample(health.status === 'healthy')),
     failing,
     metric(
       'mirror_lag_seconds',
       'Age of the newest heartbeat that the mirror has copied; left out if none is known.',
-      ...ofPairs(({ heartbeat }) => {
+      ...samplePairs(({ heartbeat }) => {
         const lag = heartbeat === null ? null : measureMirrorLag(known(heartbeat, 'Fetch'), clock.now())
         return lag?.known ? lag.value / 1000 : undefined
       }),
@@ -80,21 +80,21 @@ const formatMetrics = (setup: ProtectServerSetup): string => {
     metric(
       'bookmarks_age_seconds',
       'Age of the last bookmarks that this process has saved.',
-      ...ofPairs(({ saved }) => (saved === null ? undefined : (clock.now() - saved.at) / 1000)),
+      ...samplePairs(({ saved }) => (saved === null ? undefined : (clock.now() - saved.at) / 1000)),
     ),
     metric(
       'bookmarks',
       'Positions of consumer groups in mirrored partitions.',
-      ...ofPairs(({ saved }) => saved?.positions),
+      ...samplePairs(({ saved }) => saved?.positions),
     ),
     metric(
       'bookmarks_without_records',
       'Those of them whose records kdr has not read yet.',
-      ...ofPairs(({ saved }) => saved?.unanchored),
+      ...samplePairs(({ saved }) => saved?.unanchored),
     ),
   ]
 
-  const ofStore = [
+  const backupMetrics = [
     metric(
       'restorable_age_seconds',
       'Age of the last moment that a restore brings back whole; +Inf if none is known.',
@@ -125,7 +125,7 @@ const formatMetrics = (setup: ProtectServerSetup): string => {
     metric('merges_total', 'Merged archives that this process has written.', sample(status.counts.merges)),
     metric('deleted_objects_total', 'Objects that this process has deleted.', sample(status.counts.deletedObjects)),
   ]
-  return `${formatPrometheusText(maxAge === null ? always : [...ofStore, ...always]).join('\n')}\n`
+  return `${formatPrometheusText(maxAge === null ? commonMetrics : [...backupMetrics, ...commonMetrics]).join('\n')}\n`
 }
 
 const answerHealth = (setup: ProtectServerSetup, response: ServerResponse): void => {

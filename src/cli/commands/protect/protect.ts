@@ -127,13 +127,14 @@ const createEventPrinter =
  * not mounted, and a new store in its place would be on the wrong disk.
  */
 const createFolderOnce = ({ env }: ProtectInvocation, where: string, status: ProtectStatus): void => {
-  const used = join(resolveStateDir(env), 'stores', createHash('sha256').update(where).digest('hex').slice(0, 32))
-  if (isBucketLocation(where) || existsSync(used)) return
+  // A marker file in kdr's state folder records that this machine has used the store before.
+  const markerFile = join(resolveStateDir(env), 'stores', createHash('sha256').update(where).digest('hex').slice(0, 32))
+  if (isBucketLocation(where) || existsSync(markerFile)) return
   try {
     if (mkdirSync(where, { recursive: true, mode: 0o700 }) !== undefined)
       status.log('info', `created ${where} as a new store`)
-    mkdirSync(dirname(used), { recursive: true, mode: 0o700 })
-    writeFileSync(used, `${where}\n`)
+    mkdirSync(dirname(markerFile), { recursive: true, mode: 0o700 })
+    writeFileSync(markerFile, `${where}\n`)
   } catch (error) {
     status.log('detail', errorMessage(error))
   }
@@ -194,9 +195,12 @@ const listPairsOfCluster = async (invocation: ProtectInvocation, cluster: string
 /** Saves only the bookmarks of a pair, because there is no store. Throws `no-store` if there is no pair either. */
 const protectWithoutStore = async (invocation: ProtectInvocation): Promise<void> => {
   const { terminal, interruption, options, globals, env } = invocation
-  const named = await listPairsOfCluster(invocation, globals.cluster ?? '')
-  const only = named.length > 0 ? null : await selectPair(invocation).catch(onCode(null, 'no-pair'))
-  const pairs = only === null ? named : [only]
+  const pairsOfCluster = await listPairsOfCluster(invocation, globals.cluster ?? '')
+  // If --cluster names no cluster of a pair, let `selectPair` choose one, as `kdr failover` does.
+  const selectedPair = pairsOfCluster.length > 0 ? null : await selectPair(invocation).catch(onCode(null, 'no-pair'))
+  const pairs = selectedPair === null ? pairsOfCluster : [selectedPair]
+
+  // There is no store, so `chooseBackupStore` throws its usual error `no-store` here.
   if (pairs[0] === undefined || parseClusterFlags(invocation) !== null) return void chooseBackupStore(invocation)
   if (STORE_ONLY_OPTIONS.some((name) => options[name] !== undefined))
     throw usageError(
@@ -208,9 +212,9 @@ const protectWithoutStore = async (invocation: ProtectInvocation): Promise<void>
   const status = new ProtectStatus(clock, createEventPrinter(terminal, ''))
   status.state = 'active'
 
-  const cluster = named.length > 0 ? (globals.cluster ?? '') : pairs[0].primary.cluster
-  const served = { cluster, status, clock, maxAge: null, mayDelete: false, redact: terminal.redact }
-  await serveProtectStatus(served, options.listen ?? DEFAULT_PROTECT_ADDRESS, interruption.signal)
+  const cluster = pairsOfCluster.length > 0 ? (globals.cluster ?? '') : pairs[0].primary.cluster
+  const serverSetup = { cluster, status, clock, maxAge: null, mayDelete: false, redact: terminal.redact }
+  await serveProtectStatus(serverSetup, options.listen ?? DEFAULT_PROTECT_ADDRESS, interruption.signal)
   status.log('warning', 'there is no backup store: kdr saves only bookmarks; --store adds backups')
   await protectPairs(invocation, pairs, status, clock, interruption.signal)
   status.log('info', 'stopped')
@@ -232,7 +236,7 @@ const protectWorld = async (
   requireCompressionSupport(options.compression)
 
   const keyring = await loadDecryptionKeys(chosen)
-  const served = {
+  const serverSetup = {
     cluster: world.name,
     status,
     clock,
@@ -241,56 +245,60 @@ const protectWorld = async (
     redact: terminal.redact,
   }
   await serveProtectStatus(
-    served,
+    serverSetup,
     flags.listen ?? parseListenAddress(listen) ?? DEFAULT_PROTECT_ADDRESS,
     interruption.signal,
   )
   createFolderOnce(invocation, chosen.where, status)
 
-  const ended = new AbortController()
+  // The bookmarks are saved in the background. `backupsEnded` also stops that if the backups end with an error.
+  const backupsEnded = new AbortController()
   const pairs = await listPairsOfCluster(invocation, world.name)
   const bookmarking = protectPairs(
     invocation,
     pairs,
     status,
     clock,
-    AbortSignal.any([interruption.signal, ended.signal]),
+    AbortSignal.any([interruption.signal, backupsEnded.signal]),
   )
 
-  const report = (problem: string | null) =>
+  const reportStoreProblem = (problem: string | null) =>
     problem === null ? status.clearProblem('store') : status.setProblem('store', problem)
-  const protecting = withStore({ ...chosen, outage: { ...chosen.outage, report } }, async (store) => {
-    const setup: ProtectSetup = {
-      cluster: world.name,
-      options: { ...options, holder: 'kdr protect' },
-      ports: {
-        backup,
-        kafka,
-        schemas: createSchemaExporter(invocation, world),
-        deployment: createDeploymentExporter(invocation, world, store, options),
-        runningServices: createServiceLister(world),
-        store,
-        clock,
-      },
-      schedule,
-      keyring,
-      deletions,
-      takeSurvey: (signal) => captureSavedSurvey(world, signal),
-      withFolder: async (name, use) => {
-        const where = `${chosen.where.replace(/\/+$/, '')}/${name}`
-        const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
-        return use(folder).finally(() => folder.close())
-      },
-      resumeCommand: kdr('backup', 'create'),
-    }
-    logStart(status, setup)
-    await runProtector(setup, status, interruption.signal)
-  })
+  const protecting = withStore(
+    { ...chosen, outage: { ...chosen.outage, report: reportStoreProblem } },
+    async (store) => {
+      const setup: ProtectSetup = {
+        cluster: world.name,
+        options: { ...options, holder: 'kdr protect' },
+        ports: {
+          backup,
+          kafka,
+          schemas: createSchemaExporter(invocation, world),
+          deployment: createDeploymentExporter(invocation, world, store, options),
+          runningServices: createServiceLister(world),
+          store,
+          clock,
+        },
+        schedule,
+        keyring,
+        deletions,
+        takeSurvey: (signal) => captureSavedSurvey(world, signal),
+        withFolder: async (name, use) => {
+          const where = `${chosen.where.replace(/\/+$/, '')}/${name}`
+          const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
+          return use(folder).finally(() => folder.close())
+        },
+        resumeCommand: kdr('backup', 'create'),
+      }
+      logStart(status, setup)
+      await runProtector(setup, status, interruption.signal)
+    },
+  )
 
   try {
     await protecting
   } finally {
-    ended.abort()
+    backupsEnded.abort()
     await bookmarking
   }
 
@@ -314,6 +322,7 @@ export const run = async (invocation: ProtectInvocation): Promise<ExitName> => {
     findRetentionRule(invocation, chosen),
   )
 
+  // Each deletion needs a journal, so fail now if the state folder cannot take one.
   const problem = deletions === null ? null : (await inspectStateFolder(env)).problem()
   if (problem !== null) throw problem
   try {

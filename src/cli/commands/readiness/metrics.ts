@@ -95,8 +95,9 @@ const sumLagByTopic = ({ group, partitions }: GroupProgress) => {
 export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: MetricsInput): readonly GaugeMetric[] => {
   const { survey, backups, drills, drillsUnseen } = facts
   const pair = facts.pair?.known ? facts.pair.value : null
-  const ofPair = { pair: pair?.pair.name ?? '' }
-  const one = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
+  const pairLabels = { pair: pair?.pair.name ?? '' }
+  // Returns a list with one sample, or an empty list if the value is not known.
+  const toSamples = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
     value === null || value === undefined ? [] : [{ labels: { cluster, ...labels }, value }]
   const brokers = valueOr(survey.brokers, [])
   const status = brokers.map(({ id }) => ({ broker: String(id), ...getBrokerStatus(survey, id) }))
@@ -116,31 +117,31 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
     {
       name: 'kdr_look_timestamp_seconds',
       help: 'When kdr last looked at the cluster.',
-      samples: one(toUnixSeconds(survey.takenAt)),
+      samples: toSamples(toUnixSeconds(survey.takenAt)),
     },
     {
       name: 'kdr_unseen',
       help: '1 for each thing that kdr could not see.',
-      samples: unseen.flatMap((what) => one(1, { what })),
+      samples: unseen.flatMap((what) => toSamples(1, { what })),
     },
     {
       name: 'kdr_broker_up',
       help: '1 if the broker runs, is registered and answers, else 0.',
       samples: status
         .filter(({ status: state }) => state !== 'unknown')
-        .flatMap(({ broker, status: state }) => one(state === 'up' ? 1 : 0, { broker })),
+        .flatMap(({ broker, status: state }) => toSamples(state === 'up' ? 1 : 0, { broker })),
     },
-    { name: 'kdr_partitions', help: 'Partitions of the cluster.', samples: one(partitions?.all) },
+    { name: 'kdr_partitions', help: 'Partitions of the cluster.', samples: toSamples(partitions?.all) },
     {
       name: 'kdr_partitions_under_replicated',
       help: 'Partitions with a replica that is not in sync.',
-      samples: one(partitions?.under),
+      samples: toSamples(partitions?.under),
     },
-    { name: 'kdr_partitions_offline', help: 'Partitions without a leader.', samples: one(partitions?.offline) },
+    { name: 'kdr_partitions_offline', help: 'Partitions without a leader.', samples: toSamples(partitions?.offline) },
     {
       name: 'kdr_partitions_under_min_isr',
       help: 'Partitions that refuse writes with acks=all.',
-      samples: one(partitions?.refusing),
+      samples: toSamples(partitions?.refusing),
     },
     {
       name: 'kdr_disk_used_ratio',
@@ -148,26 +149,28 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
       samples: dirs.flatMap(({ broker, path, usableBytes, totalBytes }) =>
         usableBytes === null || totalBytes === null || totalBytes === 0
           ? []
-          : one(Number((1 - usableBytes / totalBytes).toFixed(4)), { broker, path }),
+          : toSamples(Number((1 - usableBytes / totalBytes).toFixed(4)), { broker, path }),
       ),
     },
     {
       name: 'kdr_consumer_lag_records',
       help: 'Records of a topic that a consumer group has not read yet.',
       samples: groups.known
-        ? groups.value.flatMap(sumLagByTopic).flatMap(({ group, topic, records }) => one(records, { group, topic }))
+        ? groups.value
+            .flatMap(sumLagByTopic)
+            .flatMap(({ group, topic, records }) => toSamples(records, { group, topic }))
         : [],
     },
     {
       name: 'kdr_backup_timestamp_seconds',
       help: 'When the last complete backup of the cluster began; 0 if there is none.',
-      samples: backups.known ? one(toUnixSeconds(backups.value.last?.at ?? 0)) : [],
+      samples: backups.known ? toSamples(toUnixSeconds(backups.value.last?.at ?? 0)) : [],
     },
     {
       name: 'kdr_backup_verified_timestamp_seconds',
       help: 'When a backup of the cluster was last found intact; 0 if never.',
       samples: backups.known
-        ? one(backups.value.verified?.outcome === 'intact' ? toUnixSeconds(backups.value.verified.at) : 0)
+        ? toSamples(backups.value.verified?.outcome === 'intact' ? toUnixSeconds(backups.value.verified.at) : 0)
         : [],
     },
     {
@@ -175,24 +178,26 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
       help: 'When the scenario was last drilled; 0 if never.',
       samples:
         drillsUnseen === undefined
-          ? drills.flatMap(({ scenario, last }) => one(toUnixSeconds(last ?? 0), { scenario }))
+          ? drills.flatMap(({ scenario, last }) => toSamples(toUnixSeconds(last ?? 0), { scenario }))
           : [],
     },
     {
       name: 'kdr_mirror_lag_seconds',
       help: 'Age of the newest heartbeat that the mirror has copied; left out if none is known.',
-      samples: pair?.lag.known ? one(pair.lag.value / 1000, ofPair) : [],
+      samples: pair?.lag.known ? toSamples(pair.lag.value / 1000, pairLabels) : [],
     },
     {
       name: 'kdr_bookmarks_age_seconds',
       help: 'Age of the last bookmarks on the standby; left out if there are none.',
-      samples: pair?.bookmarks.known ? one(Math.max(0, pair.at - pair.bookmarks.value.at) / 1000, ofPair) : [],
+      samples: pair?.bookmarks.known
+        ? toSamples(Math.max(0, pair.at - pair.bookmarks.value.at) / 1000, pairLabels)
+        : [],
     },
     {
       name: 'kdr_readiness_check',
       help: 'Always 1; the label result has pass, fail, unknown, not_checked or accepted.',
       samples: judged.flatMap(({ id, severity, result, accepted }) =>
-        one(1, { check: id, severity, result: accepted ? 'accepted' : result.toLowerCase() }),
+        toSamples(1, { check: id, severity, result: accepted ? 'accepted' : result.toLowerCase() }),
       ),
     },
   ]
@@ -213,11 +218,11 @@ export const serveMetrics = async (
 ): Promise<ExitName> => {
   const { terminal } = invocation
   const { signal } = invocation.interruption
-  let last: string | null = null
+  let lastMetrics: string | null = null
   const server = createServer((request, response) => {
     if (request.url !== '/metrics') response.writeHead(404).end('see /metrics\n')
-    else if (last === null) response.writeHead(503).end('kdr has not looked at the cluster yet\n')
-    else response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' }).end(last)
+    else if (lastMetrics === null) response.writeHead(503).end('kdr has not looked at the cluster yet\n')
+    else response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' }).end(lastMetrics)
   })
 
   try {
@@ -235,7 +240,7 @@ export const serveMetrics = async (
   try {
     while (!signal.aborted) {
       try {
-        last = await measure()
+        lastMetrics = await measure()
       } catch (error) {
         signal.throwIfAborted()
         terminal.err(`kdr could not look: ${errorMessage(error)}`)

@@ -93,25 +93,35 @@ const readFromStore = <T>(
   )
 }
 
+/** Reads the newest backup of the whole cluster, and the newest verification of any of its backups. */
 const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Promise<Known<BackupFacts>> =>
   readFromStore(invocation, async (store, signal) => {
     if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
     const { scanBackupStore } = await import('../../../backup/read/catalog.ts')
-    const [listing, checks] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
+    const [listing, verifications] = await Promise.all([
+      scanBackupStore(store, signal),
+      listVerifications(store, signal),
+    ])
     const restorable = listRestorableBackups(listing, clusterId.value)
     const { whole: last, partial } = await findNewestWholeBackup(store, restorable, signal)
-    const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))
+    const ownNames = new Set(
+      listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])),
+    )
 
     // A verified backup also counts if `kdr protect` has since merged it into a larger one.
-    const isOwn = (name: string): boolean => own.has(name) || own.has(findMergedInto(name, listing.backups)?.name ?? '')
-    const [newest] = checks.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
+    const isOwn = (name: string): boolean =>
+      ownNames.has(name) || ownNames.has(findMergedInto(name, listing.backups)?.name ?? '')
+    const [lastVerification] = verifications.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
 
     return {
       last: last === null ? null : { name: last.name, at: parseInstant(last.date) },
       ...(partial[0] !== undefined && { partial: partial[0].name }),
       ...(last !== null && PROTECT_NAME_PATTERN.test(last.name) && { protectedAt: parseInstant(last.date) }),
       ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),
-      verified: newest === undefined ? null : { name: newest.backup, at: newest.at, outcome: newest.outcome },
+      verified:
+        lastVerification === undefined
+          ? null
+          : { name: lastVerification.backup, at: lastVerification.at, outcome: lastVerification.outcome },
     }
   })
 
@@ -134,19 +144,23 @@ export const readDrillFacts = async (
   invocation: Invocation,
 ): Promise<Pick<ReadinessFacts, 'drills' | 'drillsUnseen'>> => {
   const [{ store }, stored] = await Promise.all([openLocalState(invocation.env), readStoredDrills(invocation)])
-  const last = new Map<string, Instant>()
+  const lastDrilledAt = new Map<string, Instant>()
   for (const run of store.list()) {
-    const pending = SCENARIOS_BY_RTO.filter(({ id }) => !last.has(id))
+    const pending = SCENARIOS_BY_RTO.filter(({ id }) => !lastDrilledAt.has(id))
     if (pending.length === 0) break
     if (!pending.some(({ id }) => isRunOfScenario(run, id))) continue
     const summary = readRunSummary(store, run)
     const { started, finished } = summary
     if (started?.mode === 'drill' && started.platform !== 'simulated' && finished !== null && hasRunRecovered(summary))
-      last.set(started.scenario, parseInstant(finished.at))
+      lastDrilledAt.set(started.scenario, parseInstant(finished.at))
   }
 
-  for (const { scenario, at } of valueOr(stored, [])) last.set(scenario, Math.max(at, last.get(scenario) ?? 0))
-  const drills: readonly DrillFacts[] = SCENARIOS_BY_RTO.map(({ id }) => ({ scenario: id, last: last.get(id) ?? null }))
+  for (const { scenario, at } of valueOr(stored, []))
+    lastDrilledAt.set(scenario, Math.max(at, lastDrilledAt.get(scenario) ?? 0))
+  const drills: readonly DrillFacts[] = SCENARIOS_BY_RTO.map(({ id }) => ({
+    scenario: id,
+    last: lastDrilledAt.get(id) ?? null,
+  }))
   return stored.known ? { drills } : { drills, drillsUnseen: stored.why }
 }
 
@@ -195,6 +209,7 @@ const gatherRestoreFacts = async (
   return { suspendedRetention, restore }
 }
 
+/** Reads the results of `kdr drill --backup-of`, which exists only for a configured cluster with a backup. */
 const gatherBackupDrills = async (
   invocation: Invocation,
   { name, kind }: World,
@@ -207,10 +222,11 @@ const gatherBackupDrills = async (
   return { backupDrills: { cluster: name, results } }
 }
 
+/** Gathers everything that the checks judge. A fact that cannot be read becomes an unknown value. */
 const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: World): Promise<ReadinessFacts> => {
   const { signal } = invocation.interruption
   const { ports, settings } = world
-  const readWithTimeout = <T>(by: string, work: (until: AbortSignal) => Promise<T>) =>
+  const readWithTimeout = <T>(by: string, work: (deadline: AbortSignal) => Promise<T>) =>
     readOrUnknown(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
   const survey = await world.observe(
     [...STANDARD_ASPECTS, 'throttles', 'lagging', 'stalls', 'all-signals', 'restore-signs'],
@@ -218,12 +234,14 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     signal,
   )
 
-  const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
+  const brokerIds = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
   const { precautions } = ports.platform
   const { servers } = ports.kafka
-  const [taken, configs, facts, backups, drills, pair, rebuildLogin] = await Promise.all([
+  const [platformPrecautions, configs, serverFacts, backups, drills, pair, rebuildLogin] = await Promise.all([
     precautions === undefined ? null : readWithTimeout('platform', precautions),
-    readWithTimeout('DescribeConfigs', (until) => ports.kafka.configs('broker', ids, READINESS_BROKER_CONFIGS, until)),
+    readWithTimeout('DescribeConfigs', (deadline) =>
+      ports.kafka.configs('broker', brokerIds, READINESS_BROKER_CONFIGS, deadline),
+    ),
     servers === undefined ? null : readWithTimeout('ApiVersions', servers),
     readBackupFacts(invocation, survey.clusterId),
     readDrillFacts(invocation),
@@ -238,9 +256,10 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     survey,
     diagnosis: diagnoseCluster(survey),
     commands: ports.platform.commands,
-    precautions: taken,
-    settings: configs.known ? configs.value : new Map(ids.map((id) => [id, configs])),
-    servers: facts,
+    precautions: platformPrecautions,
+    // If the request has failed as a whole, each broker's settings are unknown for that reason.
+    settings: configs.known ? configs.value : new Map(brokerIds.map((id) => [id, configs])),
+    servers: serverFacts,
     loginUntil: getClientCertExpiry(world),
     rebuildLogin,
     backups,
@@ -248,6 +267,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     ...(await findOpenRestore(invocation, survey)),
     ...drills,
     ...(await gatherBackupDrills(invocation, world, { survey, backups })),
+    // Leave `pair` out if the cluster is known to belong to none.
     ...(pair.known ? pair.value && { pair: known(pair.value, pair.by) } : { pair }),
     limits: buildReadinessLimits({ settings }),
   }
@@ -269,8 +289,8 @@ const getSeverityColour = (style: TextStyle, { result, severity }: Spelt<Readine
  * Groups the checks that are unknown for the same reason, such as brokers that do not answer, so that it is printed
  * once.
  */
-const groupByCause = (open: readonly Spelt<ReadinessResult>[]) => [
-  ...groupBy(open, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values(),
+const groupByCause = (problems: readonly Spelt<ReadinessResult>[]) => [
+  ...groupBy(problems, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values(),
 ]
 
 const formatFindingGroup = (
@@ -300,24 +320,24 @@ const formatFindingGroup = (
 /** Formats the failed and unknown checks, followed by a summary. With `verbose`, it also lists the passed ones. */
 export const formatReadiness = (
   cluster: string,
-  judged: readonly Spelt<ReadinessResult>[],
+  results: readonly Spelt<ReadinessResult>[],
   style: TextStyle,
   columns: number,
   verbose: boolean,
 ): readonly string[] => {
-  const open = judged.filter(({ result, accepted }) => isFailedOrUnknown({ result }) && !accepted)
-  const skipped = judged.filter(({ result }) => result === 'NOT_CHECKED').map(({ id }) => id)
-  const passed = judged.filter(({ result }) => result === 'PASS')
-  const accepted = judged.filter((each) => each.accepted)
-  const found = open.filter(({ result }) => result === 'FAIL').length
+  const problems = results.filter(({ result, accepted }) => isFailedOrUnknown({ result }) && !accepted)
+  const skipped = results.filter(({ result }) => result === 'NOT_CHECKED').map(({ id }) => id)
+  const passed = results.filter(({ result }) => result === 'PASS')
+  const accepted = results.filter((each) => each.accepted)
+  const failedCount = problems.filter(({ result }) => result === 'FAIL').length
   const counts = compact([
-    plural(found, 'finding'),
-    open.length > found && `${open.length - found} unknown`,
+    plural(failedCount, 'finding'),
+    problems.length > failedCount && `${problems.length - failedCount} unknown`,
     `${passed.length} checks passed`,
   ])
 
   return [
-    ...groupByCause(open).flatMap((group) => formatFindingGroup(group, style, columns)),
+    ...groupByCause(problems).flatMap((group) => formatFindingGroup(group, style, columns)),
     ...(verbose
       ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  '))
       : []),
@@ -338,7 +358,7 @@ const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, Ex
 /** Opens the cluster, runs the checks once, passes the results to `work`, and closes the cluster again. */
 const withReadiness = <T>(
   invocation: ReadinessInvocation,
-  work: (world: World, facts: ReadinessFacts, judged: readonly Spelt<ReadinessResult>[]) => Promise<T>,
+  work: (world: World, facts: ReadinessFacts, results: readonly Spelt<ReadinessResult>[]) => Promise<T>,
 ): Promise<T> =>
   withWorld(invocation, 'read', async (world) => {
     const { name, readiness: { accept = [] } = {} } = world.settings
@@ -354,20 +374,20 @@ const withReadiness = <T>(
 const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName> => {
   const { terminal, interruption, env } = invocation
   const { file, serve: port } = invocation.options
-  const text = () =>
-    withReadiness(invocation, async ({ name: cluster, ports, surveyTimeout }, facts, judged) => {
+  const measure = () =>
+    withReadiness(invocation, async ({ name: cluster, ports, surveyTimeout }, facts, results) => {
       const { signal } = interruption
       const groups = await readOrUnknown(signal, 'OffsetFetch', () =>
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
-      const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged, groups }))
+      const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged: results, groups }))
       return `${lines.map((line) => terminal.redact(line)).join('\n')}\n`
     })
 
-  if (port !== undefined) return serveMetrics(invocation, (await openLocalState(env)).clock, port, text)
-  if (file === undefined) terminal.out((await text()).trimEnd())
+  if (port !== undefined) return serveMetrics(invocation, (await openLocalState(env)).clock, port, measure)
+  if (file === undefined) terminal.out((await measure()).trimEnd())
   // Make the file readable for all, because the node exporter runs as another user.
-  else writeOutputFile(file, await text(), true, 0o644)
+  else writeOutputFile(file, await measure(), true, 0o644)
   return 'ok'
 }
 
@@ -384,21 +404,21 @@ export const run = async (invocation: ReadinessInvocation): Promise<ExitName> =>
     )
   if (serve !== undefined) throw usageError('--serve is for metrics', 'add --format prometheus')
 
-  return withReadiness(invocation, async (world, facts, judged) => {
-    const outcome = summarizeReadiness(judged)
+  return withReadiness(invocation, async (world, facts, results) => {
+    const outcome = summarizeReadiness(results)
     if (terminal.format === 'json')
       terminal.json({
         schema: 'kdr/readiness/1',
         cluster: world.name,
         takenAt: formatInstant(facts.survey.takenAt),
         outcome,
-        checks: judged,
+        checks: results,
         forecast: facts.restore?.known ? facts.restore.value.forecast : null,
       })
     else
       printLines(
         terminal,
-        formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose),
+        formatReadiness(world.name, results, await loadTextStyle(terminal), terminal.columns, terminal.verbose),
       )
     return EXIT_BY_OUTCOME[outcome]
   })

@@ -38,6 +38,7 @@ export const readSuspendedRetention = async (
   records: readonly RestoreRecord[],
   signal: AbortSignal,
 ): Promise<readonly SuspendedRetentionFacts[]> => {
+  // `heldRetention` lists the topics whose retention that restore has turned off.
   const restores = compact(records.map(({ heldRetention }) => heldRetention))
   if (restores.length === 0) return []
   if (!partitions.known) throw new Error(partitions.why)

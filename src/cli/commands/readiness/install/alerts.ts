@@ -55,6 +55,7 @@ const formatSelector = (pairs: Readonly<Record<string, string | null>>): string 
   return given.length === 0 ? '' : `{${given.join(',')}}`
 }
 
+/** The queries for running brokers, offline and under-replicated (`behind`) partitions, and consumer lag. */
 type KafkaPromQueries = Readonly<Record<'brokers' | 'offline' | 'behind' | 'lag', string>>
 
 const buildKafkaQueries = ({ source, cluster, namespace, labels }: AlertScope): KafkaPromQueries => {
@@ -88,7 +89,7 @@ const buildKafkaQueries = ({ source, cluster, namespace, labels }: AlertScope): 
   }
 }
 
-const toWholeSeconds = (length: number): number => Math.round(length / 1000)
+const toWholeSeconds = (millis: number): number => Math.round(millis / 1000)
 
 const buildAgeQuery = (timestamp: string): string => `time() - max(${timestamp})`
 
@@ -121,15 +122,16 @@ const buildStorageAlerts = ({
 }: AlertScope): readonly AlertDefinition[] => {
   const clusterSelector = formatSelector({ cluster })
   const namespaceSelector = formatSelector({ namespace })
-  const outside = source === 'kdr' || namespace === null
+  const usesKdrMetrics = source === 'kdr' || namespace === null
+  // Returns the query for the last time that one of these CronJobs has succeeded.
   const job = (...names: readonly string[]) =>
     `kube_cronjob_status_last_successful_time{namespace=${quotePromQl(namespace ?? '')},cronjob=~"${names.join('|')}"}`
-  const disk = outside
+  const disk = usesKdrMetrics
     ? `max by (broker, path) (kdr_disk_used_ratio${clusterSelector})`
     : `max by (persistentvolumeclaim) (1 - kubelet_volume_stats_available_bytes${namespaceSelector} / ` +
       `kubelet_volume_stats_capacity_bytes${namespaceSelector})`
-  const [backedUp, checked] =
-    outside && seesBackups
+  const [backedUpAt, verifiedAt] =
+    usesKdrMetrics && seesBackups
       ? [`kdr_backup_timestamp_seconds${clusterSelector}`, `kdr_backup_verified_timestamp_seconds${clusterSelector}`]
       : [
           `${job(`${prefix}-backup`, `${prefix}-backup-full`)} or kdr_protect_restorable_timestamp_seconds${clusterSelector}`,
@@ -149,26 +151,26 @@ const buildStorageAlerts = ({
       panel: {
         title: 'Disks used',
         figure: disk,
-        legend: outside ? '{{broker}} {{path}}' : '{{persistentvolumeclaim}}',
+        legend: usesKdrMetrics ? '{{broker}} {{path}}' : '{{persistentvolumeclaim}}',
         unit: 'percentunit',
       },
     },
     {
       name: 'KafkaBackupOld',
       severity: 'critical',
-      alert: buildStaleQuery(backedUp, backup),
+      alert: buildStaleQuery(backedUpAt, backup),
       for: '10m',
       summary: buildAgeSummary(
         'No complete backup of Kafka is known',
         'The last complete backup of Kafka is {{ $value | humanizeDuration }} old',
       ),
       next: kdr('backup', 'create', '--incremental'),
-      panel: { title: 'Age of the last backup', figure: buildAgeQuery(backedUp), legend: 'backup', unit: 's' },
+      panel: { title: 'Age of the last backup', figure: buildAgeQuery(backedUpAt), legend: 'backup', unit: 's' },
     },
     {
       name: 'KafkaBackupUnverified',
       severity: 'warning',
-      alert: buildStaleQuery(checked, verified),
+      alert: buildStaleQuery(verifiedAt, verified),
       for: '10m',
       summary: buildAgeSummary(
         'No backup of Kafka is known to be intact',
@@ -177,7 +179,7 @@ const buildStorageAlerts = ({
       next: kdr('backup', 'verify', 'latest'),
       panel: {
         title: 'Time since a backup was verified',
-        figure: buildAgeQuery(checked),
+        figure: buildAgeQuery(verifiedAt),
         legend: 'verified',
         unit: 's',
       },
@@ -335,7 +337,7 @@ const buildStandbyAlerts = ({ pair, cluster }: AlertScope): readonly AlertDefini
 const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
   const queries = buildKafkaQueries(scope)
   const { brokers, offline, behind, lag } = queries
-  const fewer = `${brokers} < max_over_time((${brokers})[1d:1m])`
+  const fewerBrokers = `${brokers} < max_over_time((${brokers})[1d:1m])`
 
   return [
     {
@@ -344,7 +346,7 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
       alert:
         scope.source === 'kdr'
           ? `max by (broker) (kdr_broker_up${formatSelector({ cluster: scope.cluster })}) == 0`
-          : `${fewer} or absent(${brokers})`,
+          : `${fewerBrokers} or absent(${brokers})`,
       for: '1m',
       summary:
         scope.source === 'kdr'

@@ -117,6 +117,7 @@ const buildClusterArgs = (invocation: Invocation, { flags, name }: ChosenCluster
 const buildStoreArgs = (invocation: Invocation): readonly string[] =>
   invocation.options.store === undefined ? [] : ['--store', chooseBackupStore(invocation).where]
 
+/** Builds the job that writes kdr's metrics every minute, for the node exporter's textfile collector. */
 const buildMetricsJob = (invocation: InstallInvocation, { name }: ChosenCluster): ScheduledJob => {
   const file = `${invocation.options.textfile}/kdr-${toSafeFileName(name)}.prom`
   return scheduleJob('metrics', '* * * * *', [
@@ -147,6 +148,7 @@ const buildAlertScope = async (invocation: InstallInvocation, chosen: ChosenClus
     namespace,
     selection: invocation.terminal.selection,
     limits: buildReadinessLimits(chosen),
+    // The pod that serves the metrics does not mount a folder with backups. It can reach only a bucket.
     seesBackups: !inPods || !isFolderStore(invocation),
     pair: await findPairOfCluster(invocation, chosen.name),
   }
@@ -203,15 +205,15 @@ const requireWorkerScheduler = (workers: number | undefined, scheduler: string):
 }
 
 /**
- * Prints a crontab, or a script that installs systemd units. `protect` has the arguments for a `kdr protect` service,
- * or is null if none is wanted.
+ * Prints a crontab, or a script that installs systemd units. `protectArgs` has the arguments for a `kdr protect`
+ * service, or is null if none is wanted.
  */
 const printHostSchedule = async (
   invocation: InstallInvocation,
   chosen: ChosenCluster,
   jobs: readonly ScheduledJob[],
   variables: readonly string[],
-  protect: readonly string[] | null,
+  protectArgs: readonly string[] | null,
 ) => {
   const { terminal, env } = invocation
   const selector = buildClusterArgs(invocation, chosen)
@@ -229,9 +231,9 @@ const printHostSchedule = async (
   const { commandConfig, clientInputs } = chosen.settings
   for (const file of clientInputs?.inCurrentFolder ?? [])
     printWrapped(terminal, `warning: the jobs run in another folder: give ${commandConfig} the full path of ${file}`)
-  if (protect !== null)
+  if (protectArgs !== null)
     terminal.file(
-      ...formatProtectServiceScript(plan, protect, user),
+      ...formatProtectServiceScript(plan, protectArgs, user),
       ...(jobs.length === 0 ? [] : formatSystemdScript(plan, user)),
     )
   else terminal.file(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, user) : formatCrontab(plan)))
@@ -265,9 +267,9 @@ const printSchedule = async (
   const scheduleOnly = part === 'schedule'
   if (part === 'protect') requireProtectScheduler(invocation)
 
-  const { lab: named, workers, prometheusOperator: hasOperator = false } = invocation.options
+  const { lab: labName, workers, prometheusOperator: hasOperator = false } = invocation.options
   const scope = await buildAlertScope(invocation, chosen)
-  const lab = named === undefined ? null : await resolveDisposableLab(invocation, named)
+  const lab = labName === undefined ? null : await resolveDisposableLab(invocation, labName)
   const { where, settings } = chooseBackupStore(invocation)
   const scheduler = chooseScheduler(invocation, scope.namespace)
   requireWorkerScheduler(workers, scheduler)
@@ -280,33 +282,40 @@ const printSchedule = async (
     lab: lab?.drillArgs ?? null,
   }
 
-  const protect = part === 'protect' ? buildProtectArgs(request) : null
+  const protectArgs = part === 'protect' ? buildProtectArgs(request) : null
   const backupDrill = await planBackupDrillJob(invocation, chosen, {
     podCluster: scheduler === 'kubernetes' ? scope.cluster : null,
     storeFlags: request.storeFlags,
   })
   const jobs = compact([...listScheduledJobs(request), backupDrill]).filter(
-    ({ name }) => protect === null || !REPLACED_JOBS.includes(name),
+    ({ name }) => protectArgs === null || !REPLACED_JOBS.includes(name),
   )
-  if (!scheduleOnly) printWrapped(terminal, protect === null ? noteProtect() : REPLACED_JOBS_NOTE)
+  if (!scheduleOnly) printWrapped(terminal, protectArgs === null ? noteProtect() : REPLACED_JOBS_NOTE)
+
   if (scheduler === 'kubernetes') {
     const { notes, documents, setting } = await buildKubernetesSchedule(invocation, chosen, jobs, lab, {
       prefix: scope.prefix,
       jobTimeout: invocation.options.jobTimeout ?? DEFAULT_JOB_TIMEOUT_MS,
     })
-    const all = [
+    const manifests = [
       ...documents,
-      ...(protect === null ? [] : buildProtectManifests(protect, setting, hasOperator)),
+      ...(protectArgs === null ? [] : buildProtectManifests(protectArgs, setting, hasOperator)),
       ...(needsKdrMetrics(scope) ? buildMetricsManifests(setting, hasOperator) : []),
       ...(scheduleOnly ? [] : buildMonitoringManifests(scope, hasOperator)),
     ]
-    terminal.file(...notes, ...splitLines(formatYamlDocuments(all)))
+    terminal.file(...notes, ...splitLines(formatYamlDocuments(manifests)))
     if (needsKdrMetrics(scope) && !hasOperator) printWrapped(terminal, SCRAPE_ANNOTATION_NOTE)
     return
   }
 
-  const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
-  await printHostSchedule(invocation, chosen, all, listScheduleVariables(invocation, chosen, where, lab?.name), protect)
+  const hostJobs = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
+  await printHostSchedule(
+    invocation,
+    chosen,
+    hostJobs,
+    listScheduleVariables(invocation, chosen, where, lab?.name),
+    protectArgs,
+  )
   if (!scheduleOnly) terminal.err(noteOtherParts())
 }
 

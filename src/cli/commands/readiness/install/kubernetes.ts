@@ -51,6 +51,7 @@ const DEFAULT_NAME_PREFIX = 'kdr'
 /** The limit for --instance. The whole name of a CronJob may have at most 52 characters. */
 export const MAX_INSTANCE_LENGTH = 30
 
+/** Makes a cluster's name fit for Kubernetes. If that changes it, a dash and 6 digits of a hash keep it unique. */
 const toInstanceName = (cluster: string): string => {
   const plain = cluster.toLowerCase().replaceAll(/[^a-z0-9]+/g, '-')
   const name = plain.slice(0, MAX_INSTANCE_LENGTH - 7).replaceAll(/^-|-$/g, '')
@@ -63,13 +64,13 @@ const toInstanceName = (cluster: string): string => {
  */
 export const chooseNamePrefix = (invocation: Invocation, { name, kind }: ChosenCluster, instance?: string): string => {
   const clusters = kind === 'config' ? (loadCommandConfig(invocation).settings.clusters ?? {}) : {}
-  const own = clusters[name]?.platform?.kubernetes
-  const [first = name] = Object.keys(clusters).filter((other) => {
+  const location = clusters[name]?.platform?.kubernetes
+  const [firstInNamespace = name] = Object.keys(clusters).filter((other) => {
     const { namespace, context, kubeconfig } = clusters[other]?.platform?.kubernetes ?? {}
-    return namespace === own?.namespace && context === own?.context && kubeconfig === own?.kubeconfig
+    return namespace === location?.namespace && context === location?.context && kubeconfig === location?.kubeconfig
   })
-  const word = instance ?? (first === name ? '' : toInstanceName(name))
-  return word === '' ? DEFAULT_NAME_PREFIX : `${DEFAULT_NAME_PREFIX}-${word}`
+  const instanceName = instance ?? (firstInNamespace === name ? '' : toInstanceName(name))
+  return instanceName === '' ? DEFAULT_NAME_PREFIX : `${DEFAULT_NAME_PREFIX}-${instanceName}`
 }
 
 /** Replaces the default prefix of a name: `kdr-backup` becomes `kdr-CLUSTER-backup`. */
@@ -314,27 +315,38 @@ export const buildKubernetesSchedule = async (
   { prefix, jobTimeout }: Pick<SchedulePodSettings, 'prefix' | 'jobTimeout'>,
 ) => {
   const store = chooseBackupStore(invocation)
-  const seen = await tryReadPolicy(invocation, chosen.settings)
-  const pods = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT, seen, { withPairs: true })
-  const own = {
-    ...pods,
+  const namespacePolicy = await tryReadPolicy(invocation, chosen.settings)
+  const basePods = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT, namespacePolicy, {
+    withPairs: true,
+  })
+  const backupPods = {
+    ...basePods,
     prefix,
     jobTimeout,
     secret: invocation.options.secret ?? prefix,
-    folder: pods.folder?.create ? { ...pods.folder, claim: withPrefix(pods.folder.claim, prefix) } : pods.folder,
+    folder: basePods.folder?.create
+      ? { ...basePods.folder, claim: withPrefix(basePods.folder.claim, prefix) }
+      : basePods.folder,
   }
 
-  const notes = [...formatSecretNote(own), ...formatBucketNote(own)]
-  const [drills, others] = [jobs.filter(({ drillsLab }) => drillsLab), jobs.filter(({ drillsLab }) => !drillsLab)]
-  const isUnreachable = seen === null && chosen.settings.kafkaUser === undefined
-  const login = isUnreachable
+  const notes = [...formatSecretNote(backupPods), ...formatBucketNote(backupPods)]
+  const [drillJobs, otherJobs] = [jobs.filter(({ drillsLab }) => drillsLab), jobs.filter(({ drillsLab }) => !drillsLab)]
+  // `buildLoginRbac` asks Kubernetes. Skip it if kdr has read no policy from there, unless a KafkaUser is configured,
+  // whose Secrets the pods will need.
+  const skipsLoginRole = namespacePolicy === null && chosen.settings.kafkaUser === undefined
+  const login = skipsLoginRole
     ? []
-    : await buildLoginRbac(invocation, chosen, { name: own.account, namespace: own.namespace })
-  const documents = [...buildCronJobManifests(others, own, [...buildBackupRbac(own.account, own.namespace), ...login])]
-  if (lab === null) return { notes, documents, setting: own }
+    : await buildLoginRbac(invocation, chosen, { name: backupPods.account, namespace: backupPods.namespace })
+  const documents = [
+    ...buildCronJobManifests(otherJobs, backupPods, [
+      ...buildBackupRbac(backupPods.account, backupPods.namespace),
+      ...login,
+    ]),
+  ]
+  if (lab === null) return { notes, documents, setting: backupPods }
   if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)
 
-  const drilled = buildKdrPodSettings(
+  const baseDrillPods = buildKdrPodSettings(
     invocation,
     { name: lab.name, kind: 'config', settings: lab.settings },
     store,
@@ -344,13 +356,13 @@ export const buildKubernetesSchedule = async (
 
   // The drill jobs run in the lab's namespace. They keep the default prefix, because that namespace has only one set of
   // them.
-  const setting = { ...drilled, folder: null, prefix: DEFAULT_NAME_PREFIX, jobTimeout }
+  const drillPods = { ...baseDrillPods, folder: null, prefix: DEFAULT_NAME_PREFIX, jobTimeout }
   return {
-    notes: [...new Set([...notes, ...formatSecretNote(drilled)])],
+    notes: [...new Set([...notes, ...formatSecretNote(baseDrillPods)])],
     documents: [
       ...documents,
-      ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace)),
+      ...buildCronJobManifests(drillJobs, drillPods, buildDrillRbac(DRILL_SERVICE_ACCOUNT, drillPods.namespace)),
     ],
-    setting: own,
+    setting: backupPods,
   }
 }

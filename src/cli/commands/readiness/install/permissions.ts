@@ -54,6 +54,7 @@ export const buildLoginRbac = async (
   account: { readonly name: string; readonly namespace: string },
 ): Promise<readonly KubernetesManifest[]> => {
   const { signal } = invocation.interruption
+  // `reads` lists the Kubernetes objects that the pods must read. It is undefined if kdr could not find out.
   const reads = await withWorld(invocation, 'read', async ({ ports: { platform, clock }, surveyTimeout }) => {
     const login = platform.listener?.current()?.reads ?? []
     if (login.length === 0) return login
@@ -64,6 +65,7 @@ export const buildLoginRbac = async (
       .catch(unlessAborted(signal, () => []))
     return [...login, ...(saved ?? [])]
   }).catch(unlessAborted(signal, () => undefined))
+
   if (kafkaUser !== undefined && !reads?.some(({ resource }) => resource === 'secrets'))
     printWrapped(
       invocation.terminal,

@@ -45,6 +45,7 @@ const DEFAULT_RETENTION_ARGS = ['--keep-days', '30', '--keep-full', '4']
 interface StoreScheduleRequest {
   /** The location of the backup store. An unattended prune must name it with --confirm. */
   readonly store: string
+  /** Whether the configuration has a retention rule (`backup.keep`). */
   readonly keepsByConfiguration: boolean
   /** The flag `--store` with its value, if the jobs' configuration does not name the store. Otherwise empty. */
   readonly storeFlags: readonly string[]
@@ -85,7 +86,8 @@ export const listScheduledJobs = (request: ScheduleRequest): readonly ScheduledJ
     scheduleJob('survey', '* * * * *', ['assess', '--save', '--quiet', ...storeFlags], { timeout: minutes(10) }),
     ...(lab === null
       ? []
-      : ALL_SCENARIOS.map(({ id }, at) =>
+      : // Drill one scenario a day, from the second day of the month on. The first is for the drill of the real backup.
+        ALL_SCENARIOS.map(({ id }, at) =>
           scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab], { drillsLab: true }),
         )),
   ]
@@ -134,7 +136,7 @@ export const listScheduleVariables = (
   const { env } = invocation
   const { settings } = loadCommandConfig(invocation)
   // Leave out the sections whose secrets only a recovery reads. The scheduled jobs do not need those.
-  const own = compact([name, lab]).map((each) => ({
+  const clusterSections = compact([name, lab]).map((each) => ({
     ...settings.clusters?.[each],
     scramUsers: null,
     rebuildLogin: null,
@@ -157,7 +159,7 @@ export const listScheduleVariables = (
   ]
 
   return unique([
-    ...findEnvReferences([settings.backup, own]),
+    ...findEnvReferences([settings.backup, clusterSections]),
     ...(clientInputs?.variables ?? []),
     ...inherited.filter((each) => Boolean(env[each])),
   ])
@@ -248,14 +250,14 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
  * existing units named backup, protect or metrics, because every schedule has one of these.
  */
 const formatUnitPrefixScript = ({ cluster, selector, clusterFlags = [] }: HostSchedule): readonly string[] => {
-  const own = `kdr-${toSafeFileName(cluster)}`
+  const ownPrefix = `kdr-${toSafeFileName(cluster)}`
   const ownArgs = requireSingleLine(clusterFlags.length > 0 ? clusterFlags : selector).map(quoteUnitArgument)
-  const [ownFile, firstFile] = [own, 'kdr'].map((prefix) => `${SYSTEMD_UNIT_FOLDER}/${prefix}-$job.service`)
+  const [ownFile, firstFile] = [ownPrefix, 'kdr'].map((prefix) => `${SYSTEMD_UNIT_FOLDER}/${prefix}-$job.service`)
   return [
     'unit=kdr',
     'for job in backup protect metrics; do',
     `  if [ -e ${ownFile} ] || { [ -e ${firstFile} ] && ! grep -qF -- ${shellQuote(ownArgs.join(' '))} ${firstFile}; }; ` +
-      `then unit=${own}; fi`,
+      `then unit=${ownPrefix}; fi`,
     'done',
   ]
 }

@@ -35,18 +35,22 @@ const needsRegistry = ({ drill }: Scenario): boolean => drill.services?.includes
  * Opens the simulated cluster. If the scenario needs them, it gets a topic and a group with the names that the operator
  * gave, and a backup of them.
  */
-const openStandIn = async (given: AssumedFailure['invocation'], entry: Scenario): Promise<AssumedFailure> => {
+const openStandIn = async (given: AssumedFailure['invocation'], scenario: Scenario): Promise<AssumedFailure> => {
   const { clock, actor } = await openLocalState(given.env)
   const { signal } = given.interruption
   const options = { seed: 1, mode: 'zookeeper', cluster: 'simulated', begins: clock.now() } as const
-  const { world, write } = await openSimulatedWorld({ ...options, registries: needsRegistry(entry) ? 2 : 0 })
-  if (entry.rebuilds !== true && entry.subject === undefined) return { invocation: given, world }
+  const { world, write } = await openSimulatedWorld({ ...options, registries: needsRegistry(scenario) ? 2 : 0 })
+  // Only a rebuild, and the recovery of a topic or group (the `subject`), read a backup.
+  if (scenario.rebuilds !== true && scenario.subject === undefined) return { invocation: given, world }
 
-  const at = { topic: given.args[1] ?? 'payments', partition: 0 }
-  await write.restore.createTopics([{ name: at.topic, partitions: 1, replicationFactor: 3, configs: {} }], signal)
-  await write.kafka.append(at, [{ key: null, value: Buffer.from('example') }], signal)
+  const partition = { topic: given.args[1] ?? 'payments', partition: 0 }
+  await write.restore.createTopics(
+    [{ name: partition.topic, partitions: 1, replicationFactor: 3, configs: {} }],
+    signal,
+  )
+  await write.kafka.append(partition, [{ key: null, value: Buffer.from('example') }], signal)
 
-  const position = { ...at, offset: 1n, leaderEpoch: -1, metadata: '' }
+  const position = { ...partition, offset: 1n, leaderEpoch: -1, metadata: '' }
   await write.restore.commitOffsets(given.options.group ?? 'billing', [position], signal)
   const { createDrillBackup } = await import('../../../drill/prepare.ts')
   const folder = mkdtempSync(join(tmpdir(), 'kdr-simulated-'))
@@ -59,7 +63,10 @@ const openStandIn = async (given: AssumedFailure['invocation'], entry: Scenario)
 }
 
 /** Opens the real cluster. If there is no suitable one, returns the reason as a string. */
-const openRealCluster = async (invocation: AssumedFailure['invocation'], entry: Scenario): Promise<World | string> => {
+const openRealCluster = async (
+  invocation: AssumedFailure['invocation'],
+  scenario: Scenario,
+): Promise<World | string> => {
   const world = await openWorld(invocation, 'read').catch(async (error: unknown) => {
     if (!hasCode(error, 'no-cluster')) throw error
     if ((await listAllClusters(invocation, await openLabLookup(invocation.env))).clusters.length > 0) throw error
@@ -67,9 +74,9 @@ const openRealCluster = async (invocation: AssumedFailure['invocation'], entry: 
   })
   if (world === null) return 'kdr found no cluster'
   const giveUp = (why: string) => world.close().then(() => why)
-  if (world.settings.platform.kind === 'none' && entry.subject === undefined)
+  if (world.settings.platform.kind === 'none' && scenario.subject === undefined)
     return giveUp(`kdr knows no platform of ${world.name}, so it could not recover it`)
-  if (!needsRegistry(entry)) return world
+  if (!needsRegistry(scenario)) return world
   const { registry } = await world.observe(STANDARD_ASPECTS, null, invocation.interruption.signal)
   return isKnownAs(registry, null) ? giveUp(`${world.name} has no Schema Registry`) : world
 }
@@ -78,30 +85,36 @@ const openRealCluster = async (invocation: AssumedFailure['invocation'], entry: 
  * Opens the cluster read-only, so that every survey shows the scenario's failure. A survey throws `nothing-seen` if kdr
  * cannot read the part of the cluster that would fail.
  */
-export const assumeFailure = async (given: AssumedFailure['invocation'], entry: Scenario): Promise<AssumedFailure> => {
+export const assumeFailure = async (
+  given: AssumedFailure['invocation'],
+  scenario: Scenario,
+): Promise<AssumedFailure> => {
   const { terminal, options, args } = given
   const announce = (text: string) => printWrapped(terminal, text, terminal.format === 'text' ? 'out' : 'err')
-  const real = await openRealCluster(given, entry)
-  if (typeof real === 'string') announce(`SIMULATED CLUSTER: ${real}.`)
+  const realOrReason = await openRealCluster(given, scenario)
+  if (typeof realOrReason === 'string') announce(`SIMULATED CLUSTER: ${realOrReason}.`)
 
   const { invocation, world } =
-    typeof real === 'string' ? await openStandIn(given, entry) : { invocation: given, world: real }
+    typeof realOrReason === 'string' ? await openStandIn(given, scenario) : { invocation: given, world: realOrReason }
   let isAnnounced = false
 
-  const project = (now: Survey): Survey => {
-    const example = entry.example(now, options.broker ?? null, args[1] ?? options.group)
+  const withFailure = (survey: Survey): Survey => {
+    const example = scenario.example(survey, options.broker ?? null, args[1] ?? options.group)
     if (example === null)
       throw new KdrError(`kdr could not see enough of ${world.name} to assume this failure`, {
         code: 'nothing-seen',
         exit: 'unknown',
-        hint: explainUnreachable(now)?.advice ?? kdr('diagnose'),
+        hint: explainUnreachable(survey)?.advice ?? kdr('diagnose'),
       })
     if (!isAnnounced) announce(`ASSUMED FAILURE: this is the plan ${example.description}.`)
     isAnnounced = true
     return example.survey
   }
 
+  // Ignore the earlier survey `_base`, because it already shows the assumed failure. Read the real cluster each time.
   const observe: World['observe'] = async (aspects, _base, ...rest) =>
-    project(await world.observe(unique([...STANDARD_ASPECTS, ...(entry.aspects ?? []), ...aspects]), null, ...rest))
+    withFailure(
+      await world.observe(unique([...STANDARD_ASPECTS, ...(scenario.aspects ?? []), ...aspects]), null, ...rest),
+    )
   return { invocation, world: { ...world, observe, write: null } }
 }

@@ -58,6 +58,7 @@ export const listOwnBrokerAddresses = async (
 }
 
 interface CriteriaRequest extends Pick<BackupCriteria, 'name' | 'toTime'> {
+  /** Whether all data of the cluster is lost. */
   readonly lost: boolean
 }
 

@@ -89,10 +89,13 @@ const describeState = ({ diagnosis, survey }: DiagnosedState): Message =>
 const runRecovery = async (session: LoopSession, { scenario, broker, resume }: RecoveryRequest, state: ViewedState) => {
   const { invocation, recover, documents } = session
   const { terminal } = invocation
+  // The loop writes one JUnit report for all runs, so the single run must not write its own.
   const { junit: _, ...options } = invocation.options
   const { run, mirror, survey } = state.view
-  const named = ['recover', scenario, ...(broker === null ? [] : ['--broker', String(broker)]), '--if-needed']
-  const command = resume === null ? formatKdrCommand(nameNextCommand(named, survey)) : kdr('runs', 'resume', resume)
+  const recoverWords = ['recover', scenario, ...(broker === null ? [] : ['--broker', String(broker)]), '--if-needed']
+  const command =
+    resume === null ? formatKdrCommand(nameNextCommand(recoverWords, survey)) : kdr('runs', 'resume', resume)
+  // If the cluster has a standby, the last of its choices is the failover.
   const failover = mirror?.choices.at(-1)
   printNotes(
     session,
@@ -114,7 +117,7 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
     return { exit: 'ok' as const, events }
   }
 
-  const own = {
+  const runInvocation = {
     ...invocation,
     options: { ...options, ...(broker !== null && { broker }), ifNeeded: true as const },
     // Collect the recovery's JSON instead of printing it. The new terminal inherits from the real one, so that its size
@@ -127,7 +130,9 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
   }
 
   const running =
-    resume === null || options.dryRun ? recover({ ...own, args: [scenario] }) : resumeRun({ ...own, args: [resume] })
+    resume === null || options.dryRun
+      ? recover({ ...runInvocation, args: [scenario] })
+      : resumeRun({ ...runInvocation, args: [resume] })
   return { exit: await running, events }
 }
 
@@ -173,20 +178,25 @@ const printEnding = (
     for (const line of lines) printWrapped(terminal, line, 'out')
   }
 
-  const last = attempts.at(-1)
-  const finished = last && findRunEnd(last)
+  const lastAttempt = attempts.at(-1)
+  const finished = lastAttempt && findRunEnd(lastAttempt)
+  // A run that has stopped has already printed what to do next.
   if (end === 'run-stopped') return
 
-  if (last !== undefined) print('')
+  if (lastAttempt !== undefined) print('')
   print(`${describeEnd(result)}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
+  // Print the loss of all runs, unless the last run has just printed the same.
   if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
     print(`Loss: ${formatLostRecords(loss) ?? 'not known'}`)
-  if (end === 'no-progress' && finished !== undefined && last !== undefined)
-    if (hasCompleted(last)) print(describeState(state), ...adviseAfterUselessRun(state))
+
+  // If another recovery would not help, the advice depends on how the last run has ended. In other cases, the diagnosis
+  // has the advice.
+  if (end === 'no-progress' && finished !== undefined && lastAttempt !== undefined)
+    if (hasCompleted(lastAttempt)) print(describeState(state), ...adviseAfterUselessRun(state))
     else if (hasAdvisedOnFullDisks(finished, state))
       print('Next: follow the advice above; the full disks still need room')
-    else printLines(terminal, formatRunNext(finished, findRunStart(last), terminal))
-  else if (last === undefined || hasClientFindings(result) || (end !== 'healthy' && end !== 'dry-run'))
+    else printLines(terminal, formatRunNext(finished, findRunStart(lastAttempt), terminal))
+  else if (lastAttempt === undefined || hasClientFindings(result) || (end !== 'healthy' && end !== 'dry-run'))
     printLines(terminal, formatDiagnosis(state.view, style, terminal))
 }
 
@@ -235,14 +245,14 @@ export const runRecoveryLoop = async (
   if (options.junit !== undefined) writeUnfinishedJunit(options.junit)
 
   const session: LoopSession = { invocation, recover, style: await loadTextStyle(terminal), documents: [] }
-  let awaited = ''
+  let announcedVerdict = ''
   const result = await recoverUntilHealthy({
     diagnose: () => diagnose(session),
     run: (request, state) => runRecovery(session, request, state),
     wait: (duration, state) => {
-      if (awaited !== state.diagnosis.verdict)
+      if (announcedVerdict !== state.diagnosis.verdict)
         printNotes(session, describeState(state), 'kdr waits: the cluster may recover by itself.')
-      awaited = state.diagnosis.verdict
+      announcedVerdict = state.diagnosis.verdict
       return sleep(duration, undefined, { signal: interruption.signal })
     },
     endIncident: ({ view }) => endDiagnosedIncident(invocation, view),

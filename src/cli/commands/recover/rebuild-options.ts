@@ -76,12 +76,12 @@ const formatCandidateDate = (at: Instant): string =>
   Number.isNaN(at) ? '?' : formatInstant(at).slice(0, 16).replace('T', ' ')
 
 /**
- * Formats the candidate backups as a table no wider than `columns`, newest first, and marks `taken` as selected.
+ * Formats the candidate backups as a table no wider than `columns`, newest first, and marks the `selected` one.
  * `getLossWindow` gives the longest time whose records a backup lacks.
  */
 export const formatCandidateTable = (
   all: readonly BackupCandidate[],
-  taken: BackupCandidate | null,
+  selected: BackupCandidate | null,
   getLossWindow: (candidate: BackupCandidate) => Millis,
   { columns, selection }: AdviceLayout,
 ): readonly Message[] => {
@@ -93,7 +93,7 @@ export const formatCandidateTable = (
       candidate.name,
       formatCandidateDate(candidate.at),
       Number.isNaN(loss) ? '?' : formatDuration(loss),
-      candidate === taken ? `${state}, selected` : state,
+      candidate === selected ? `${state}, selected` : state,
     ]
   })
 
@@ -104,7 +104,7 @@ export const formatCandidateTable = (
       : wrapText(`${name}: ${spellCommands(defect.why, selection)}`, columns, '  ', '    '),
   )
 
-  const more = all.length - shown.length
+  const hiddenCount = all.length - shown.length
   const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]
   // If the table is too wide, drop the date column: most names contain their date.
   const table = [cells, cells.map((row) => row.toSpliced(1, 1))]
@@ -115,23 +115,24 @@ export const formatCandidateTable = (
     ...(table ??
       rows.flatMap(([name, , loss, state]) => wrapText(`${name}: ${state}; loses ${loss}`, columns, '', '  '))),
     ...defects,
-    more > 0 && advise`and ${more} older: ${kdr('backup', 'list')}`,
+    hiddenCount > 0 && advise`and ${hiddenCount} older: ${kdr('backup', 'list')}`,
   ])
 }
 
 const printCandidates = (
   { terminal }: Invocation,
   all: readonly BackupCandidate[],
-  taken: BackupCandidate | null,
+  selected: BackupCandidate | null,
   criteria: BackupCriteria,
 ): void => {
   if (terminal.quiet || terminal.format !== 'text' || all.length === 0) return
   const getLossWindow = (each: BackupCandidate) =>
     each.at > criteria.now ? Number.NaN : computeBackupLossWindow(each, criteria)
-  const table = formatCandidateTable(all, taken, getLossWindow, terminal)
+  const table = formatCandidateTable(all, selected, getLossWindow, terminal)
   for (const line of table) terminal.err(line)
 }
 
+/** The chosen backup, by its exact name. `backupOf` is the id of the cluster that it was made of. */
 type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf'>
 const NO_BACKUP: PinnedBackup = { backup: null }
 
@@ -226,6 +227,8 @@ const NODE_LIST_TIMEOUT_MS: Millis = seconds(10)
 /**
  * Lists what else is gone, given what `--gone` says about one node. If the node is gone, so are its directories that
  * may be unmounted. If the operator has named all of its directories that kdr cannot read, the node is gone too.
+ *
+ * Of the values of `--gone`, `gone` has the broker ids, and `goneNodes` has all names and paths.
  */
 const listImpliedGoneNames = (
   { name, id, roles, volumes }: ClusterNode,
@@ -238,9 +241,10 @@ const listImpliedGoneNames = (
     .map(({ path }) => path)
   if (unmounted.length === 0) return []
   if (goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))) return unmounted
-  const named = goneNodes.filter((each) => each.startsWith('/')).map((each) => resolve(each))
-  const unseen = volumes.filter(({ state }) => !state.known)
-  return unseen.every(({ path }) => named.includes(resolve(path))) ? [name, ...unmounted] : []
+
+  const gonePaths = goneNodes.filter((each) => each.startsWith('/')).map((each) => resolve(each))
+  const unreadable = volumes.filter(({ state }) => !state.known)
+  return unreadable.every(({ path }) => gonePaths.includes(resolve(path))) ? [name, ...unmounted] : []
 }
 
 /**
@@ -251,12 +255,12 @@ export const expandGoneFlag = async (
   { options, interruption }: RebuildInvocation,
   { ports }: Pick<World, 'ports'>,
 ): Promise<DeclaredLosses> => {
-  const all = options.gone ?? []
-  const given = {
-    gone: all.filter((each) => typeof each === 'number'),
-    goneNodes: all.filter((each) => typeof each === 'string'),
+  const values = options.gone ?? []
+  const declared = {
+    gone: values.filter((each) => typeof each === 'number'),
+    goneNodes: values.filter((each) => typeof each === 'string'),
   }
-  if (all.length === 0 || ports.platform.rebuild === null) return given
+  if (values.length === 0 || ports.platform.rebuild === null) return declared
 
   // If the nodes cannot be listed now, go on with what the operator has named. The recovery reads them again.
   const nodes = await ports.platform
@@ -265,8 +269,8 @@ export const expandGoneFlag = async (
   interruption.signal.throwIfAborted()
 
   return {
-    ...given,
-    goneNodes: [...new Set([...given.goneNodes, ...nodes.flatMap((node) => listImpliedGoneNames(node, given))])],
+    ...declared,
+    goneNodes: [...new Set([...declared.goneNodes, ...nodes.flatMap((node) => listImpliedGoneNames(node, declared))])],
   }
 }
 
@@ -277,13 +281,14 @@ export const expandGoneFlag = async (
  */
 export const isClusterDataLost = async (
   { observe, ports }: Pick<World, 'observe' | 'ports'>,
-  given: DeclaredLosses,
-  about: RebuildQuery,
+  declared: DeclaredLosses,
+  query: RebuildQuery,
   signal: AbortSignal,
 ): Promise<boolean> =>
+  // `instead` is the advice for a cluster that is not completely lost.
   classifyCompleteLoss(
-    await observe(COMPLETE_LOSS_ASPECTS, null, signal, about),
-    given,
+    await observe(COMPLETE_LOSS_ASPECTS, null, signal, query),
+    declared,
     ports.platform.rebuild !== null,
   ).instead === null
 
@@ -369,11 +374,12 @@ const chooseRebuildSource = async (
  */
 export const buildRebuildOptions = async (invocation: RebuildInvocation, world: World): Promise<RebuildOptions> => {
   const deployment = resolveDeploymentPaths(invocation, world)
+  // The deployment files can create the namespace again, so it is no error if it is gone.
   if (deployment.length > 0) world.ports.platform.rebuild?.allowLostNamespace?.()
   const applications = world.settings.rebuild?.applications ?? []
-  const given = await expandGoneFlag(invocation, world)
-  const about = { applications: applications.map(({ name }) => name), deployment }
-  const lost = await isClusterDataLost(world, given, about, invocation.interruption.signal)
+  const declared = await expandGoneFlag(invocation, world)
+  const query = { applications: applications.map(({ name }) => name), deployment }
+  const lost = await isClusterDataLost(world, declared, query, invocation.interruption.signal)
   const pinned = await pinBackupIfPossible(invocation, world, lost)
   await useSavedServices(invocation, world, { ...pinned, applications })
 
@@ -385,10 +391,10 @@ export const buildRebuildOptions = async (invocation: RebuildInvocation, world: 
   return {
     ...pinned,
     ...(canCompare && { compareDisks: mountsClaims ? 'all' : 'visible' }),
-    ...(await chooseRebuildSource(invocation, world, { ...pinned, ...given })),
+    ...(await chooseRebuildSource(invocation, world, { ...pinned, ...declared })),
     deployment,
     applications,
     event: world.settings.rebuild?.event ?? null,
-    goneNodes: given.goneNodes,
+    goneNodes: declared.goneNodes,
   }
 }

@@ -48,6 +48,7 @@ const readSnapshotFlag = async (named: string | undefined): Promise<RecoveryOpti
   return { paths, sha256 }
 }
 
+/** Guesses what the operator meant by an argument that this scenario does not take. */
 const adviseOnStrayName = ({ id, subject, flags }: Scenario, name: string): Message => {
   if (subject === 'group') return kdr('recover', id, '--group', name)
   return 'broker' in flags && /^\d+$/.test(name) ? `write --broker ${name}` : kdr('recover', id, '--help')
@@ -58,21 +59,22 @@ const adviseOnStrayName = ({ id, subject, flags }: Scenario, name: string): Mess
  */
 const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<ExitName> => {
   const { dryRun = false, schemas, snapshot, backup } = invocation.options
-  const entry = resolveScenario(invocation.args[0], invocation.argv)
+  const scenario = resolveScenario(invocation.args[0], invocation.argv)
   // Check the flags first, so that a typing error fails before kdr reads the cluster.
-  validateScenarioFlags(entry, invocation.options)
+  validateScenarioFlags(scenario, invocation.options)
   if (!isInClusterRequested(invocation) && invocation.options.workers !== undefined)
     throw usageError('--workers needs --in-cluster', 'add --in-cluster, or leave out --workers')
 
   const [, name] = invocation.args
-  if (name !== undefined && entry.subject !== 'topic')
+  if (name !== undefined && scenario.subject !== 'topic')
     throw usageError(
-      `${entry.id} takes no name, but got ${name}`,
-      adviseOnNamespace(invocation.argv, name) ?? adviseOnStrayName(entry, name),
+      `${scenario.id} takes no name, but got ${name}`,
+      adviseOnNamespace(invocation.argv, name) ?? adviseOnStrayName(scenario, name),
     )
 
-  const data = entry.subject && {
-    data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, entry),
+  // A scenario with a `subject` recovers one topic or group from the backup store, and needs no platform.
+  const data = scenario.subject && {
+    data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, scenario),
   }
   if (schemas !== undefined && backup !== undefined)
     throw usageError('--schemas and --backup contradict each other', 'use one of them')
@@ -83,33 +85,35 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
     schemas: await readSchemasFlag(schemas, invocation.terminal),
     snapshot: await readSnapshotFlag(snapshot),
   }
-  const usesRebuildLogin = entry.rebuilds === true
+  const usesRebuildLogin = scenario.rebuilds === true
   const world = assumed ?? (await openWorld({ ...invocation, usesRebuildLogin }, dryRun ? 'read' : 'write'))
-  if (world.settings.platform.kind === 'none' && entry.subject === undefined)
-    return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
+  // Without a platform, kdr cannot start or stop nodes. It prints the steps to do by hand instead.
+  if (world.settings.platform.kind === 'none' && scenario.subject === undefined)
+    return (await import('../show.ts')).printManualRecovery(invocation, world, scenario).finally(() => world.close())
 
-  const session = await openScenarioSession(invocation, world, entry, { dryRun })
+  const session = await openScenarioSession(invocation, world, scenario, { dryRun })
   try {
-    if (backup !== undefined && 'schemas' in entry.flags) {
+    // For the recovery of the Schema Registry, --backup supplies the file that --schemas would name.
+    if (backup !== undefined && 'schemas' in scenario.flags) {
       const { extractBackupSchemas } = await import('../../wiring/backup-schemas.ts')
       files.schemas = await readSchemasFlag(await extractBackupSchemas(invocation, world, backup), invocation.terminal)
     }
 
     const rebuild =
-      entry.rebuilds === true
+      scenario.rebuilds === true
         ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) }
         : {}
     const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild, ...data })
 
-    return await session.run(options, async (scenario, runWorld) => {
+    return await session.run(options, async (runbook, runWorld) => {
       if (dryRun) {
         const { rehearse } = await import('../../../engine/rehearsal.ts')
-        const deps = buildRehearsalDeps(invocation, world, session, scenario, options)
+        const deps = buildRehearsalDeps(invocation, world, session, runbook, options)
         return rehearse({ ...deps, assumesFailure: assumed !== undefined })
       }
       const { executeRun } = await import('../../../engine/runner.ts')
       return executeRun(
-        await buildRunDeps(invocation, runWorld, session, { scenario, options, need: entry.need(options) }),
+        await buildRunDeps(invocation, runWorld, session, { scenario: runbook, options, need: scenario.need(options) }),
       )
     })
   } finally {
@@ -124,5 +128,6 @@ export const run = async (given: RecoverInvocation): Promise<ExitName> => {
   if (!given.options.dryRun) throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
   const { assumeFailure } = await import('./assume-failure.ts')
   const { invocation, world } = await assumeFailure(given, resolveScenario(given.args[0], given.argv))
+  // The cluster is closed here, so that this also happens if `recover` rejects a flag before it uses the cluster.
   return recover(invocation, { ...world, close: async () => {} }).finally(world.close)
 }

@@ -35,6 +35,7 @@ export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr runs hand
 const SURVEY_TIMEOUT_MS = seconds(20)
 
 interface HandoverClusterState {
+  /** The current diagnosis. In both fields, a string is the reason why kdr could not read the value. */
   readonly now: HandoverDiagnosis | string
   readonly lock: HandoverLock | string | null
 }
@@ -155,7 +156,7 @@ const formatHandover = (
   columns: number,
   bold: (text: string) => string,
 ): readonly string[] => {
-  const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
+  const section = (name: string, texts: readonly string[], rows: number): readonly string[] =>
     // A command stays on one line, so that it can be copied.
     fitTexts(texts.slice(0, rows), rows, name === 'Next' && texts[0]?.startsWith('kdr ') ? Infinity : columns - 11)
       .flat()
@@ -173,17 +174,17 @@ const formatHandover = (
       `Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`,
       columns,
     ),
-    ...(handover.step === null ? [] : part('Step', [formatStepPosition(handover.step)], MAX_ROWS_BY_SECTION.step)),
-    ...part('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
-    ...part('Now', handover.now, MAX_ROWS_BY_SECTION.now),
-    ...part('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
-    ...part('Next', [handover.next ?? 'nothing'], MAX_ROWS_BY_SECTION.next),
-    ...part(
+    ...(handover.step === null ? [] : section('Step', [formatStepPosition(handover.step)], MAX_ROWS_BY_SECTION.step)),
+    ...section('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
+    ...section('Now', handover.now, MAX_ROWS_BY_SECTION.now),
+    ...section('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
+    ...section('Next', [handover.next ?? 'nothing'], MAX_ROWS_BY_SECTION.next),
+    ...section(
       'Do not',
       handover.doNot.length === 0 ? ['-'] : handover.doNot.map((text) => text.replace(/^do not /, '')),
       MAX_ROWS_BY_SECTION.doNot,
     ),
-    ...part('Lock', [formatLockState(handover, lockContext)], MAX_ROWS_BY_SECTION.lock),
+    ...section('Lock', [formatLockState(handover, lockContext)], MAX_ROWS_BY_SECTION.lock),
   ]
 }
 

@@ -92,6 +92,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
 
   const open = runs.find(isResumable)
   if (open !== undefined) terminal.err(formatOpenRun(open))
+  // A colleague's run may hold a lock in the store although kdr has no journal of it to list.
   const unlisted = locks.filter(({ holder }) => !runs.some((each) => each.run === holder.run))
   for (const line of new Set(unlisted.map(describeTeamLock))) printWrapped(terminal, line)
   return 'ok'

@@ -17,6 +17,7 @@ import { spec as failbackSpec } from '../failback.ts'
 import { spec as failoverSpec } from '../failover.ts'
 import { spec as recoverSpec } from '../recover/spec.ts'
 
+/** The commands that begin a run. */
 const FIRST_COMMANDS = [recoverSpec, restoreSpec, failoverSpec, failbackSpec]
 
 /** The flags of dry runs, which cannot be resumed. */
@@ -77,6 +78,7 @@ const readTypedFlags = (words: readonly string[], flags: Readonly<Record<string,
 const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<string, unknown>> => {
   const all = decodeJournalValue(options) as Partial<RecoveryOptions & RestoreOptions & PairRunOptions>
   const { rebuild, data } = all
+  // A rebuild has the options of its restore in `rebuild.backup`. A plain restore has them at the top level.
   const restore: Partial<RestoreOptions> = rebuild?.backup ?? all
   const { pods } = restore
 

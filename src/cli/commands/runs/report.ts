@@ -48,6 +48,8 @@ const formatNextAction = (summary: RunSummary): Message | null => {
   if (finished === null && shared?.lock?.alive === true)
     return advise`Wait for the recovery: ${kdr('runs', 'show', run, '--follow')}`
   if (isResumable(summary)) return advise`Finish the recovery: ${formatResumeWithLock(run, shared?.lock)}`
+  // A run on the backup store, such as a prune, cannot be resumed, so advise starting it again. A `call` is a run of
+  // `kdr escalate`.
   if (started?.platform === 'store' && getRunKind(started) !== 'call' && finished?.exitCode !== 0)
     return formatResumeCommand(started)
   return finished?.hint ?? null

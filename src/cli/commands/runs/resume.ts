@@ -77,17 +77,27 @@ const chooseRun = (store: RunStore, { args: [named], globals, options }: ResumeI
  * in which colleagues share their runs, to see whether one of them has continued it.
  */
 const findRunToResume = async (invocation: ResumeInvocation): Promise<ResumedRun> => {
-  const [named] = invocation.args
-  const own = await openLocalState(invocation.env)
+  const [namedRun] = invocation.args
+  const localRun = await openLocalState(invocation.env)
     .then(({ store }) => chooseRun(store, invocation))
     .catch(onCode(null, 'run-not-found', 'no-unfinished-run'))
-  const also =
-    own?.started &&
-    findTeamOfRun(withClusterOfSummary(invocation, own), { name: own.started.cluster, kind: 'found' }, own, () => {})
-  const history = await openRunHistory(invocation, { quick: own !== null, also: also ?? null })
-  const current = own && readRunSummary(history.store, own.run)
-  if (current !== null && (named !== undefined || acceptsResume(current))) return { past: current, history }
-  if (current !== null) invocation.terminal.err(`note: ${current.shared?.copy?.by} has ended run ${current.run}`)
+
+  // Also read the store in which this run was shared, even if the command line names no store.
+  const teamOfRun =
+    localRun?.started &&
+    findTeamOfRun(
+      withClusterOfSummary(invocation, localRun),
+      { name: localRun.started.cluster, kind: 'found' },
+      localRun,
+      () => {},
+    )
+  const history = await openRunHistory(invocation, { quick: localRun !== null, also: teamOfRun ?? null })
+
+  // Read the run again, now with the lines that a colleague may have added.
+  const updatedRun = localRun && readRunSummary(history.store, localRun.run)
+  if (updatedRun !== null && (namedRun !== undefined || acceptsResume(updatedRun))) return { past: updatedRun, history }
+  if (updatedRun !== null)
+    invocation.terminal.err(`note: ${updatedRun.shared?.copy?.by} has ended run ${updatedRun.run}`)
   return { past: chooseRun(history.store, invocation), history }
 }
 
@@ -149,6 +159,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   // Load the journal now, so that a corrupt one fails before kdr connects to a cluster.
   const { cluster, scenario: id, options } = loadRunState(history.store.find(past.run))
   const { cluster: requested = cluster } = invocation.globals
+  // A colleague's configuration may have another name for the same cluster.
   if (requested !== cluster && !isFromColleague(past))
     throw usageError(
       `run ${past.run} recovers ${cluster}, not ${requested}`,
@@ -173,30 +184,45 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     return runPairMove(runInvocation, await selectPair(runInvocation, cluster), request, { resumed })
   }
 
-  const entry = resolveScenario(id)
+  const scenario = resolveScenario(id)
   // Pass on the run's backup store. If containers are gone, only that store still knows which roles they had.
   const worldOptions = { ...(store !== undefined && { store }), ...runInvocation.options }
   const world = await openWorld(
-    { ...runInvocation, options: worldOptions, usesRebuildLogin: entry.rebuilds === true },
+    { ...runInvocation, options: worldOptions, usesRebuildLogin: scenario.rebuilds === true },
     'write',
   )
   const began = past.started === null ? undefined : parseInstant(past.started.at)
-  const session = await openScenarioSession(runInvocation, world, entry, { began, store })
+  const session = await openScenarioSession(runInvocation, world, scenario, { began, store })
 
   try {
     session.recall(past.lines)
-    const given = await buildResumedOptions(options, world.settings, entry)
-    if (given.rebuild?.deployment.length) world.ports.platform.rebuild?.allowLostNamespace?.()
-    if (given.rebuild?.fromBackup !== undefined)
-      await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
-    if (given.rebuild)
-      await (await import('../recover/rebuild-options.ts')).useSavedServices(runInvocation, world, given.rebuild)
+    const resumedOptions = await buildResumedOptions(options, world.settings, scenario)
+    // A rebuild gets the same preparation as at its start: its namespace may be gone, and the platform needs the
+    // resources and services that the backup has saved.
+    if (resumedOptions.rebuild?.deployment.length) world.ports.platform.rebuild?.allowLostNamespace?.()
+    if (resumedOptions.rebuild?.fromBackup !== undefined)
+      await (await import('../recover/rebuild-options.ts')).useSavedDeployment(
+        runInvocation,
+        world,
+        resumedOptions.rebuild,
+      )
+    if (resumedOptions.rebuild)
+      await (await import('../recover/rebuild-options.ts')).useSavedServices(
+        runInvocation,
+        world,
+        resumedOptions.rebuild,
+      )
 
-    const need = entry.need(given)
+    const need = scenario.need(resumedOptions)
     const relocate = isFromColleague(past) ? relocateDeployment(world) : (options: RecoveryOptions) => options
-    return await session.run(given, async (scenario, runWorld) =>
+    return await session.run(resumedOptions, async (runbook, runWorld) =>
       executeRun(
-        await buildRunDeps(runInvocation, runWorld, session, { scenario, options: given, need, resumed }),
+        await buildRunDeps(runInvocation, runWorld, session, {
+          scenario: runbook,
+          options: resumedOptions,
+          need,
+          resumed,
+        }),
         past.run,
         (options) => addConfirmations(relocate(options), invocation.argv ?? [], REPEATABLE_FLAGS),
       ),

@@ -141,6 +141,7 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
   }
 }
 
+/** Prints the journal with the time of each line, and a heading wherever a new numbered step begins. */
 const printTimeline = (terminal: Terminal, lines: readonly JournalLine[]): void => {
   const start = Date.parse(lines[0]?.at ?? '')
   let shownNumber: number | undefined
@@ -163,14 +164,17 @@ const printTimeline = (terminal: Terminal, lines: readonly JournalLine[]): void 
   }
 }
 
-/** Prints the journal as the operator of the run sees it, beginning at line `from`. */
-const printChecklist = (terminal: Terminal, style: TextStyle, lines: readonly JournalLine[], from = 0): void => {
+/**
+ * Prints the journal as the operator of the run sees it, beginning at line `firstLine`. The earlier lines are formatted
+ * too, because the checklist takes titles from them.
+ */
+const printChecklist = (terminal: Terminal, style: TextStyle, lines: readonly JournalLine[], firstLine = 0): void => {
   const checklist = new Checklist({ columns: () => terminal.columns, style, verbose: terminal.verbose, asks: false })
   printLines(
     terminal,
     lines
       .map((line) => checklist.formatJournalled(line as RunEvent))
-      .slice(from)
+      .slice(firstLine)
       .flat(),
   )
 }
@@ -190,6 +194,7 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
   const { started, finished, torn, broken } = summary
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
+  // Skip the first line, `run.started`, because the heading above already names the run.
   if (following) printChecklist(terminal, style, summary.lines, 1)
   else printTimeline(terminal, summary.lines)
   if (torn)
@@ -216,52 +221,58 @@ const LAST_LINES_TIMEOUT_MS: Millis = seconds(10)
  * Whether the process that last worked on the run is gone. For a colleague's run, this relies on its lock in the backup
  * store.
  */
-const hasCrashed = async ({ lines, shared }: RunSummary, { actor: own }: LocalState): Promise<boolean> => {
+const hasCrashed = async ({ lines, shared }: RunSummary, { actor: localActor }: LocalState): Promise<boolean> => {
+  // A complete copy of the journal gets no more lines.
   if (shared?.copy) return shared.copy.complete || shared.lock?.alive === false
   const actor = lines
     .flatMap((line) => (line.type === 'run.started' || line.type === 'run.resumed' ? line.actor : []))
     .at(-1)
-  return actor?.host === own.host && !(await isProcessRunning(actor.pid))
+  return actor?.host === localActor.host && !(await isProcessRunning(actor.pid))
 }
 
 /** Prints new lines of the journal until the run has ended or crashed. */
 const followJournal = async (
-  from: RunSummary,
+  initial: RunSummary,
   { terminal, interruption, env }: Invocation,
   readHistory: () => Promise<RunHistory>,
 ): Promise<RunSummary> => {
-  const state = await openLocalState(env)
-  let summary = from
-  let aliveAt = state.clock.monotonic()
+  const localState = await openLocalState(env)
+  let summary = initial
+  let aliveAt = localState.clock.monotonic()
   let wasSilent = false
 
+  // Returns true when there is nothing more to wait for.
   const printNewLines = async (): Promise<boolean> => {
     // Check for a crash before reading the journal, so that a last line written just before the exit is not missed.
-    const crashed = await hasCrashed(summary, state)
-    const before = summary.lines
+    const crashed = await hasCrashed(summary, localState)
+    const earlierLines = summary.lines
     // Ask the backup store only for a colleague's run, or when a local run has ended, because a colleague may have
     // taken it over.
-    if (!summary.shared?.copy) summary = readRunSummary(state.store, from.run)
+    if (!summary.shared?.copy) summary = readRunSummary(localState.store, initial.run)
     if (summary.shared?.copy || crashed || summary.state !== 'unfinished')
-      summary = readRunSummary((await readHistory()).store, from.run)
+      summary = readRunSummary((await readHistory()).store, initial.run)
 
     const { lines, shared } = summary
-    // Find the last line that was already printed. After a take-over, the journal's last lines may have been replaced.
-    const printed = lines.findLastIndex(({ prev, at }, seq) => before[seq]?.prev === prev && before[seq].at === at) + 1
-    if (terminal.format === 'ndjson') for (const line of lines.slice(printed)) terminal.json(line)
-    else printChecklist(terminal, await loadTextStyle(terminal), lines, printed)
+    // Count the lines that were already printed. After a take-over, the journal's last lines may have been replaced. So
+    // compare each line by its time and by `prev`, the hash of the line before it.
+    const printedCount =
+      lines.findLastIndex(({ prev, at }, seq) => earlierLines[seq]?.prev === prev && earlierLines[seq].at === at) + 1
+    if (terminal.format === 'ndjson') for (const line of lines.slice(printedCount)) terminal.json(line)
+    else printChecklist(terminal, await loadTextStyle(terminal), lines, printedCount)
 
     const isSilent = shared?.lock?.alive === 'unknown'
     if (isSilent && !wasSilent)
       printWrapped(terminal, `note: ${shared.copy?.by} is silent: its kdr may have stopped, or work without the store`)
     wasSilent = isSilent
-    if (!crashed || lines.length > printed) aliveAt = state.clock.monotonic()
+    if (!crashed || lines.length > printedCount) aliveAt = localState.clock.monotonic()
 
-    const mayGetMore = shared?.copy?.complete === false && state.clock.monotonic() - aliveAt < LAST_LINES_TIMEOUT_MS
-    return summary.state !== 'unfinished' || (crashed && lines.length === printed && !mayGetMore)
+    // After a colleague's kdr has died, wait a while for the rest of an incomplete copy.
+    const mayGetMore =
+      shared?.copy?.complete === false && localState.clock.monotonic() - aliveAt < LAST_LINES_TIMEOUT_MS
+    return summary.state !== 'unfinished' || (crashed && lines.length === printedCount && !mayGetMore)
   }
 
-  await poll(state.clock, printNewLines, { until: Boolean, every: POLL_INTERVAL_MS, signal: interruption.signal })
+  await poll(localState.clock, printNewLines, { until: Boolean, every: POLL_INTERVAL_MS, signal: interruption.signal })
   return summary
 }
 

@@ -140,10 +140,10 @@ const formatGradedChecks = (
 ): readonly string[] => {
   const all = listGradedChecks(report)
   const shown = verbose ? all : all.filter((check) => !isRoutineCheck(check))
-  const passed = all.find((check) => !shown.includes(check))
+  const firstHidden = all.find((check) => !shown.includes(check))
   const count = plural(all.length - shown.length, 'routine check')
   return [
-    ...(passed === undefined ? [] : [`${formatGrade(passed.result, style)}${count}; -v lists them`]),
+    ...(firstHidden === undefined ? [] : [`${formatGrade(firstHidden.result, style)}${count}; -v lists them`]),
     ...shown.flatMap((check) => formatCheck(check, style, columns, verbose)),
   ]
 }

@@ -157,27 +157,30 @@ export const writeVerifyBaseline = (
 }
 
 /**
- * Saves a new baseline unless a check has failed, and returns a message for the operator. The old baseline `before`
+ * Saves a new baseline unless a check has failed, and returns a message for the operator. The `previous` baseline
  * supplies what this verification did not check.
  */
 const saveBaselineIfHealthy = (
   env: Invocation['env'],
   target: TargetIdentity,
-  before: VerifyBaseline | null,
+  previous: VerifyBaseline | null,
   parts: readonly VerifyPartReport[],
 ): string => {
+  // Ignore the checks of the speed. They compare with the old baseline, which this one is to replace.
   const failed = parts
     .flatMap(({ checks }) => checks)
     .find(({ id, result }) => result === 'FAIL' && id !== 'throughput' && id !== 'latency')
   if (failed !== undefined) return `No baseline kept, because a check has failed: ${failed.title}`
+
   const load = parts.find((part) => part.load !== null)?.load ?? null
   if (load === null) return 'No baseline kept, because the speed could not be measured'
-  const now = parts.find(({ inventory }) => inventory !== null)?.inventory
-  const kept = {
-    schemas: now?.schemas ?? before?.schemas ?? null,
-    connectors: now?.connectors ?? before?.connectors ?? null,
+
+  const currentInventory = parts.find(({ inventory }) => inventory !== null)?.inventory
+  const merged = {
+    schemas: currentInventory?.schemas ?? previous?.schemas ?? null,
+    connectors: currentInventory?.connectors ?? previous?.connectors ?? null,
   }
-  return `Baseline kept in ${writeVerifyBaseline(env, target, { load, ...kept })}`
+  return `Baseline kept in ${writeVerifyBaseline(env, target, { load, ...merged })}`
 }
 
 /** Checks the file of --schemas, and returns its path and digest. Throws `file-unreadable`, `bad-manifest`. */
@@ -238,12 +241,12 @@ const createReadOnlyLock = (lock: RunLock, invocation: Invocation, actor: LocalS
   acquire: async (target, run) => {
     // If the lock cannot be read, verify anyway, because a verification cannot harm a recovery.
     const history = await openRunHistory(invocation, { quick: true })
-    const found = await history.inspectLock(lock, target).catch(() => null)
-    if (found?.alive === true)
-      throw new KdrError(`run ${found.holder.run} works on ${target.cluster}`, {
+    const lockState = await history.inspectLock(lock, target).catch(() => null)
+    if (lockState?.alive === true)
+      throw new KdrError(`run ${lockState.holder.run} works on ${target.cluster}`, {
         code: 'locked',
         exit: 'locked',
-        hint: advise`wait for it: ${kdr('runs', 'show', found.holder.run, '--follow')}`,
+        hint: advise`wait for it: ${kdr('runs', 'show', lockState.holder.run, '--follow')}`,
       })
     return { holder: { ...actor, run, processStart: '', since: 0, fence: 0 }, check: () => {}, release: async () => {} }
   },
@@ -330,14 +333,14 @@ const createVerifier = async (
   ])
 
   const options = await buildVerifyOptions(invocation, world, parts, target)
-  const { saveBaseline: saves, junit: file } = invocation.options
+  const { saveBaseline, junit: junitFile } = invocation.options
   // Write the JUnit file now, so that a wrong path is reported before the verification begins.
-  if (file !== undefined) writeUnfinishedJunit(file)
+  if (junitFile !== undefined) writeUnfinishedJunit(junitFile)
 
   const style = await loadTextStyle(terminal)
   return async (signal) => {
     const busy = openBusyLine(terminal, style)
-    const { result, parts: found } = await runVerification(invocation, {
+    const { result, parts: reports } = await runVerification(invocation, {
       world,
       localState,
       metrics,
@@ -345,7 +348,8 @@ const createVerifier = async (
       busy,
       signal,
     }).finally(() => busy.close())
-    if (found.length < parts.length) {
+    // A part without a report means that the run has ended early.
+    if (reports.length < parts.length) {
       signal.throwIfAborted()
       throw new KdrError(result.why, {
         code: 'not-verified',
@@ -354,13 +358,14 @@ const createVerifier = async (
       })
     }
 
-    const checks = found.flatMap((part) => part.checks)
+    const checks = reports.flatMap((part) => part.checks)
     const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
-    if (file !== undefined)
-      writeJunit(file, terminal.redact(toVerificationJunit(spellCommands(found, terminal.selection))))
+    if (junitFile !== undefined)
+      writeJunit(junitFile, terminal.redact(toVerificationJunit(spellCommands(reports, terminal.selection))))
+    // A cluster that has passed may end the incident which earlier recoveries have left open.
     if (exit === 'ok' && result.survey !== null)
       await endIncident(invocation, localState.store, result.survey, diagnoseCluster(result.survey))
-    if (saves) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, found))
+    if (saveBaseline) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, reports))
 
     const next = (result.survey && explainUnreachable(result.survey))?.advice ?? kdr('diagnose')
     return {
@@ -370,7 +375,7 @@ const createVerifier = async (
       at: world.ports.clock.now(),
       exit,
       exitCode: EXIT_CODES[exit].code,
-      parts: spellCommands(found, terminal.selection),
+      parts: spellCommands(reports, terminal.selection),
     }
   }
 }

@@ -94,6 +94,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
       toCompletionWords((await listPairs(applyTypedFlags(invocation, words))).map(({ name }) => name)),
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
+    // The first three effects (read, notify and probe) need no approval, so --allow has no use for them.
     effects: () => toCompletionWords(EFFECTS.slice(3)),
     scenarios: (words) => [
       ...ALL_SCENARIOS.flatMap(({ id, aliases = [], title }) =>
@@ -150,6 +151,7 @@ const FILE_OFFER: CompletionOffer = { words: [], files: true }
 const takesValue = (option: Option): boolean => option.required || option.optional
 const getPlaceholder = ({ flags }: Option): string => /[<[]([^\]>]+)[\]>]/.exec(flags)?.[1] ?? ''
 
+/** A placeholder is the name of a flag's value in the help, such as `file` in `--config <file>`. */
 const FILE_PLACEHOLDERS = new Set(['file', 'path', 'paths', 'where', 'store', 'baseline'])
 const LOOKUP_BY_PLACEHOLDER: Readonly<Record<string, CompletionLookup>> = {
   cluster: 'clusters',
@@ -220,28 +222,31 @@ const findOption = (command: Command, program: Command, flag: string): Option | 
 /** Finds the command, argument or flag value that the cursor is at. It loads only the commands on the line. */
 const locateCursor = async (program: Command, words: readonly string[]): Promise<CursorPosition> => {
   let command = program
-  let given = 0
-  let open: Option | null = null
+  let argumentCount = 0
+  let openOption: Option | null = null
   for (const word of words) {
-    if (open !== null && (open.required || !word.startsWith('-'))) {
-      open = null
+    // This word is the value of the flag before it. An optional value cannot begin with a dash.
+    if (openOption !== null && (openOption.required || !word.startsWith('-'))) {
+      openOption = null
       continue
     }
 
-    open = null
+    openOption = null
     if (word.startsWith('-')) {
       const option = word.includes('=') ? undefined : findOption(command, program, word)
-      if (option !== undefined && takesValue(option)) open = option
+      if (option !== undefined && takesValue(option)) openOption = option
       continue
     }
 
     const child =
-      given === 0 ? (command.commands.find((each) => each.name() === word) ?? findVariant(command, word)) : undefined
-    if (child === undefined) given += 1
+      argumentCount === 0
+        ? (command.commands.find((each) => each.name() === word) ?? findVariant(command, word))
+        : undefined
+    if (child === undefined) argumentCount += 1
     else command = await loadCommand(child)
   }
 
-  return { command, given, open }
+  return { command, given: argumentCount, open: openOption }
 }
 
 const listUnusedFlags = (command: Command, program: Command, words: readonly string[]): readonly CompletionWord[] =>
@@ -270,6 +275,7 @@ export const completeCommandLine = async (
   line: readonly string[],
   names: CompletionNameSource,
 ): Promise<CompletionOffer> => {
+  // After `kdr help`, complete the rest as a command line of its own, but offer no flags.
   if (line[0] === 'help' && line.length > 2) {
     const offer = await completeCommandLine(program, line.slice(1), names)
     return { files: false, words: offer.words.filter(({ word }) => !word.startsWith('-')) }
@@ -277,32 +283,38 @@ export const completeCommandLine = async (
 
   const words = line.slice(0, -1)
   const current = line.at(-1) ?? ''
-  const { command, given, open } = await locateCursor(program, words)
+  const { command, given: argumentCount, open: openOption } = await locateCursor(program, words)
 
-  const fitting = ({ words: all, files }: CompletionOffer): CompletionOffer => ({
+  const keepMatching = ({ words: all, files }: CompletionOffer): CompletionOffer => ({
     files,
     words: all.filter(({ word }) => word.startsWith(current)),
   })
 
-  const [flag = '', joined] = current.startsWith('--') ? current.split(/=(.*)/s) : []
-  if (joined !== undefined) {
+  // Complete the value in `--flag=value`.
+  const [flag = '', attachedValue] = current.startsWith('--') ? current.split(/=(.*)/s) : []
+  if (attachedValue !== undefined) {
     const option = findOption(command, program, flag)
     const offer =
-      option === undefined ? NO_OFFER : completeListItem(await completeOptionValue(option, names, words), joined)
-    return fitting({ files: false, words: offer.words.map((each) => ({ ...each, word: `${flag}=${each.word}` })) })
+      option === undefined ? NO_OFFER : completeListItem(await completeOptionValue(option, names, words), attachedValue)
+    return keepMatching({ files: false, words: offer.words.map((each) => ({ ...each, word: `${flag}=${each.word}` })) })
   }
 
-  if (open !== null) {
-    const offer = fitting(completeListItem(await completeOptionValue(open, names, words), current))
-    if (open.required || offer.words.length > 0 || offer.files) return offer
+  // Complete the value in `--flag value`. If it is optional and nothing fits, the word may be something else.
+  if (openOption !== null) {
+    const offer = keepMatching(completeListItem(await completeOptionValue(openOption, names, words), current))
+    if (openOption.required || offer.words.length > 0 || offer.files) return offer
   }
-  if (current.startsWith('-')) return fitting({ words: listUnusedFlags(command, program, words), files: false })
+  if (current.startsWith('-')) return keepMatching({ words: listUnusedFlags(command, program, words), files: false })
 
+  // Complete an argument or a subcommand. If there is none to offer and the word is empty, offer the flags.
   const argument =
-    command.registeredArguments[given] ??
+    command.registeredArguments[argumentCount] ??
     (command.registeredArguments.at(-1)?.variadic ? command.registeredArguments.at(-1) : undefined)
   const offer = argument === undefined ? NO_OFFER : await completeArgument(argument, names, words, program)
-  const all = fitting({ files: offer.files, words: [...(given === 0 ? listSubcommands(command) : []), ...offer.words] })
+  const all = keepMatching({
+    files: offer.files,
+    words: [...(argumentCount === 0 ? listSubcommands(command) : []), ...offer.words],
+  })
   return all.words.length > 0 || all.files || current !== ''
     ? all
     : { words: listUnusedFlags(command, program, words), files: false }

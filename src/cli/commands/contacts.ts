@@ -39,18 +39,18 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
 
   const style = await loadTextStyle(terminal)
-  for (const [index, { role, contacts, at, channels }] of levels.entries()) {
+  for (const [index, { role, contacts, at: percentOfTarget, channels }] of levels.entries()) {
     terminal.out(...(index === 0 ? [] : ['']), style.bold(`${index + 1}. ${role}`))
     for (const contact of contacts) terminal.out(...wrapText(contact, terminal.columns, '   ', '     '))
     const calls =
       channels.length === 0
         ? 'kdr does not call them: no notify in the configuration'
-        : `kdr calls at ${at} % of the time target: ${channels.join('; ')}`
+        : `kdr calls at ${percentOfTarget} % of the time target: ${channels.join('; ')}`
     terminal.out(...wrapText(calls, terminal.columns, '   ', '     '))
   }
 
-  const also = advise`kdr also calls when a question waits for ${formatDuration(answerTimeout)},
+  const otherCalls = advise`kdr also calls when a question waits for ${formatDuration(answerTimeout)},
       and when the outcome of a run is unknown. ${kdr('escalate')} calls now.`
-  terminal.out('', ...wrapText(spellCommands(also, terminal.selection), terminal.columns, '', ''))
+  terminal.out('', ...wrapText(spellCommands(otherCalls, terminal.selection), terminal.columns, '', ''))
   return 'ok'
 }

@@ -36,6 +36,7 @@ const DELIVERY_TIMEOUT_MS = seconds(30)
  */
 const TEST_ALERT_LIFETIME_MS = seconds(5)
 
+/** One message to send. `level` and `channel` are indexes into the configuration, and `by` names the channel. */
 interface EscalationCall {
   readonly level: number
   readonly channel: number
@@ -123,9 +124,15 @@ const placeCall = async (
   const why = await sendPage(sender, call, { ...page, alert }, signal)
   const result = { role: call.role, by: call.by, alert, delivered: why === null, resolved: null, why }
   if (why !== null || page.cause !== 'test' || !sender.notifier.keepsAlerts(call.level, call.channel)) return result
+
   await sender.clock.sleep(TEST_ALERT_LIFETIME_MS, signal).catch(() => {})
-  const unresolved = await sendPage(sender, call, { ...page, text: 'The test is over', alert: null, resolves: [alert] })
-  return { ...result, resolved: unresolved === null, why: unresolved }
+  const resolveFailure = await sendPage(sender, call, {
+    ...page,
+    text: 'The test is over',
+    alert: null,
+    resolves: [alert],
+  })
+  return { ...result, resolved: resolveFailure === null, why: resolveFailure }
 }
 
 const describeDeliveries = (delivered: number, total: number, openAlerts: number): string => {
@@ -133,14 +140,15 @@ const describeDeliveries = (delivered: number, total: number, openAlerts: number
   return `${delivered} of ${plural(total, 'message')} delivered${unresolved}`
 }
 
+/** Ends the journal and returns the exit, which is `ok` only if every call has succeeded. */
 const finishEscalation = (journal: CommandJournal, results: readonly EscalationCallResult[]): ExitName => {
   const delivered = results.filter((result) => result.delivered).length
   const openAlerts = results.filter(({ resolved }) => resolved === false).length
-  const accepted = results.every(({ why }) => why === null) ? toEvidence(delivered, 'message') : null
-  const exit = accepted === null ? 'failed' : 'ok'
+  const evidence = results.every(({ why }) => why === null) ? toEvidence(delivered, 'message') : null
+  const exit = evidence === null ? 'failed' : 'ok'
   const why = describeDeliveries(delivered, results.length, openAlerts)
-  const outcome = accepted === null ? 'failed' : claimGoodNews('delivered', accepted)
-  journal.finish({ outcome, examined: accepted }, exit, why)
+  const outcome = evidence === null ? 'failed' : claimGoodNews('delivered', evidence)
+  journal.finish({ outcome, examined: evidence }, exit, why)
   return exit
 }
 
@@ -182,8 +190,10 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const localState = await openLocalState(invocation.env)
   const { clock, actor } = localState
   const id = createCommandRunId(clock, ESCALATE_RUNBOOK_ID)
+  // Each level gets an alert of its own, which all of its channels share.
   const levels = [...new Set(calls.map(({ level }) => level))]
   const page = buildPage(invocation, localState, cluster ?? 'Kafka', formatAlertKey(id, 1))
+
   const style = await loadTextStyle(terminal)
   const show = ({ role, by }: Pick<EscalationCall, 'role' | 'by'>, text: string) =>
     printWrapped(terminal, `${role}, ${by}: ${text}`, 'out')

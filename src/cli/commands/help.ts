@@ -178,25 +178,26 @@ const explainTerm = (text: string, columns: number): readonly string[] | null =>
   return guard === undefined ? null : wrapText(`${guard.name}: a guard that refuses ${guard.refuses}`, columns)
 }
 
+/** Returns the command that the words name, such as `backup create`. Throws `usageError` if there is none. */
 const findCommand = async (program: Command, words: readonly string[]): Promise<Command> => {
-  let at = program
+  let current = program
   for (const word of words) {
-    const next = at.commands.find((command) => command.name() === word)
+    const subcommand = current.commands.find((command) => command.name() === word)
     // The remaining words are arguments of the command: kdr help recover single-broker.
-    if (next === undefined && at.registeredArguments.length > 0) return findVariant(at, word) ?? at
-    if (next === undefined) {
+    if (subcommand === undefined && current.registeredArguments.length > 0) return findVariant(current, word) ?? current
+    if (subcommand === undefined) {
       const known = [
-        ...at.commands.map((command) => command.name()),
-        ...(at === program ? Object.keys(HELP_TOPICS) : []),
+        ...current.commands.map((command) => command.name()),
+        ...(current === program ? Object.keys(HELP_TOPICS) : []),
       ]
       throw usageError(
         `no help on ${words.join(' ')}${formatDidYouMean(word, known)}`,
         'kdr help lists the commands; kdr help words lists the words',
       )
     }
-    at = await loadCommand(next)
+    current = await loadCommand(subcommand)
   }
-  return at
+  return current
 }
 
 export const run = async ({ args, terminal, program }: Invocation): Promise<ExitName> => {

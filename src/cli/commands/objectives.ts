@@ -37,11 +37,11 @@ interface ObjectiveRow {
   readonly drills: AchievedObjectives
 }
 
-const formatRunCount = ({ runs, recovered }: AchievedObjectives, one: string): string =>
-  runs === recovered ? plural(runs, one) : `${recovered} of ${plural(runs, one)}`
+const formatRunCount = ({ runs, recovered }: AchievedObjectives, noun: string): string =>
+  runs === recovered ? plural(runs, noun) : `${recovered} of ${plural(runs, noun)}`
 
-const formatFigures = (found: RunStatistic | null, format: (value: number) => string): readonly string[] =>
-  found === null ? ['-', '-', '-'] : [format(found.last), format(found.median), format(found.worst)]
+const formatFigures = (statistic: RunStatistic | null, format: (value: number) => string): readonly string[] =>
+  statistic === null ? ['-', '-', '-'] : [format(statistic.last), format(statistic.median), format(statistic.worst)]
 
 interface ObjectiveColumns {
   readonly target: string
@@ -50,18 +50,18 @@ interface ObjectiveColumns {
 
 const formatObjectiveTable = (
   rows: readonly ObjectiveRow[],
-  show: (row: ObjectiveRow) => ObjectiveColumns,
+  getColumns: (row: ObjectiveRow) => ObjectiveColumns,
 ): readonly string[] =>
   formatTable([
     ['SCENARIO', 'TARGET', 'IN', 'LAST', 'MEDIAN', 'WORST'],
     ...rows.flatMap((row) => {
-      const shown = show(row)
+      const columns = getColumns(row)
       const lines = compact([
-        row.runs.runs !== 0 && [formatRunCount(row.runs, 'run'), ...shown.figures(row.runs)],
-        row.drills.runs !== 0 && [formatRunCount(row.drills, 'drill'), ...shown.figures(row.drills)],
+        row.runs.runs !== 0 && [formatRunCount(row.runs, 'run'), ...columns.figures(row.runs)],
+        row.drills.runs !== 0 && [formatRunCount(row.drills, 'drill'), ...columns.figures(row.drills)],
       ])
       return (lines.length === 0 ? [['no run yet']] : lines).map((line, at) =>
-        at === 0 ? [row.scenario, shown.target, ...line] : ['', '', ...line],
+        at === 0 ? [row.scenario, columns.target, ...line] : ['', '', ...line],
       )
     }),
   ])

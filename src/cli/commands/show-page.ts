@@ -49,6 +49,7 @@ export interface RunbookPage {
 
 type Paragraph = readonly string[]
 
+/** Whether the command is a recovery that starts or stops nodes, which kdr can do only through their platform. */
 const needsPlatform = ({ words: [command, name] }: KdrLine): boolean =>
   command === 'recover' && SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(name ?? ''))
 
@@ -71,6 +72,7 @@ const formatAction = (page: RunbookPage, { text, warning, commands }: PageAction
   formatCodeBlock(page, commands),
 ]
 
+/** What kdr asks before a task, by the task's effect, which is the worst that it can do. */
 const GATE_TEXT_BY_EFFECT: Readonly<Record<Effect, string>> = {
   read: 'only reads',
   notify: 'sends a message',
@@ -130,12 +132,13 @@ const listTasks = (page: RunbookPage, parts: readonly RunbookPart[]): Paragraph 
 /** Splits the team's own steps into those before the actions of a numbered step, and those after them. */
 const splitOwnSteps = (parts: readonly RunbookPart[]) => {
   const tasks = listPlaces(parts).filter(({ kind }) => kind === 'step')
-  const lastOfKdr = tasks.findLastIndex((task) => getOwnStep(task) === undefined)
+  const lastKdrTaskIndex = tasks.findLastIndex((task) => getOwnStep(task) === undefined)
   const [before, after] = [new Set<OwnStep>(), new Set<OwnStep>()]
   for (const [at, task] of tasks.entries()) {
     const own = getOwnStep(task)
     if (own === undefined || before.has(own)) continue
-    const comesFirst = own.position === 'before' && (at < lastOfKdr || lastOfKdr < 0)
+    // An own step comes first only if a task of kdr follows it in this numbered step, or if kdr has no task there.
+    const comesFirst = own.position === 'before' && (at < lastKdrTaskIndex || lastKdrTaskIndex < 0)
     ;(comesFirst ? before : after).add(own)
   }
   return { before: [...before], after: [...after] }

@@ -2,6 +2,9 @@
 // a cluster, the commands have the names of its nodes. With --offline, the page is a checklist for paper.
 //
 // This file gathers the facts for the page, and show-page.ts renders it.
+//
+// A scenario is one kind of disaster, and its runbook is the list of its steps. Own steps are those that a team has
+// added in its configuration. A pair is a primary cluster and its standby.
 
 import { withOwnSteps } from '../../engine/own-steps/placement.ts'
 import type { Runbook } from '../../engine/step.ts'
@@ -56,7 +59,7 @@ export const spec = defineCommand({
 type ShowInvocation = Invocation<CommonOptions & ScenarioFlagValues>
 type OwnStepLookup = (runbook: string) => readonly OwnStep[]
 
-/** Returns what every page needs: the runbook, its tasks with the user's own steps, and how to print them. */
+/** Returns the fields that every page has. `parts` are the runbook's tasks together with the team's own steps. */
 const describeRunbook = <O>({ terminal }: Invocation, runbook: Runbook<O>, options: O, ownSteps: OwnStepLookup) => ({
   runbook,
   parts: withOwnSteps(runbook.steps(options), { steps: ownSteps(runbook.id), answers: new Map() }),
@@ -67,8 +70,8 @@ const describeRunbook = <O>({ terminal }: Invocation, runbook: Runbook<O>, optio
 const describePlatform = ({ settings, ports }: World): string =>
   settings.platform.kind === 'none' ? 'only Kafka can be reached' : ports.platform.kind
 
-/** Returns the texts and commands for the page of a failover or a failback, which both move the clients. */
-const describeMove = (kind: PairRunKind, primary: PageSide, standby: PageSide) => ({
+/** Returns the texts and commands for the page of a failover or failback. A failback goes from standby to primary. */
+const describeFailoverOrFailback = (kind: PairRunKind, primary: PageSide, standby: PageSide) => ({
   texts: kind === 'failback' ? writePairPage(kind, standby, primary) : writePairPage(kind, primary, standby),
   run: MOVE_COMMANDS[kind],
   resume: kdrLine('runs', 'resume', 'RUN'),
@@ -79,17 +82,18 @@ const renderOfflinePairPage = async (invocation: Invocation, kind: PairRunKind):
   const toSide = (cluster: string): PageSide => ({ cluster, kafka: buildPlainKafkaCommand(`${cluster}_BOOTSTRAP`) })
   return renderRunbookPage({
     ...describeRunbook(invocation, runbook, options, await openOwnStepsOffline(invocation)),
-    ...describeMove(kind, toSide('PRIMARY'), toSide('STANDBY')),
+    ...describeFailoverOrFailback(kind, toSide('PRIMARY'), toSide('STANDBY')),
     cluster: null,
     notes: null,
   })
 }
 
+/** Renders the page of a failover or failback, filled in for the clusters of the pair. */
 const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairRunKind): Promise<string> => {
   const pair = await openPair(invocation, await selectPair(invocation), 'read')
   const dryRun = { ...invocation, options: { ...invocation.options, dryRun: true } }
 
-  return withPairRun(dryRun, pair, { kind }, async ({ world, scenario, options }) => {
+  return withPairRun(dryRun, pair, { kind }, async ({ world, scenario: runbook, options }) => {
     const { signal } = invocation.interruption
     const toSide = async ({ cluster, ports: { platform, clock } }: PairSide): Promise<PageSide> => {
       // List the nodes first, because the printed Kafka commands run on one of the listed brokers. Ignore a failure:
@@ -97,11 +101,12 @@ const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairR
       await platform.members(clock.deadline(world.surveyTimeout, signal)).catch(() => signal.throwIfAborted())
       return { cluster, kafka: (...args) => platform.commands.kafka(...args) }
     }
+
     const [primary, standby] = await Promise.all([toSide(pair.ports.primary), toSide(pair.ports.standby)])
 
     return renderRunbookPage({
-      ...describeRunbook(invocation, scenario, options, await openOwnSteps(invocation, world)),
-      ...describeMove(kind, primary, standby),
+      ...describeRunbook(invocation, runbook, options, await openOwnSteps(invocation, world)),
+      ...describeFailoverOrFailback(kind, primary, standby),
       cluster: {
         name: world.name,
         flags: ['--cluster', primary.cluster],
@@ -116,46 +121,52 @@ const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairR
 
 const SUBJECT_ARGUMENTS = { topic: ['TOPIC'], group: ['--group', 'GROUP'] } as const
 
-/** Returns the texts and commands of a scenario's page. `recover` has the words of its kdr command on this cluster. */
+/**
+ * Returns the texts and commands of a scenario's page. `fillIns` has the names and platform commands that the texts are
+ * filled in with. `recover` has the words of the scenario's kdr command on this cluster.
+ */
 const describeRecovery = async (
-  entry: Scenario,
-  site: PageSite,
-  recover: readonly string[] = ['recover', entry.id],
+  scenario: Scenario,
+  fillIns: PageSite,
+  recover: readonly string[] = ['recover', scenario.id],
 ) => ({
-  texts: (await entry.page())(site),
-  run: { words: [...recover, ...(entry.subject ? SUBJECT_ARGUMENTS[entry.subject] : [])] },
+  texts: (await scenario.page())(fillIns),
+  run: { words: [...recover, ...(scenario.subject ? SUBJECT_ARGUMENTS[scenario.subject] : [])] },
   resume: kdrLine('runs', 'resume'),
 })
 
-const renderClusterPage = async (invocation: ShowInvocation, world: World, entry: Scenario): Promise<string> => {
+/** Renders the page of a scenario, filled in for this cluster. Throws `nothing-seen` if kdr sees too little of it. */
+const renderClusterPage = async (invocation: ShowInvocation, world: World, scenario: Scenario): Promise<string> => {
   const survey = await surveyAllAspects(world, invocation.interruption.signal)
-  const down = diagnoseCluster(survey).brokers
-  const isAboutOneBroker = 'broker' in entry.flags
-  const broker = isAboutOneBroker ? (invocation.options.broker ?? down[0] ?? null) : null
-  const example = entry.example(survey, broker)
+  const downBrokers = diagnoseCluster(survey).brokers
+  const isAboutOneBroker = 'broker' in scenario.flags
+  const broker = isAboutOneBroker ? (invocation.options.broker ?? downBrokers[0] ?? null) : null
+  // The example is the survey as it would look after this scenario's failure.
+  const example = scenario.example(survey, broker)
   if (example === null)
-    throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${entry.id}`, {
+    throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${scenario.id}`, {
       code: 'nothing-seen',
       exit: 'unknown',
-      hint: advise`${kdrNext('show', entry.id, '--offline')} prints the page without a cluster`,
+      hint: advise`${kdrNext('show', scenario.id, '--offline')} prints the page without a cluster`,
     })
 
   // If brokers are really down, the page names those. Otherwise it names the brokers of the scenario's example.
-  const failed = broker === null ? down : [broker]
-  const isReal = failed.length > 0 && failed.every((id) => down.includes(id))
-  const filledIn = failed.length > 0 ? failed : diagnoseCluster(example.survey).brokers
-  const site = describeSite(survey, world.ports.platform.commands, filledIn)
+  const failed = broker === null ? downBrokers : [broker]
+  const isReal = failed.length > 0 && failed.every((id) => downBrokers.includes(id))
+  const brokersOnPage = failed.length > 0 ? failed : diagnoseCluster(example.survey).brokers
+  const fillIns = describeSite(survey, world.ports.platform.commands, brokersOnPage)
 
-  const isKraft = !site.mayHaveZooKeeper
+  const isKraft = !fillIns.mayHaveZooKeeper
   const isKafkaOnly = world.settings.platform.kind === 'none'
-  const runbook = await loadRunbook(isKraft ? withClusterTitle(entry, world) : entry)
+  // The title and symptoms of a lost quorum name ZooKeeper, so that scenario has other ones for KRaft.
+  const runbook = await loadRunbook(isKraft ? withClusterTitle(scenario, world) : scenario)
   const options = buildScenarioOptions(world.settings, {
     ...invocation.options,
     ...(broker === null ? {} : { broker }),
   })
   return renderRunbookPage({
     ...describeRunbook(invocation, runbook, options, await openOwnSteps(invocation, world)),
-    ...(await describeRecovery(entry, site, nameNextCommand(['recover', entry.id], survey))),
+    ...(await describeRecovery(scenario, fillIns, nameNextCommand(['recover', scenario.id], survey))),
     cluster: {
       name: world.name,
       flags: world.flags ?? ['--cluster', world.name],
@@ -169,20 +180,26 @@ const renderClusterPage = async (invocation: ShowInvocation, world: World, entry
   })
 }
 
-const renderOfflinePage = async (invocation: ShowInvocation, entry: Scenario, isKafkaOnly = false): Promise<string> => {
+/** Renders the page of a scenario as a checklist for paper, which needs no cluster. */
+const renderOfflinePage = async (
+  invocation: ShowInvocation,
+  scenario: Scenario,
+  isKafkaOnly = false,
+): Promise<string> => {
   const ownSteps = await openOwnStepsOffline(invocation).catch((error: unknown) => {
     if (!(error instanceof KdrError)) throw error
     invocation.terminal.err(`note: the page lacks the steps of your own: ${error.message}`)
     return () => []
   })
 
+  // `ANY_SITE` has placeholders in capitals for all names. --broker replaces the one for the broker's id.
   const { broker } = invocation.options
   const [anyBroker] = ANY_SITE.failedBrokers
-  const site: PageSite =
+  const fillIns: PageSite =
     broker === undefined ? ANY_SITE : { ...ANY_SITE, failedBrokers: [{ ...anyBroker, id: `${broker}` }] }
   return renderRunbookPage({
-    ...describeRunbook(invocation, await loadRunbook(entry), buildScenarioOptions(null, {}), ownSteps),
-    ...(await describeRecovery(entry, site)),
+    ...describeRunbook(invocation, await loadRunbook(scenario), buildScenarioOptions(null, {}), ownSteps),
+    ...(await describeRecovery(scenario, fillIns)),
     cluster: null,
     isKafkaOnly,
     notes: null,
@@ -201,10 +218,10 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     return 'ok'
   }
 
-  const entry = resolveScenario(id)
-  validateScenarioFlags(entry, options)
-  if (options.offline) print(await renderOfflinePage(invocation, entry))
-  else await withWorld(invocation, 'read', async (world) => print(await renderClusterPage(invocation, world, entry)))
+  const scenario = resolveScenario(id)
+  validateScenarioFlags(scenario, options)
+  if (options.offline) print(await renderOfflinePage(invocation, scenario))
+  else await withWorld(invocation, 'read', async (world) => print(await renderClusterPage(invocation, world, scenario)))
   return 'ok'
 }
 
@@ -213,11 +230,11 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
  * It falls back to the offline checklist if the cluster cannot be read. It always ends by throwing `no-platform`,
  * because nothing was recovered.
  */
-export const printManualRecovery = async (invocation: Invocation, world: World, entry: Scenario): Promise<never> => {
+export const printManualRecovery = async (invocation: Invocation, world: World, scenario: Scenario): Promise<never> => {
   const { terminal } = invocation
   if (terminal.format === 'text') {
-    const page = await renderClusterPage(invocation, world, entry).catch(onCode(null, 'nothing-seen'))
-    terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, entry, true)), terminal), '')
+    const page = await renderClusterPage(invocation, world, scenario).catch(onCode(null, 'nothing-seen'))
+    terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, scenario, true)), terminal), '')
   }
   throw noPlatformError(world.name, advise`do the steps by hand, then run ${kdr('diagnose')}`)
 }

@@ -87,15 +87,15 @@ export const openKafka = (
 ): KafkaReader & KafkaProbe & KafkaWriter & KafkaRestoreReader & KafkaRestoreWriter => {
   const cluster = new ClusterClient(settings.bootstrap, settings, settings.capabilities)
   const leaders = new RecordLeaderCache(cluster)
-  const log = new MetadataLogReader(cluster)
+  const metadataLog = new MetadataLogReader(cluster)
   const fetcher = new RawFetcher(cluster, settings)
   const producer = new RawProducer(cluster, settings)
-  const logs: Pick<KafkaReader, 'offsets' | 'fetch'> = {
+  const recordReader: Pick<KafkaReader, 'offsets' | 'fetch'> = {
     offsets: (request, partitions, signal) => listPartitionOffsets(cluster, request, partitions, signal),
     fetch: (at, offset, options, signal) => fetchCommittedRecords(cluster, leaders, at, offset, options, signal),
   }
   return {
-    ...logs,
+    ...recordReader,
     capabilities: (signal) => readCapabilities(cluster, signal),
     ping: (endpoints, signal) => pingBrokers(cluster, endpoints, signal),
     metadata: (signal) => readMetadataView(cluster, signal),
@@ -103,7 +103,7 @@ export const openKafka = (
     logDirs: (brokers, signal) => describeLogDirs(cluster, brokers, signal),
     quorum: (controllers, signal) => readKraftQuorum(cluster, controllers, signal),
     metadataOffset: (endpoint, signal) => readMetadataOffset(cluster, endpoint, signal),
-    controllerMetadata: (controllers, signal) => log.view(controllers, signal),
+    controllerMetadata: (controllers, signal) => metadataLog.view(controllers, signal),
     endOfEpoch: (partitions, signal) => readEpochEndOffsets(cluster, partitions, signal),
     reassigning: (signal) => listActiveReassignments(cluster, settings.requestTimeout, signal),
     configs: (type, names, keys, signal) => readEffectiveConfigs(cluster, type, names, keys, signal),
@@ -121,6 +121,7 @@ export const openKafka = (
       producer.close()
       cluster.close()
     },
+    // A canary is a temporary topic with which kdr tests the cluster. These three methods refuse any other topic.
     createTopic: async (name, assignments, configs, signal) => {
       assertCanaryTopic(name)
       await createCanaryTopic(cluster, name, assignments, configs, signal)
@@ -150,7 +151,7 @@ export const openKafka = (
     sizes: (signal) => readPartitionSizes(cluster, signal),
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
     runningGroups: (signal) => listRunningGroups(cluster, signal),
-    shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, logs, signal),
+    shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, recordReader, signal),
     clientSettings: (groups, signal) =>
       noneIfLacking(cluster, 'clientSettings', readClientSettings(cluster, groups, signal), signal),
     delegationTokens: (signal) => listDelegationTokens(cluster, signal),
@@ -163,6 +164,7 @@ export const openKafka = (
       try {
         return await createKafkaTopics(cluster, topics, signal)
       } finally {
+        // A topic of this name may have existed before, and its cached leaders would be wrong now.
         for (const { name } of topics) fetcher.forgetTopic(name)
       }
     },

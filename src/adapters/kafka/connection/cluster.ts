@@ -2,9 +2,10 @@
 // every request. One broker's Metadata may be stale, so kdr asks several endpoints at once and takes the freshest
 // response. A hung broker causes only a short wait.
 //
-// The addresses to begin with are fixed, or come from one of two settings. `listener` supplies those that an operator
-// such as Strimzi declares, with their credentials. `route` searches for bootstrap addresses that answer. It has
-// nothing to do with a `BrokerRoute`, which is the broker that gets one request.
+// The first addresses to ask are fixed, or come from one of two settings:
+// - `listener` reads a Kafka listener as an operator (such as Strimzi) or a chart declares it: its addresses, its
+//   certificates and its login.
+// - `route` searches for bootstrap addresses that answer. This file calls it the bootstrap source.
 import { inChunks, sumBy } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { ClusterCapabilities } from '../../../model/capabilities.ts'
@@ -27,6 +28,7 @@ import { clientClosedError, type EndpointFailure, noBrokerAnsweredError } from '
 import { isPendingAfter } from './timeouts.ts'
 import { createTlsAdviser } from './tls-mistakes.ts'
 
+/** A Metadata response, together with the broker that gave it. */
 export interface SourcedMetadata {
   readonly answer: MetadataResponse
   /** The endpoint that answered. */
@@ -43,7 +45,7 @@ export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host'
 
 export const countMetadataPartitions = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => count)
 
-/** The broker to send a request to, or why there is none. */
+/** The broker to send one request to, or why there is none. It is not related to the setting `route`. */
 export type BrokerRoute = { readonly endpoint: string } | { readonly why: string }
 const NO_LEADER_ROUTE = { why: 'the partition has no leader' }
 
@@ -60,10 +62,12 @@ export const findLeaderRoutes = (
       .map(({ name, error, leaderRows }) => [name, { error, leaderRows }]),
   )
   return partitions.map(({ topic, partition }) => {
-    const found = topics.get(topic)
-    const at = found === undefined ? -1 : findLeaderRow(found.leaderRows, partition)
-    if (found === undefined || at < 0) return { why: getKafkaErrorName(found?.error || UNKNOWN_TOPIC_OR_PARTITION) }
-    return routes.get(found.leaderRows[at + LEADER_COLUMN] as number) ?? NO_LEADER_ROUTE
+    const topicLeaders = topics.get(topic)
+    // `leaderRows` is a flat array of numbers, in which each partition has a row with its leader and epoch.
+    const rowStart = topicLeaders === undefined ? -1 : findLeaderRow(topicLeaders.leaderRows, partition)
+    if (topicLeaders === undefined || rowStart < 0)
+      return { why: getKafkaErrorName(topicLeaders?.error || UNKNOWN_TOPIC_OR_PARTITION) }
+    return routes.get(topicLeaders.leaderRows[rowStart + LEADER_COLUMN] as number) ?? NO_LEADER_ROUTE
   })
 }
 
@@ -101,8 +105,12 @@ const LEADER_CACHE_MS = 5000
 /** The API key of LeaderAndIsr. Brokers of Apache Kafka offer that request only if they use ZooKeeper. */
 export const LEADER_AND_ISR_KEY = 4
 
-/** The cached capabilities of a cluster, which all its clients in this process share. `readCapabilities` fills it. */
+/**
+ * The cached capabilities of a cluster, which all its clients in this process share. `readCapabilities` fills it.
+ * `selfRun` is true if the user runs the brokers, on a platform that kdr can reach.
+ */
 export interface CapabilityCache extends Pick<ClusterCapabilities, 'selfRun'> {
+  /** The result of the last check, which may still be under way, and the `performance.now()` at which it expires. */
   asked?: { readonly table: Promise<ClusterCapabilities>; readonly until: number }
 }
 
@@ -114,6 +122,7 @@ export class ClusterClient {
   readonly #links = new Map<string, BrokerLink>()
   /** Every endpoint that was ever advertised: a broker that left may be the only one that comes back. */
   readonly #advertised = new Set<string>()
+  /** The endpoints that answered the last Metadata request. */
   #answeredLast: readonly string[] = []
   /** The number of partitions, once kdr has read all of them. */
   #partitionCount = 0
@@ -130,11 +139,15 @@ export class ClusterClient {
     this.#adviseOnTls = createTlsAdviser(settings)
   }
 
+  /** Returns the connection of this lane to the endpoint, and replaces it first if it is broken. */
   link(endpoint: string, lane: RequestLane): BrokerLink {
     if (this.#closed) throw new KdrError('the Kafka connection is closed', { code: 'closed' })
     const key = `${lane} ${endpoint}`
     const existing = this.#links.get(key)
     if (existing !== undefined && !existing.broken) return existing
+
+    // A timeout normally destroys a link ('breaks'). A link for configs stays open instead ('lingers'), so that
+    // `findPendingConfigsBroker` can see whether the broker still owes its response.
     const link = new BrokerLink(endpoint, this.#settings, lane === 'configs' ? 'lingers' : 'breaks')
     this.#links.set(key, link)
     return link
@@ -150,6 +163,7 @@ export class ClusterClient {
     return this.#answeredLast.find((endpoint) => this.#links.get(`configs ${endpoint}`)?.abandoned === true)
   }
 
+  /** Sends one request. `extraTimeout` is the time that the request itself allows the broker to wait. */
   async request<Q, A>(
     endpoint: string,
     lane: RequestLane,
@@ -179,16 +193,18 @@ export class ClusterClient {
     await link.versions(signal)
     const timeoutMs = this.#settings.requestTimeout + this.#partitionCount * EXTRA_MS_PER_PARTITION
     const answer = link.request(Metadata, topics, signal, BUSY_METADATA_TIMEOUT_MS)
+
     while (await isPendingAfter(answer, timeoutMs / 2)) {
-      let alive = false
+      let hasAnsweredPing = false
+      // The ping is a Metadata request for no topics. It has the second half of the timeout to be answered.
       const ping = this.request(endpoint, PING_LANE, Metadata, [], signal)
       ping.then(
         () => {
-          alive = true
+          hasAnsweredPing = true
         },
         () => {},
       )
-      if ((await isPendingAfter(answer, timeoutMs / 2)) && !alive)
+      if ((await isPendingAfter(answer, timeoutMs / 2)) && !hasAnsweredPing)
         link.destroy(
           new KdrError(`${endpoint} did not answer Metadata within ${Math.round(timeoutMs)} ms`, {
             code: 'broker-silent',
@@ -214,7 +230,7 @@ export class ClusterClient {
    * Returns the current bootstrap addresses. If they have changed, kdr forgets all endpoints that it has learnt,
    * because brokers advertise different ones on each listener.
    */
-  #followRoute(): readonly string[] {
+  #refreshBootstrap(): readonly string[] {
     const addresses = this.#settings.route?.listAddresses() ?? this.#bootstrap
     if (addresses === this.#bootstrap) return addresses
     this.#bootstrap = addresses
@@ -226,30 +242,31 @@ export class ClusterClient {
 
   /**
    * Starts a search for other bootstrap addresses in the background. Call it when none of `endpoints()` has answered.
+   * It does nothing if an operator or a chart declares the listener, because kdr then reloads that declaration instead.
    */
   startRouteChoice(): void {
-    const { listener, route } = this.#settings
-    if (!listener?.current()) void route?.chooseAgain()
+    const { listener: listenerSource, route: bootstrapSource } = this.#settings
+    if (!listenerSource?.current()) void bootstrapSource?.chooseAgain()
   }
 
   /**
    * Waits for the search for other bootstrap addresses, but only until one request timeout has passed since
    * `startedAt`. If kdr knows no address at all, it waits until the search ends.
    */
-  async #waitForRoute(startedAt: number, signal: AbortSignal): Promise<void> {
-    const { route, requestTimeout } = this.#settings
-    if (route === undefined) return
+  async #waitForBootstrapSearch(startedAt: number, signal: AbortSignal): Promise<void> {
+    const { route: bootstrapSource, requestTimeout } = this.#settings
+    if (bootstrapSource === undefined) return
     const timeLeft = Math.max(0, startedAt + requestTimeout - performance.now())
-    const choosing = raceAbort(route.chooseAgain(), signal)
-    await (this.endpoints().length === 0 ? choosing : isPendingAfter(choosing, timeLeft))
+    const search = raceAbort(bootstrapSource.chooseAgain(), signal)
+    await (this.endpoints().length === 0 ? search : isPendingAfter(search, timeLeft))
     signal.throwIfAborted()
   }
 
   /** Returns all known endpoints of brokers. Those that answered the last Metadata request come first. */
   endpoints(): readonly string[] {
-    const bootstrap = this.#followRoute()
-    const declared = this.#settings.listener?.listAddresses() ?? []
-    return [...new Set([...this.#answeredLast, ...bootstrap, ...declared, ...this.#advertised])]
+    const bootstrap = this.#refreshBootstrap()
+    const listenerAddresses = this.#settings.listener?.listAddresses() ?? []
+    return [...new Set([...this.#answeredLast, ...bootstrap, ...listenerAddresses, ...this.#advertised])]
   }
 
   /**
@@ -258,7 +275,7 @@ export class ClusterClient {
    * `no-broker-answered`.
    */
   metadataFromAll(topics: readonly string[] | null, signal: AbortSignal): Promise<readonly SourcedMetadata[]> {
-    return this.#mapMetadata(topics, (from) => from, signal)
+    return this.#mapMetadata(topics, (metadata) => metadata, signal)
   }
 
   /**
@@ -268,12 +285,14 @@ export class ClusterClient {
    */
   async #mapMetadata<T>(
     topics: readonly string[] | null,
-    map: (from: BrokerMetadata) => T,
+    map: (metadata: BrokerMetadata) => T,
     signal: AbortSignal,
   ): Promise<readonly T[]> {
     signal.throwIfAborted()
-    const { listener } = this.#settings
-    const declared = listener?.current()
+    const { listener: listenerSource } = this.#settings
+    // `current()` returns the listener that an operator or a chart declares, if there is one. It returns the same
+    // object until the declaration changes.
+    const declaredListener = listenerSource?.current()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
       const metadata = await this.#readMetadata(by, topics, signal)
@@ -284,44 +303,60 @@ export class ClusterClient {
         value: map(metadata),
       }
     }
-    const [bootstrap, startedAt] = [this.#followRoute(), performance.now()]
-    const tried = this.endpoints()
-    for (const endpoints of inChunks(tried, MAX_PARALLEL_ENDPOINTS)) {
-      const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
-      failures.push(...failed)
+
+    const [bootstrap, startedAt] = [this.#refreshBootstrap(), performance.now()]
+    const triedEndpoints = this.endpoints()
+    for (const endpoints of inChunks(triedEndpoints, MAX_PARALLEL_ENDPOINTS)) {
+      const { responses, failures: chunkFailures } = await requestFromAll(
+        endpoints,
+        requestOne,
+        METADATA_GRACE_MS,
+        signal,
+      )
+      failures.push(...chunkFailures)
       // Look for other addresses now: the caller's time may end before all endpoints of a large cluster have failed.
       if (responses.length === 0) this.startRouteChoice()
       if (responses.length === 0) continue
+
       // Reload the listener's settings, because a broker that has failed may have restarted with a certificate of a new
       // CA.
-      if (failures.length > 0) listener?.refresh(signal).catch(() => {})
+      if (failures.length > 0) listenerSource?.refresh(signal).catch(() => {})
       if (topics === null) this.#partitionCount = Math.max(...responses.map(({ partitions }) => partitions))
       this.#answeredLast = responses.map(({ by }) => by)
       for (const { brokers } of responses) for (const endpoint of brokers) this.#advertised.add(endpoint)
       return responses.map(({ value }) => value)
     }
-    if (declared || this.endpoints().length === 0) await listener?.refresh(signal)
-    if (listener?.current() !== declared) return this.#mapMetadata(topics, map, signal)
-    if (!declared) await this.#waitForRoute(startedAt, signal)
-    if (this.#followRoute() !== bootstrap || (tried.length === 0 && this.endpoints().length > 0))
+
+    // No endpoint has answered. Reload the declared listener, or look for one if kdr knows no address at all. Try again
+    // if the declaration has changed.
+    if (declaredListener || this.endpoints().length === 0) await listenerSource?.refresh(signal)
+    if (listenerSource?.current() !== declaredListener) return this.#mapMetadata(topics, map, signal)
+
+    // Without a declared listener, wait for the bootstrap source. Try again if it has found other addresses, or if kdr
+    // has only now learnt its first address.
+    if (!declaredListener) await this.#waitForBootstrapSearch(startedAt, signal)
+    if (this.#refreshBootstrap() !== bootstrap || (triedEndpoints.length === 0 && this.endpoints().length > 0))
       return this.#mapMetadata(topics, map, signal)
-    throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal), declared?.problem)
+
+    throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal), declaredListener?.problem)
   }
 
   /** The freshest Metadata of these topics (null: all). Throws `no-broker-answered`. */
   async metadata(topics: readonly string[] | null, signal: AbortSignal): Promise<SourcedMetadata> {
     const startedAt = performance.now()
+    // This array has at most one item: the freshest response so far.
     const best: BrokerMetadata[] = []
     const keepBest = (next: BrokerMetadata): string => {
       if (best[0] === undefined || isFresher(next, best[0])) best[0] = next
       return next.by
     }
-    const answered = await this.#mapMetadata(topics, keepBest, signal)
+    const answeredEndpoints = await this.#mapMetadata(topics, keepBest, signal)
 
     // With ZooKeeper, a controller that is cut off from the other brokers is the only one that knows of shrunken ISRs.
     // So the table of all partitions waits for it, even if it was not among the endpoints that were asked.
     const { controller } = best[0] as BrokerMetadata
-    if (topics === null && controller !== null && !answered.includes(controller)) {
+    if (topics === null && controller !== null && !answeredEndpoints.includes(controller)) {
+      // The controller gets as long as the other brokers have needed, and a little more.
       const waitMs = performance.now() - startedAt + CONTROLLER_GRACE_MS
       await isPendingAfter(this.#readMetadata(controller, topics, signal).then(keepBest), waitMs)
       signal.throwIfAborted()
@@ -375,8 +410,12 @@ export class ClusterClient {
       if (this.#quorumLeader === null || !hasCode(error, 'no-broker-answered')) throw error
       return this.#quorumLeader
     })
+
+    // A string is the endpoint of the quorum's leader, from the `catch` above.
     if (typeof metadata === 'string') return metadata
+
     const { answer, by } = metadata
+    // Only a broker with KRaft offers DescribeQuorum.
     if (await this.link(by, 'read').offers(DescribeQuorum, signal)) return by
     const controller = answer.brokers.find((broker) => broker.id === answer.controllerId)
     if (controller !== undefined) return formatBrokerEndpoint(controller)

@@ -23,13 +23,16 @@ const NO_LEADER_ROWS = new Int32Array()
  */
 export const compareFreshness = (a: MetadataResponse, b: MetadataResponse): number => {
   const keyOf = ({ id, name }: MetadataTopic) => id ?? name
-  const others = new Map(b.topics.map((topic) => [keyOf(topic), topic]))
+  const topicsOfB = new Map(b.topics.map((topic) => [keyOf(topic), topic]))
   let difference = 0
   for (const topic of a.topics) {
-    const [leaderRows, other] = [topic.leaderRows, others.get(keyOf(topic))?.leaderRows ?? NO_LEADER_ROWS]
-    for (let at = 0; at < leaderRows.length; at += LEADER_ROW_LENGTH) {
-      const same = findLeaderRow(other, leaderRows[at] as number)
-      if (same >= 0) difference += (leaderRows[at + EPOCH_COLUMN] as number) - (other[same + EPOCH_COLUMN] as number)
+    // `leaderRows` is a flat array of numbers. Each partition has a row in it, which begins with the partition's
+    // number.
+    const [rowsOfA, rowsOfB] = [topic.leaderRows, topicsOfB.get(keyOf(topic))?.leaderRows ?? NO_LEADER_ROWS]
+    for (let startInA = 0; startInA < rowsOfA.length; startInA += LEADER_ROW_LENGTH) {
+      const startInB = findLeaderRow(rowsOfB, rowsOfA[startInA] as number)
+      if (startInB >= 0)
+        difference += (rowsOfA[startInA + EPOCH_COLUMN] as number) - (rowsOfB[startInB + EPOCH_COLUMN] as number)
     }
   }
   return difference === 0 ? countExistingTopics(a) - countExistingTopics(b) : difference

@@ -88,8 +88,8 @@ let cachedInternals: KafkajsInternals | undefined
 const limitArrayLengths = (prototype: KafkajsDecoder): void => {
   const readArray = prototype.readArray
   prototype.readArray = function (reader) {
-    const [claimed, left] = [this.buffer.readInt32BE(this.offset), this.buffer.length - this.offset - 4]
-    if (claimed > left) throw new RangeError(`${claimed} items in ${left} bytes`)
+    const [claimedItems, bytesLeft] = [this.buffer.readInt32BE(this.offset), this.buffer.length - this.offset - 4]
+    if (claimedItems > bytesLeft) throw new RangeError(`${claimedItems} items in ${bytesLeft} bytes`)
     return readArray.call(this, reader) as ReturnType<typeof reader>[]
   }
 }
@@ -178,6 +178,7 @@ const catchMalformedResponses = (
   }
   connection.processData = (data) => {
     if (failed) return
+    // A TLS listener answers a client without TLS with an alert.
     if (isFirst && isTlsAlert(data)) return fail(new KdrError(NEEDS_TLS.why, { code: NEEDS_TLS.kind }))
     isFirst = false
     try {

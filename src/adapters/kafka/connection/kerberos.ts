@@ -94,27 +94,30 @@ export const createKerberosLogin = (
   const kerberos = loadKerberos()
   // The first login fixes the principal, so that a later kinit as another user does not change kdr's identity.
   let principal = login.principal ?? ''
-  const call = <T>(work: () => Promise<T>): Promise<T> =>
+  const callLibrary = <T>(work: () => Promise<T>): Promise<T> =>
     enqueue(() => {
       signal.throwIfAborted()
       configureLibrary(login)
       return work().catch((error: unknown) => Promise.reject(toKerberosError(error, login)))
     })
   const toBytes = (base64: string | null): Buffer => Buffer.from(base64 ?? '', 'base64')
+
   return async (host) => {
     const options = { principal, mechOID: kerberos.GSS_MECH_OID_KRB5 }
-    const context = await call(() => kerberos.initializeClient(`${login.serviceName}@${host}`, options))
-    let finished = false
+    const context = await callLibrary(() => kerberos.initializeClient(`${login.serviceName}@${host}`, options))
+    let hasSentLastStep = false
     return {
-      first: toBytes(await call(() => context.step(''))),
+      first: toBytes(await callLibrary(() => context.step(''))),
       next: async (bytes) => {
         const challenge = bytes.toString('base64')
-        if (!context.contextComplete) return toBytes(await call(() => context.step(challenge)))
-        if (finished) return null
-        finished = true
+        if (!context.contextComplete) return toBytes(await callLibrary(() => context.step(challenge)))
+        if (hasSentLastStep) return null
+        hasSentLastStep = true
         principal = context.username
         // In the last step, the broker offers SASL security layers. Kafka uses none, because it encrypts with TLS.
-        return toBytes(await call(async () => context.wrap(await context.unwrap(challenge), { user: principal })))
+        return toBytes(
+          await callLibrary(async () => context.wrap(await context.unwrap(challenge), { user: principal })),
+        )
       },
     }
   }

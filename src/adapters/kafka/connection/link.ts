@@ -41,8 +41,8 @@ export interface LinkSettings {
   readonly tlsNames?: TlsSettingNames
   readonly sasl: SaslCredentials | null
   /**
-   * Supplies the addresses and credentials of a listener. If it is set, `tls` and `sasl` may change, so each new
-   * connection reads them again.
+   * Reads the Kafka listener that an operator or a chart declares, with its addresses and credentials. If this is set,
+   * `tls` and `sasl` may change, so each new connection reads them again.
    */
   readonly listener?: ListenerSource | undefined
   /** Supplies bootstrap addresses in place of the fixed ones. */
@@ -97,10 +97,13 @@ export class BrokerLink {
    * link.
    */
   #onConnectionLost: ((reason: KdrError) => void) | null = null
+  /** Whether the broker has answered a request other than ApiVersions and the login. */
   #hasAnswered = false
+  /** How many requests have timed out or were aborted, and still have no response. */
   #abandoned = 0
   #streams: readonly Duplex[] = []
   #connection: KafkajsConnection | null = null
+  /** The first connect, which ends with the broker's API versions. */
   #ready: Promise<ApiVersionRanges> | null = null
   #broken: KdrError | null = null
   #certificateUntil: Instant | null = null
@@ -169,6 +172,8 @@ export class BrokerLink {
       if (message.older !== undefined) return this.request(message.older, request, signal, extraTimeout)
       throw notOfferedError(this.endpoint, message, await this.newest(message.key, signal))
     }
+
+    // Some versions of a request take only one item at a time. `splitting` turns such a request into several.
     if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout)
     const answers: A[] = []
     for (const part of message.splitting.split(request))
@@ -176,6 +181,7 @@ export class BrokerLink {
     return message.splitting.join(request, answers)
   }
 
+  /** Sends one request and decodes its response. Logs in again first if that is due. */
   async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
     while (this.#session?.due === true) await this.#awaitLogin(this.#session, extraTimeout, signal)
     const payload = await this.#withTimeout(
@@ -185,6 +191,7 @@ export class BrokerLink {
       signal,
       this.#timeoutMode,
     ).catch(async (error: unknown) => {
+      // A SASL listener answers ApiVersions, and hangs up at the first other request of a client without a login.
       const mayLackLogin = this.#session === null && !this.#hasAnswered && hasCode(error, 'broker-refused')
       throw (mayLackLogin ? await this.#probeForLogin(signal) : null) ?? error
     })
@@ -211,6 +218,7 @@ export class BrokerLink {
     }
   }
 
+  /** Waits for the login, which all callers share. A failed login destroys the link, and so rejects the callers. */
   #awaitLogin(session: SaslSession, extraTimeout: Millis, signal: AbortSignal): Promise<void> {
     this.#login ??= this.#logIn(session)
       .catch((error: unknown) => this.destroy(toConnectionError(this.endpoint, error)))
@@ -231,6 +239,7 @@ export class BrokerLink {
       async (message, request) =>
         decodeResponse(this.endpoint, message, await this.#send(connection, message, request))
     if (this.#broken !== null) return
+
     if (session.established) {
       try {
         return await new Promise((resolve, reject) => {
@@ -242,6 +251,7 @@ export class BrokerLink {
       } finally {
         this.#onConnectionLost = null
       }
+      // The re-authentication has failed, so kdr replaces the connection.
       this.#disconnect(brokerHungUpError(this.endpoint))
       await this.#connect()
     }
@@ -264,6 +274,7 @@ export class BrokerLink {
     for (const stream of streams) stream.destroy(reason)
   }
 
+  /** Returns the result of `work`, but rejects at once if the link is destroyed first. */
   #unlessBroken<T>(work: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#broken !== null) reject(this.#broken)
@@ -272,6 +283,10 @@ export class BrokerLink {
     })
   }
 
+  /**
+   * Waits for `work`, and destroys the link if it fails or times out. An abort leaves the link open, and so does a
+   * timeout in the mode `lingers`.
+   */
   async #withTimeout<T>(
     what: string,
     work: Promise<T>,
@@ -288,6 +303,7 @@ export class BrokerLink {
         })
       return timeoutError
     }
+
     try {
       return await awaitResponse(this.#unlessBroken(work), timeoutMs, signal, buildTimeoutError)
     } catch (error) {
@@ -301,6 +317,7 @@ export class BrokerLink {
     }
   }
 
+  /** Counts `work` as abandoned until the broker answers it or the connection ends. */
   #abandon(work: Promise<unknown>): void {
     this.#abandoned += 1
     const settled = () => {
@@ -311,7 +328,7 @@ export class BrokerLink {
 
   async #connect(): Promise<ApiVersionRanges> {
     const { clientId, tls, dial, requestTimeout } = this.#settings
-    const onCreated = (streams: readonly Duplex[]) => this.#adopt(streams)
+    const onCreated = (streams: readonly Duplex[]) => this.#watchStreams(streams)
     const { broker, connection } = createKafkajsConnection({
       ...parseBrokerEndpoint(this.endpoint),
       clientId,
@@ -329,9 +346,10 @@ export class BrokerLink {
    * Watches the streams of a new connection for errors and for their closing. kafkajs itself does not notice a stream
    * that closes without an `end` or `error` event.
    */
-  #adopt(streams: readonly Duplex[]): void {
+  #watchStreams(streams: readonly Duplex[]): void {
     this.#streams = streams
     const lose = (reason: KdrError): void => {
+      // Ignore the events of a connection that has been replaced or closed.
       if (this.#streams !== streams) return
       if (this.#onConnectionLost === null) this.destroy(reason)
       else this.#onConnectionLost(reason)
@@ -348,6 +366,7 @@ export class BrokerLink {
     }
   }
 
+  /** Sends a request through kafkajs, and returns the bytes of the response without decoding them. */
   #send<Q, A>(connection: KafkajsConnection | null, message: WireMessage<Q, A>, body: Q): Promise<Buffer> {
     const { Encoder } = loadKafkajs()
     const encode = async () => {

@@ -63,8 +63,10 @@ const mayBeReplaced = (credentials: AwsCredentials): boolean =>
  * without an expiry for ever.
  */
 const followSharedFile = (provider: ReturnType<typeof defaultProvider>) => async (): Promise<AwsCredentials> => {
-  const kept = await provider()
-  return mayBeReplaced(kept) ? provider({ forceRefresh: true }).catch(() => kept) : kept
+  const cachedCredentials = await provider()
+  return mayBeReplaced(cachedCredentials)
+    ? provider({ forceRefresh: true }).catch(() => cachedCredentials)
+    : cachedCredentials
 }
 
 const withFixedSessionName = <Request extends { readonly RoleSessionName: string }>(request: Request): Request => ({
@@ -94,17 +96,24 @@ const createCredentialsProvider = async (
     roleAssumer: (source, request) => assumeRole(source, withFixedSessionName(request)),
     roleAssumerWithWebIdentity: (request) => assumeWithWebIdentity(withFixedSessionName(request)),
   }
-  const machine = followSharedFile(
+
+  const getMachineCredentials = followSharedFile(
     defaultProvider(profile === null || role?.unlessProfile === true ? options : { ...options, profile }),
   )
-  if (role === undefined) return machine
+  if (role === undefined) return getMachineCredentials
+
   const request = { RoleArn: role.arn, RoleSessionName: role.sessionName ?? SESSION_NAME, ExternalId: role.externalId }
-  const assumed = async () => getDefaultRoleAssumer(sts)(role.keys ?? (await machine()), request)
-  if (profile === null || role.unlessProfile !== true) return assumed
-  const ofProfile = fromIni({ ...options, profile })
+  const getRoleCredentials = async () =>
+    getDefaultRoleAssumer(sts)(role.keys ?? (await getMachineCredentials()), request)
+
+  // With `unlessProfile`, the profile comes first, and the role is only its fallback.
+  if (profile === null || role.unlessProfile !== true) return getRoleCredentials
+  const getProfileCredentials = fromIni({ ...options, profile })
   // Fall back to the role only if the profile does not exist, which the SDK marks with `tryNextLink`.
   return () =>
-    ofProfile().catch((error: { tryNextLink?: boolean }) => (error.tryNextLink ? assumed() : Promise.reject(error)))
+    getProfileCredentials().catch((error: { tryNextLink?: boolean }) =>
+      error.tryNextLink ? getRoleCredentials() : Promise.reject(error),
+    )
 }
 
 /**
@@ -125,6 +134,7 @@ export const createMskTokenSigner = (
       exit: 'usage',
       hint: login.spelling === undefined ? 'Set kafka.sasl.region, or AWS_REGION.' : 'Set AWS_REGION.',
     })
+
   const provider = createCredentialsProvider(login, region, env)
   const provide = async () => (await provider)()
   const hostname = `kafka.${region}.amazonaws.com${china}`
@@ -136,6 +146,7 @@ export const createMskTokenSigner = (
     headers: { host: hostname },
     query: { Action: 'kafka-cluster:Connect' },
   }
+
   let hasWorked = false
   const toNoTokenError = (cause: unknown): KdrError => {
     const settings = nameLoginSetting('awsRole', login.spelling)
@@ -147,15 +158,18 @@ export const createMskTokenSigner = (
     const message = `AWS gave no credentials: ${errorMessage(cause)}`
     const { name, $fault } = cause as { readonly name?: string; readonly $fault?: string }
     const isRefusal = $fault === 'client' && name?.startsWith('Throttling') !== true
+    // A retry may help only if AWS has given credentials before, and does not refuse them now.
     return hasWorked && !isRefusal ? new TransientError(message, options) : new KdrError(message, options)
   }
+
   return async () => {
     const credentials = await provide().catch((cause: unknown) => Promise.reject(toNoTokenError(cause)))
     hasWorked = true
     onSecrets(compact([credentials.secretAccessKey, credentials.sessionToken]))
+
     // The token must not outlast its credentials, because the signature becomes invalid with them.
-    const left = ((credentials.expiration?.getTime() ?? Number.POSITIVE_INFINITY) - Date.now()) / 1000
-    const expiresIn = Math.max(1, Math.floor(Math.min(TOKEN_LIFETIME_SECONDS, left)))
+    const credentialSeconds = ((credentials.expiration?.getTime() ?? Number.POSITIVE_INFINITY) - Date.now()) / 1000
+    const expiresIn = Math.max(1, Math.floor(Math.min(TOKEN_LIFETIME_SECONDS, credentialSeconds)))
     const signer = new SignatureV4({
       service: 'kafka-cluster',
       region,
@@ -166,10 +180,11 @@ export const createMskTokenSigner = (
     // The signature has its time in whole seconds.
     const signingDate = new Date(Math.floor(Date.now() / 1000) * 1000)
     const { query = {} } = await signer.presign(request, { expiresIn, signingDate })
-    const text = Object.entries(query).map(
+    const queryPairs = Object.entries(query).map(
       ([key, value]) => `${encodeURIComponent(key)}=${encodeURIComponent(String(value))}`,
     )
-    const url = `https://${hostname}/?${[...text, 'User-Agent=kdr'].join('&')}`
+    const url = `https://${hostname}/?${[...queryPairs, 'User-Agent=kdr'].join('&')}`
+
     const isOutdated = async (): Promise<boolean> => {
       const latest = await provide().catch(() => credentials)
       return latest.secretAccessKey !== credentials.secretAccessKey || latest.sessionToken !== credentials.sessionToken

@@ -109,6 +109,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
   readonly #readAhead = Buffer.allocUnsafe(READ_AHEAD_BYTES)
   readonly #length = Buffer.alloc(LENGTH_FIELD_BYTES)
   #lengthBytesRead = 0
+  /** The memory of the response that is being received. It is null between two responses. */
   #slab: Slab | null = null
   #frameBytes = 0
   #receivedBytes = 0
@@ -122,6 +123,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
     this.#onFrame = onFrame
   }
 
+  /** Returns the memory into which the socket is to write its next bytes. */
   buffer(): Buffer {
     return this.#slab === null ? this.#readAhead : this.#slab.bytes.subarray(this.#receivedBytes, this.#frameBytes)
   }
@@ -132,13 +134,13 @@ export class ResponseFrameReader implements ReceiveBuffer {
    */
   filled(bytes: number): void {
     if (this.#slab === null) this.take(this.#readAhead.subarray(0, bytes))
-    else this.#grow(this.#slab, bytes)
+    else this.#addReceived(this.#slab, bytes)
   }
 
   /** Takes data that did not come through `buffer`. */
   take(chunk: Buffer): void {
     for (let at = 0; at < chunk.length; ) {
-      if (this.#slab === null) at += this.#begin(chunk, at)
+      if (this.#slab === null) at += this.#readLength(chunk, at)
       else {
         const copied = chunk.copy(
           this.#slab.bytes,
@@ -146,7 +148,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
           at,
           at + this.#frameBytes - this.#receivedBytes,
         )
-        this.#grow(this.#slab, copied)
+        this.#addReceived(this.#slab, copied)
         at += copied
       }
     }
@@ -158,7 +160,11 @@ export class ResponseFrameReader implements ReceiveBuffer {
     this.#slab = null
   }
 
-  #begin(chunk: Buffer, at: number): number {
+  /**
+   * Reads the length field, which may be split over chunks, and returns how many bytes of the chunk it has used. Once
+   * the length is complete, it takes the memory for the response.
+   */
+  #readLength(chunk: Buffer, at: number): number {
     const copied = chunk.copy(this.#length, this.#lengthBytesRead, at)
     this.#lengthBytesRead += copied
     if (this.#lengthBytesRead < LENGTH_FIELD_BYTES) return copied
@@ -171,7 +177,8 @@ export class ResponseFrameReader implements ReceiveBuffer {
     return copied
   }
 
-  #grow(slab: Slab, bytes: number): void {
+  /** Counts bytes that have arrived in the slab, and passes the response on when it is complete. */
+  #addReceived(slab: Slab, bytes: number): void {
     this.#receivedBytes += bytes
     if (this.#receivedBytes < this.#frameBytes) return
     this.#slab = null
@@ -187,20 +194,20 @@ const COALESCE_BELOW_BYTES = 4 * KIB
 
 /** Joins small parts that follow each other. Large ones stay as they are, without a copy. */
 export function* coalesceBuffers(buffers: readonly Buffer[]): Generator<Buffer> {
-  let small: Buffer[] = []
-  let bytes = 0
+  let smallBuffers: Buffer[] = []
+  let smallBytes = 0
   for (const buffer of buffers) {
-    const copied = buffer.length < COALESCE_BELOW_BYTES
-    if (small.length > 0 && (!copied || bytes >= COALESCE_BELOW_BYTES)) {
-      yield Buffer.concat(small, bytes)
-      small = []
-      bytes = 0
+    const isSmall = buffer.length < COALESCE_BELOW_BYTES
+    if (smallBuffers.length > 0 && (!isSmall || smallBytes >= COALESCE_BELOW_BYTES)) {
+      yield Buffer.concat(smallBuffers, smallBytes)
+      smallBuffers = []
+      smallBytes = 0
     }
-    if (!copied) yield buffer
+    if (!isSmall) yield buffer
     else {
-      small.push(buffer)
-      bytes += buffer.length
+      smallBuffers.push(buffer)
+      smallBytes += buffer.length
     }
   }
-  if (small.length > 0) yield Buffer.concat(small, bytes)
+  if (smallBuffers.length > 0) yield Buffer.concat(smallBuffers, smallBytes)
 }

@@ -29,12 +29,19 @@ import {
 export class RawLink {
   readonly endpoint: string
   readonly #settings: LinkSettings
+  /** The pool of large reusable buffers into which responses are read. If it is null, each response gets its own. */
   readonly #slabs: SlabPool | null
   readonly #timeoutMs: Millis
   readonly #session: SaslSession | null
+  /** The requests that are not sent yet. */
   readonly #outbox: PendingRawRequest[] = []
+  /** The requests that are sent and wait for their response, oldest first. */
   readonly #sent: PendingRawRequest[] = []
   #reader: ResponseFrameReader | null = null
+  /**
+   * The streams of the current connection: the socket, and with TLS also the stream beneath it. Each connection has a
+   * new array, so a callback can tell by comparing it that its own connection has been replaced.
+   */
   #streams: readonly Duplex[] = []
   #stream: Duplex | null = null
   #broken: KdrError | null = null
@@ -110,7 +117,7 @@ export class RawLink {
    * re-authentication, kdr reconnects instead: a broker refuses one that comes too soon or has another principal, and a
    * new connection has neither limit. No request is in flight at that time.
    */
-  #lose(streams: readonly Duplex[], reason: KdrError): void {
+  #onConnectionLost(streams: readonly Duplex[], reason: KdrError): void {
     if (streams !== this.#streams) return
     if (this.#reauthenticating && !lacksCredentials(reason)) {
       this.#reauthenticating = false
@@ -126,6 +133,7 @@ export class RawLink {
   ): Promise<ResponseFrame> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (this.#broken !== null) return Promise.reject(this.#broken)
+    // The correlation id is a signed 32-bit number, so it starts again at 0 before it would turn negative.
     this.#correlation = (this.#correlation + 1) & 0x7fffffff
     return awaitRawResponse({ ...request, correlationId: this.#correlation }, signal, (pending) => {
       queue.push(pending)
@@ -142,25 +150,28 @@ export class RawLink {
       buffer: () => reader.buffer(),
       filled: (bytes: number) => this.#receive(reader, () => reader.filled(bytes)),
     }
-    const open = createSocketFactory(
+
+    // A plain socket writes directly into the reader's memory (`intake`). With TLS, the decrypted bytes arrive as
+    // `data` events instead.
+    const openSocket = createSocketFactory(
       (host, port) => dial(host, port, tls === null ? intake : undefined),
       tls,
-      (streams) => this.#adopt(streams),
+      (streams) => this.#watchStreams(streams),
     )
     try {
-      this.#stream = open({ ...parseBrokerEndpoint(this.endpoint), onConnect: () => this.#logIn() })
+      this.#stream = openSocket({ ...parseBrokerEndpoint(this.endpoint), onConnect: () => this.#logIn() })
       this.#stream.on('data', (chunk: Buffer) => this.#receive(reader, () => reader.take(chunk)))
     } catch (error) {
       this.destroy(toConnectionError(this.endpoint, error))
     }
   }
 
-  #adopt(streams: readonly Duplex[]): void {
+  #watchStreams(streams: readonly Duplex[]): void {
     this.#streams = streams
     for (const stream of streams) {
-      stream.on('error', (error) => this.#lose(streams, toConnectionError(this.endpoint, error)))
+      stream.on('error', (error) => this.#onConnectionLost(streams, toConnectionError(this.endpoint, error)))
       for (const event of ['end', 'close'])
-        stream.on(event, () => this.#lose(streams, brokerHungUpError(this.endpoint)))
+        stream.on(event, () => this.#onConnectionLost(streams, brokerHungUpError(this.endpoint)))
     }
   }
 
@@ -179,7 +190,7 @@ export class RawLink {
   /** Logs in or re-authenticates. No other request may be in flight. */
   #logIn(): void {
     const streams = this.#streams
-    const opened = () => {
+    const onLoggedIn = () => {
       if (streams !== this.#streams) return
       clearTimeout(this.#timeoutTimer)
       this.#timeoutTimer = undefined
@@ -187,27 +198,32 @@ export class RawLink {
       this.#reauthenticating = false
       this.#flush()
     }
+
     if (this.#session === null) {
-      opened()
+      onLoggedIn()
       return
     }
+
     this.#armLoginTimeout()
     const send: SendSaslRequest = (message, request) =>
       streams === this.#streams
         ? this.#sendLoginMessage(message, request)
         : Promise.reject(brokerHungUpError(this.endpoint))
-    this.#session.logIn(send).then(opened, (error) => this.#lose(streams, toConnectionError(this.endpoint, error)))
+    this.#session
+      .logIn(send)
+      .then(onLoggedIn, (error) => this.#onConnectionLost(streams, toConnectionError(this.endpoint, error)))
   }
 
   /** Sends a message of the login before all other requests. */
   async #sendLoginMessage<Q, A>(message: WireMessage<Q, A>, request: Q): Promise<A> {
-    const first: PendingRawRequest[] = []
+    // The message gets a queue of its own, because the outbox is not sent until the login has ended.
+    const loginQueue: PendingRawRequest[] = []
     const answer = this.#enqueue(
-      first,
+      loginQueue,
       { kind: message, buffers: [encodeRequestBody(message, request)], timeoutMs: this.#timeoutMs },
       null,
     )
-    this.#write(first)
+    this.#write(loginQueue)
     const frame = await answer
     try {
       return message.decode(new WireReader(frame.bytes))
@@ -216,8 +232,10 @@ export class RawLink {
     }
   }
 
+  /** Sends the outbox, unless a login or the broker's throttling has to end first. */
   #flush(): void {
     if (!this.#loggedIn || this.#outbox.length === 0) return
+
     if (this.#session?.due === true) {
       if (this.#sent.length > 0) return // flushes again when the last response has arrived
       this.#loggedIn = false
@@ -225,6 +243,7 @@ export class RawLink {
       this.#logIn()
       return
     }
+
     const throttledMs = this.#throttledUntil - performance.now()
     if (throttledMs <= 0) {
       this.#write(this.#outbox.splice(0))
@@ -236,11 +255,12 @@ export class RawLink {
     }, throttledMs)
   }
 
-  #write(all: readonly PendingRawRequest[]): void {
+  #write(requests: readonly PendingRawRequest[]): void {
     const stream = this.#stream
     if (stream === null) return
     stream.cork()
-    for (const pending of all) {
+    for (const pending of requests) {
+      // The caller has aborted this request while it was in the outbox.
       if (pending.settled) continue
       if (this.#sent.length === 0) this.#lastDataAt = performance.now()
       this.#sent.push(pending)
@@ -266,13 +286,16 @@ export class RawLink {
     const correlation = frame.bytes.readInt32BE(0)
     if (pending === undefined || pending.correlationId !== correlation) {
       frame.release()
+      // Put the request back, so that `destroy` rejects it with the others.
       if (pending !== undefined) this.#sent.unshift(pending)
       this.destroy(
         unreadableDataError(this.endpoint, new RangeError(`an answer to request ${correlation} out of order`)),
       )
       return
     }
+
     if (pending.settled) frame.release()
+    // The caller gets the bytes after the correlation id.
     else pending.resolve({ bytes: frame.bytes.subarray(4), release: frame.release })
     if (this.#sent.length === 0 && this.#loggedIn) {
       clearTimeout(this.#timeoutTimer)
@@ -286,12 +309,12 @@ export class RawLink {
    */
   #armResponseTimeout(): void {
     if (this.#timeoutTimer !== undefined || this.#broken !== null || !this.#loggedIn) return
-    const [first] = this.#sent
-    if (first === undefined) return
-    const left = Math.max(this.#lastDataAt, this.#throttledUntil) + first.timeoutMs - performance.now()
-    if (left <= 0) {
+    const [oldest] = this.#sent
+    if (oldest === undefined) return
+    const timeLeft = Math.max(this.#lastDataAt, this.#throttledUntil) + oldest.timeoutMs - performance.now()
+    if (timeLeft <= 0) {
       this.destroy(
-        new KdrError(`${this.endpoint} did not answer ${first.kind.name} within ${Math.round(first.timeoutMs)} ms`, {
+        new KdrError(`${this.endpoint} did not answer ${oldest.kind.name} within ${Math.round(oldest.timeoutMs)} ms`, {
           code: 'broker-silent',
         }),
       )
@@ -300,6 +323,6 @@ export class RawLink {
     this.#timeoutTimer = setTimeout(() => {
       this.#timeoutTimer = undefined
       this.#armResponseTimeout()
-    }, left)
+    }, timeLeft)
   }
 }

@@ -27,14 +27,15 @@ import {
 import { settleAll } from './failures.ts'
 import type { BrokerLink } from './link.ts'
 
+/** The broker's answer for one partition, or why there is none. `by` names the request and its source. */
 export type PartitionResponse<A> =
   | { readonly answer: A; readonly by: string }
   | { readonly why: string; readonly by: string; readonly code?: UnknownCode | undefined }
 export type PartitionStatus = TopicPartition & { readonly error: number }
 
 /**
- * Returns the requested rows that Kafka has refused, each with its error code. A row that the response lacks counts as
- * refused.
+ * Returns the requested rows that Kafka has refused, each with its error code. A row is the part of a request that
+ * concerns one partition. A row that the response lacks gets -1 (UNKNOWN_SERVER_ERROR).
  */
 export const listRefusedRows = <Row extends TopicPartition>(
   requested: readonly Row[],
@@ -67,8 +68,8 @@ export const groupByRoute = <Row>(
   routes: readonly BrokerRoute[],
 ): readonly (readonly [string, readonly Row[]])[] => {
   const indexes = groupBy(rows.keys(), (at) => (routes[at] as { readonly endpoint?: string } | undefined)?.endpoint)
-  return [...indexes].flatMap(([endpoint, own]) =>
-    endpoint === undefined ? [] : [[endpoint, own.map((at) => rows[at] as Row)] as const],
+  return [...indexes].flatMap(([endpoint, rowIndexes]) =>
+    endpoint === undefined ? [] : [[endpoint, rowIndexes.map((at) => rows[at] as Row)] as const],
   )
 }
 
@@ -95,16 +96,16 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   buildRequest: (rows: readonly Row[]) => Q,
   signal: AbortSignal,
 ): Promise<readonly PartitionResponse<A>[]> => {
-  const groups = groupByRoute(rows, routes)
-  const at = indexRowsByTopic(rows)
+  const rowsByEndpoint = groupByRoute(rows, routes)
+  const rowIndexes = indexRowsByTopic(rows)
   const answers: (A | undefined)[] = new Array(rows.length)
   const failures = new Map<string, { readonly why: string; readonly code: UnknownCode | undefined }>()
   await Promise.all(
-    groups.map(async ([endpoint, group]) => {
+    rowsByEndpoint.map(async ([endpoint, brokerRows]) => {
       try {
-        for (const answer of await cluster.request(endpoint, 'read', message, buildRequest(group), signal)) {
-          const row = at.get(answer.topic)?.get(answer.partition)
-          if (row !== undefined) answers[row] = answer
+        for (const answer of await cluster.request(endpoint, 'read', message, buildRequest(brokerRows), signal)) {
+          const rowIndex = rowIndexes.get(answer.topic)?.get(answer.partition)
+          if (rowIndex !== undefined) answers[rowIndex] = answer
         }
       } catch (error) {
         signal.throwIfAborted()
@@ -112,8 +113,9 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
       }
     }),
   )
+
   // All responses of a broker share one source string.
-  const sources = new Map(groups.map(([endpoint]) => [endpoint, `${message.name} from ${endpoint}`]))
+  const sources = new Map(rowsByEndpoint.map(([endpoint]) => [endpoint, `${message.name} from ${endpoint}`]))
   return rows.map((_, at) => {
     const route = routes[at] ?? { why: 'no broker to ask' }
     if ('why' in route) return { why: route.why, by: 'Metadata', code: 'not-asked' }
@@ -137,23 +139,25 @@ export const requestFromLeaders = async <Row extends TopicPartition, Q, A extend
   buildRequest: (rows: readonly Row[]) => Q,
   signal: AbortSignal,
 ): Promise<readonly PartitionResponse<A>[]> => {
-  const recent = cluster.recentLeaders(rows)
-  if (recent === null)
+  const cachedRoutes = cluster.recentLeaders(rows)
+  if (cachedRoutes === null)
     return requestByRoute(cluster, rows, await cluster.leaders(rows, signal), message, buildRequest, signal)
-  const responses = [...(await requestByRoute(cluster, rows, recent, message, buildRequest, signal))]
-  const failed = [...responses.entries()].flatMap(([at, response]) =>
+
+  const responses = [...(await requestByRoute(cluster, rows, cachedRoutes, message, buildRequest, signal))]
+  const failedIndexes = [...responses.entries()].flatMap(([at, response]) =>
     'answer' in response && response.answer.error === 0 ? [] : [at],
   )
-  if (failed.length === 0) return responses
-  const failedRows = failed.map((at) => rows[at] as Row)
-  const current = await cluster.leaders(failedRows, signal)
+  if (failedIndexes.length === 0) return responses
+
+  const failedRows = failedIndexes.map((at) => rows[at] as Row)
+  const currentRoutes = await cluster.leaders(failedRows, signal)
   // The same leader is not asked again: its first response stays.
-  const routes = current.map((route, index) =>
-    'endpoint' in route && isDeepStrictEqual(route, recent[failed[index] as number]) ? SAME_LEADER : route,
+  const routes = currentRoutes.map((route, index) =>
+    'endpoint' in route && isDeepStrictEqual(route, cachedRoutes[failedIndexes[index] as number]) ? SAME_LEADER : route,
   )
   const retried = await requestByRoute(cluster, failedRows, routes, message, buildRequest, signal)
   for (const [index, response] of retried.entries())
-    if (routes[index] !== SAME_LEADER) responses[failed[index] as number] = response
+    if (routes[index] !== SAME_LEADER) responses[failedIndexes[index] as number] = response
   return responses
 }
 
@@ -162,7 +166,7 @@ export const requestFromLeaders = async <Row extends TopicPartition, Q, A extend
 
 /** How long the controller may take for one request. */
 export const CONTROLLER_TIMEOUT_MS: Millis = 5000
-/** How kdr waits for a controller, for leaders, or for the end of a deleted topic. */
+/** The interval and the time limit while kdr waits for a controller, for leaders, or for a deleted topic to vanish. */
 export const ADMIN_RETRIES = { every: 200, timeout: seconds(30) }
 
 /**
@@ -313,8 +317,8 @@ const lookUpAtEveryBroker = async (
 ) => {
   const endpoints = new Map<string, string>()
   const lookUpAt = async (endpoint: string): Promise<void> => {
-    for (const some of inChunks(groups, GROUPS_PER_LOOKUP))
-      for (const { group, error } of await cluster.request(endpoint, 'read', OffsetFetch, some, signal)) {
+    for (const chunk of inChunks(groups, GROUPS_PER_LOOKUP))
+      for (const { group, error } of await cluster.request(endpoint, 'read', OffsetFetch, chunk, signal)) {
         if (error === COORDINATOR_NOT_AVAILABLE) throw new Error(`${endpoint}: ${getKafkaErrorName(error)}`)
         if (error !== NOT_COORDINATOR) endpoints.set(group, endpoint)
       }

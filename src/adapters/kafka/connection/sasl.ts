@@ -95,36 +95,44 @@ const parseScramAttributes = (text: string): ReadonlyMap<string, string> =>
 
 const xorBytes = (a: Buffer, b: Buffer): Buffer => Buffer.from(a.map((byte, at) => byte ^ (b[at] ?? 0)))
 
-/** Begins a SCRAM login. The login fails if the server cannot prove that it knows the password too. */
+/**
+ * Begins a SCRAM login. kdr sends a nonce, answers the server's challenge with a proof of the password, and then checks
+ * the server's signature. So the login fails if the server cannot prove that it knows the password too.
+ */
 const beginScram = (
   { username, password, delegationToken }: Extract<SaslCredentials, { readonly password: string }>,
   hash: string,
   refused: (why: string) => KdrError,
 ): SaslConversation => {
   const nonce = randomBytes(24).toString('base64url')
-  const name = username.replaceAll('=', '=3D').replaceAll(',', '=2C')
-  const first = `n=${name},r=${nonce}${delegationToken === true ? ',tokenauth=true' : ''}`
+  const escapedName = username.replaceAll('=', '=3D').replaceAll(',', '=2C')
+  const first = `n=${escapedName},r=${nonce}${delegationToken === true ? ',tokenauth=true' : ''}`
   const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest()
-  let expected: Buffer | null = null
+  let serverSignature: Buffer | null = null
+
   const prove = async (challenge: string): Promise<Buffer> => {
     const attributes = parseScramAttributes(challenge)
     const [combinedNonce = '', salt = '', iterations] = [attributes.get('r'), attributes.get('s'), attributes.get('i')]
+    // Kafka requires at least 4096 iterations. Fewer would make the password easier to guess from the proof.
     if (!combinedNonce.startsWith(nonce) || salt === '' || !(Number(iterations) >= 4096))
       throw refused('its challenge is not a SCRAM challenge')
+
     const salted = await saltScramPassword(password, Buffer.from(salt, 'base64'), Number(iterations), hash)
     const clientKey = hmac(salted, 'Client Key')
-    const final = `c=biws,r=${combinedNonce}`
-    const signed = `${first},${challenge},${final}`
-    const proof = xorBytes(clientKey, hmac(createHash(hash).update(clientKey).digest(), signed))
-    expected = hmac(hmac(salted, 'Server Key'), signed)
-    return Buffer.from(`${final},p=${proof.toString('base64')}`)
+    // `biws` is base64 for `n,,`, the header of the first message, which says that there is no channel binding.
+    const finalMessage = `c=biws,r=${combinedNonce}`
+    const authMessage = `${first},${challenge},${finalMessage}`
+    const proof = xorBytes(clientKey, hmac(createHash(hash).update(clientKey).digest(), authMessage))
+    serverSignature = hmac(hmac(salted, 'Server Key'), authMessage)
+    return Buffer.from(`${finalMessage},p=${proof.toString('base64')}`)
   }
+
   return {
     first: Buffer.from(`n,,${first}`),
     next: async (challenge) => {
-      if (expected === null) return prove(challenge.toString())
+      if (serverSignature === null) return prove(challenge.toString())
       const signature = Buffer.from(parseScramAttributes(challenge.toString()).get('v') ?? '', 'base64')
-      if (signature.length !== expected.length || !timingSafeEqual(signature, expected))
+      if (signature.length !== serverSignature.length || !timingSafeEqual(signature, serverSignature))
         throw refused('it has not proved that it knows the password, too')
       return null
     },
@@ -158,6 +166,7 @@ export class SaslSession {
   readonly #endpoint: string
   readonly #sasl: SaslCredentials
   readonly #requestTimeout: Millis
+  /** The `performance.now()` at which the next login is due. It is 0 before the first login. */
   #renewAt = 0
   #awaitsCredentials = false
 
@@ -204,6 +213,7 @@ export class SaslSession {
     // Get the credentials first, because after the handshake the broker accepts nothing but the login.
     const conversation = await this.#begin()
     await this.#shakeHands(send)
+
     let bytes: Buffer | null = conversation.first
     let lifetime = 0
     for (let round = 0; bytes !== null; round += 1) {
@@ -213,6 +223,7 @@ export class SaslSession {
       lifetime = answer.lifetime
       bytes = await conversation.next(answer.bytes)
     }
+
     this.#renewAt = lifetime > 0 ? performance.now() + this.#computeUsableTime(lifetime) : Number.POSITIVE_INFINITY
   }
 
@@ -225,11 +236,13 @@ export class SaslSession {
     return Math.max(Math.min(lifetime * 0.8, lifetime - this.#requestTimeout), lifetime / 2, MIN_SESSION_USE_MS)
   }
 
+  /** Gets the credentials, and returns the messages that the mechanism exchanges with the broker. */
   async #begin(): Promise<SaslConversation> {
     const sasl = this.#sasl
     if ('password' in sasl) {
       const hash = SCRAM_HASHES[sasl.mechanism.toUpperCase()]
       if (hash !== undefined) return beginScram(sasl, hash, (why) => this.#refused(why))
+      // PLAIN has only this one message.
       return { first: Buffer.from(`\0${sasl.username}\0${sasl.password}`), next: async () => null }
     }
     this.#awaitsCredentials = true
@@ -275,15 +288,15 @@ export class SaslSession {
 const SLOW_CREDENTIALS_MS: Millis = 1000
 
 /**
- * Reports to `onLoginFailure` whether `pending` has got its credentials. If that takes long, it first reports the error
- * `silence`.
+ * Tells `onLoginFailure` how the request for credentials (`pending`) ends: with its error, or with null for success. If
+ * the request takes long, `onLoginFailure` first gets `slowError`.
  */
 const reportLoginFailure = <T>(
   pending: Promise<T>,
-  silence: KdrError | null,
+  slowError: KdrError | null,
   { onLoginFailure = () => {} }: SaslEnvironment,
 ): Promise<T> => {
-  const timer = setTimeout(() => onLoginFailure(silence), SLOW_CREDENTIALS_MS).unref()
+  const timer = setTimeout(() => onLoginFailure(slowError), SLOW_CREDENTIALS_MS).unref()
   const settle = (failure: unknown): void => {
     clearTimeout(timer)
     onLoginFailure(failure instanceof KdrError ? failure : null)
@@ -302,34 +315,47 @@ export const resolveSaslCredentials = (
 ): SaslCredentials | null => {
   if (login === null || 'password' in login) return login
   const { spelling } = login
-  const buildSilence = (source: string, setting: string) =>
+  const buildSlowError = (source: string, setting: string) =>
     new KdrError(`${source} does not answer`, { code: 'no-token', hint: `Check ${setting}.` })
+
   if (login.mechanism === 'gssapi') {
-    const [begin, silence] = [createKerberosLogin(login, environment.signal), buildSilence('the KDC', 'krb5.conf')]
-    return { mechanism: 'gssapi', spelling, begin: (host) => reportLoginFailure(begin(host), silence, environment) }
+    const [begin, slowError] = [createKerberosLogin(login, environment.signal), buildSlowError('the KDC', 'krb5.conf')]
+    return { mechanism: 'gssapi', spelling, begin: (host) => reportLoginFailure(begin(host), slowError, environment) }
   }
-  const cached = (identity: LoginSetting, silence: KdrError, fetch: () => Promise<ExpiringToken>): SaslCredentials => {
+
+  const withTokenCache = (
+    identity: LoginSetting,
+    slowError: KdrError,
+    fetch: () => Promise<ExpiringToken>,
+  ): SaslCredentials => {
     const cache = new TokenCache(fetch, environment)
-    const token = () => reportLoginFailure(cache.token(), silence, environment)
+    const token = () => reportLoginFailure(cache.token(), slowError, environment)
     return { mechanism: 'oauthbearer', spelling, identity, token, onRefused: cache.onRefused }
   }
+
   if (login.mechanism === 'aws-msk-iam') {
     let sign: (() => Promise<ExpiringToken>) | undefined
-    return cached('awsRole', buildSilence('AWS', 'that aws sts get-caller-identity works'), async () => {
+    return withTokenCache('awsRole', buildSlowError('AWS', 'that aws sts get-caller-identity works'), async () => {
       sign ??= (await import('./msk-iam.ts')).createMskTokenSigner(login, environment)
       return sign()
     })
   }
+
   const { server, extensions } = login
   if (server !== undefined) {
-    const silence = buildSilence(`the token server ${new URL(server.url).host}`, nameLoginSetting('tokenUrl', spelling))
+    const slowError = buildSlowError(
+      `the token server ${new URL(server.url).host}`,
+      nameLoginSetting('tokenUrl', spelling),
+    )
     // Read `login.server` again for each request, because it returns the latest secret and certificate.
-    return cached('client', silence, async () => ({
+    return withTokenCache('client', slowError, async () => ({
       ...(await fetchOAuthToken(login.server ?? server, spelling, environment)),
       extensions,
     }))
   }
-  const read = async (): Promise<BearerToken> => {
+
+  // Without a token server, the user supplies the token itself.
+  const readGivenToken = async (): Promise<BearerToken> => {
     try {
       return { value: login.token?.() ?? '', extensions }
     } catch (cause) {
@@ -338,5 +364,5 @@ export const resolveSaslCredentials = (
       throw new TransientError(errorMessage(cause), { code: 'no-token', hint, cause })
     }
   }
-  return { mechanism: 'oauthbearer', spelling, token: () => reportLoginFailure(read(), null, environment) }
+  return { mechanism: 'oauthbearer', spelling, token: () => reportLoginFailure(readGivenToken(), null, environment) }
 }

@@ -43,6 +43,7 @@ export const toConnectionError = (endpoint: string, error: unknown): KdrError =>
   return new KdrError(`${endpoint}: ${text}`, { code: refused ? 'broker-refused' : 'broker-unreachable', cause: error })
 }
 
+/** The error of a request to the endpoint `by`. */
 export interface EndpointFailure {
   readonly by: string
   readonly error: unknown
@@ -79,11 +80,13 @@ const UNREACHABLE_HINT = 'check the address of the brokers, that they run, and t
 export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], problem?: KdrError | null): KdrError => {
   const hint = problem?.hint ?? failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
   const why = failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)
+  // A problem with the exit `usage` makes connecting impossible, so the failures of the endpoints add nothing.
   const parts = compact([problem?.message, problem?.exit !== 'usage' && `no broker answered: ${why}`])
   const isSlow = failures.some(({ error }) => hasCode(error, 'broker-silent'))
   return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
     hint: hint ?? (isSlow ? adviseLongerTimeout() : UNREACHABLE_HINT),
+    // The cause lets a caller tell a refused login from an outage.
     cause: failures.find(({ error }) => hasCode(error, 'authentication-failed'))?.error,
   })
 }

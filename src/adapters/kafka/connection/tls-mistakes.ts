@@ -58,9 +58,11 @@ const probeHangUp = async (
 
 const getCause = ({ error }: EndpointFailure): unknown => (error instanceof KdrError ? error.cause : undefined)
 
+/** Returns whether the endpoint has accepted the connection, and then closed it. */
 const isHangUp = (failure: EndpointFailure): boolean =>
   hasCode(failure.error, 'broker-refused') && !hasCode(getCause(failure), 'ECONNREFUSED')
 
+/** Returns the mistake that the error itself shows, without a probe. */
 const findMistake = (failure: EndpointFailure): TlsMistake | null =>
   hasCode(getCause(failure), NEEDS_TLS.kind) ? NEEDS_TLS : explainTlsError(getCause(failure))
 
@@ -69,18 +71,20 @@ const findMistake = (failure: EndpointFailure): TlsMistake | null =>
  * that later failures in an outage are not delayed.
  */
 export const createTlsAdviser = (settings: LinkSettings) => {
-  let probed: { readonly by: string; readonly mistake: Promise<TlsMistake | null> } | undefined
+  let probe: { readonly by: string; readonly mistake: Promise<TlsMistake | null> } | undefined
   return async (failures: readonly EndpointFailure[], signal: AbortSignal): Promise<readonly EndpointFailure[]> => {
     const { tls, tlsNames } = settings
     if (tlsNames === undefined) return failures
+
     const hungUp = tls === null ? undefined : failures.find(isHangUp)
     if (hungUp !== undefined)
-      probed ??= { by: hungUp.by, mistake: probeHangUp(hungUp.by, settings, signal).catch(() => null) }
-    const ofProbe = hungUp === undefined ? null : await probed?.mistake
+      probe ??= { by: hungUp.by, mistake: probeHangUp(hungUp.by, settings, signal).catch(() => null) }
+    const probedMistake = hungUp === undefined ? null : await probe?.mistake
     signal.throwIfAborted()
+
     return failures.map((failure) => {
       const { by, error } = failure
-      const mistake = findMistake(failure) ?? (by === probed?.by && isHangUp(failure) ? ofProbe : null)
+      const mistake = findMistake(failure) ?? (by === probe?.by && isHangUp(failure) ? probedMistake : null)
       if (mistake === null || mistake === undefined) return failure
       const { code } = toConnectionError(by, error)
       return { by, error: new KdrError(`${by}: ${mistake.why}`, { code, hint: adviseOnTls(mistake, tlsNames, tls) }) }

@@ -36,6 +36,7 @@ export interface SaslEnvironment {
 const RENEW_AT_LIFETIME_SHARE = 0.5
 /** A token is not used after this share of its lifetime, because it must still be valid when the broker reads it. */
 const USE_UNTIL_LIFETIME_SHARE = 0.95
+/** The shortest and the longest pause before a renewal, and the longest pause after a failed one. */
 const RENEWAL_PAUSE_MS = { least: 250, afterFailure: seconds(30), most: minutes(60) } as const
 /** How long a login waits for a new token while the old one is valid. */
 const RENEWAL_WAIT_MS: Millis = 500
@@ -71,9 +72,13 @@ export class TokenCache implements TokenSource {
     environment.signal.addEventListener('abort', () => clearTimeout(this.#timer), { once: true })
   }
 
+  /**
+   * Returns a usable token. If a renewal is due, it waits briefly for the new token, and otherwise returns the old one.
+   */
   readonly token = async (): Promise<ExpiringToken> => {
-    const checked = this.#current
-    if (checked?.isOutdated !== undefined && (await checked.isOutdated()) && checked === this.#current)
+    // Drop a token whose credentials have been replaced, unless a renewal has brought a new token during the check.
+    const checkedToken = this.#current
+    if (checkedToken?.isOutdated !== undefined && (await checkedToken.isOutdated()) && checkedToken === this.#current)
       this.#current = null
 
     if (this.#current !== null && Date.now() < Math.min(this.#renewAt, this.#usableUntil)) return this.#current
@@ -82,6 +87,7 @@ export class TokenCache implements TokenSource {
     return this.#current !== null && Date.now() < this.#usableUntil ? this.#current : renewal
   }
 
+  /** Brings the next renewal forward, because a broker has refused the token. */
   readonly onRefused = (): void => {
     this.#renewAt = Math.min(this.#renewAt, this.#fetchedAt + MIN_TOKEN_AGE_MS)
   }
@@ -105,14 +111,15 @@ export class TokenCache implements TokenSource {
       this.#renewAfter(lifetime * RENEW_AT_LIFETIME_SHARE)
       return token
     } catch (error) {
-      const left = this.#usableUntil - Date.now()
-      if (left > 0) this.#renewAfter(Math.min(left / 4, RENEWAL_PAUSE_MS.afterFailure))
+      const usableMs = this.#usableUntil - Date.now()
+      // Try again after a quarter of the time that the old token has left, so that several attempts fit in.
+      if (usableMs > 0) this.#renewAfter(Math.min(usableMs / 4, RENEWAL_PAUSE_MS.afterFailure))
       throw error
     }
   }
 
-  #renewAfter(wanted: Millis): void {
-    const pause = Math.min(Math.max(wanted, RENEWAL_PAUSE_MS.least), RENEWAL_PAUSE_MS.most)
+  #renewAfter(wantedPause: Millis): void {
+    const pause = Math.min(Math.max(wantedPause, RENEWAL_PAUSE_MS.least), RENEWAL_PAUSE_MS.most)
     this.#renewAt = Date.now() + pause
     clearTimeout(this.#timer)
     // A failed renewal is ignored here. The next login reports it if the old token has expired by then.
@@ -122,6 +129,7 @@ export class TokenCache implements TokenSource {
 
 // Asks an OAuth server for a token with a client's id and secret (RFC 6749, section 4.4).
 
+/** The time limit for one request to the OAuth server. */
 const TOKEN_REQUEST_TIMEOUT_MS: Millis = seconds(10)
 /** The lifetime that kdr assumes for a token that does not say when it expires. */
 const DEFAULT_TOKEN_SECONDS = 300
@@ -162,10 +170,11 @@ export const fetchOAuthToken = async (
   { env, signal, onSecrets }: SaslEnvironment,
 ): Promise<ExpiringToken> => {
   const { host } = new URL(url)
-  const describe = (setting: LoginSetting) => ({
+  const buildErrorOptions = (setting: LoginSetting) => ({
     code: 'no-token' as const,
     hint: `Check ${nameLoginSetting(setting, spelling)}.`,
   })
+
   const encode = (part: string): string => (urlencode ? encodeURIComponent(part) : part)
   const login = encodeBasicLogin(encode(clientId), encode(clientSecret))
   onSecrets([login])
@@ -175,20 +184,22 @@ export const fetchOAuthToken = async (
     'content-type': 'application/x-www-form-urlencoded',
   }
   const body = new URLSearchParams({ grant_type: 'client_credentials', ...parameters }).toString()
+
   const deadline = systemClock.deadline(TOKEN_REQUEST_TIMEOUT_MS, signal)
   const text = await postViaProxy({ url, headers, body, ...tls }, { env, signal: deadline, code: 'no-token' }).catch(
     (cause: unknown) => {
       signal.throwIfAborted()
       const setting = findFaultySetting(cause)
       const message = `the token server ${deadline.aborted ? `${host} gave ` : ''}${errorMessage(cause)}`
-      if (deadline.aborted) throw new TransientError(message, describe(setting))
+      if (deadline.aborted) throw new TransientError(message, buildErrorOptions(setting))
       throw cause instanceof TransientError && setting !== 'tokenTls'
-        ? new TransientError(message, { ...describe(setting), retryAfter: cause.retryAfter })
-        : new KdrError(message, describe(setting))
+        ? new TransientError(message, { ...buildErrorOptions(setting), retryAfter: cause.retryAfter })
+        : new KdrError(message, buildErrorOptions(setting))
     },
   )
+
   const { access_token: value, expires_in: expiresIn } = readJsonFields(Buffer.from(text))
   if (typeof value !== 'string' || value === '')
-    throw new KdrError(`the token server ${host} gave no access_token`, describe('tokenUrl'))
+    throw new KdrError(`the token server ${host} gave no access_token`, buildErrorOptions('tokenUrl'))
   return { value, expiresAt: Date.now() + computeTokenSeconds(value, expiresIn) * 1000 }
 }

@@ -126,34 +126,37 @@ export class RawFetcher {
    * `offset-unreadable`, which name the broker and the partition.
    */
   async fetch(
-    at: TopicPartition,
+    topicPartition: TopicPartition,
     offset: bigint,
     options: RawFetchOptions,
     signal: AbortSignal,
   ): Promise<RawFetchResult> {
-    const began = performance.now()
-    let first: string | undefined
+    const startedAt = performance.now()
+    let firstReason: string | undefined
     const fetchOrFail = async (): Promise<RawFetchResult | TransientFetchFailure> => {
       let attempt: FetchAttempt = 'again'
-      while (attempt === 'again' && performance.now() - began < THROTTLE_TIMEOUT_MS)
-        attempt = await this.#try(at, offset, options, signal)
+      while (attempt === 'again' && performance.now() - startedAt < THROTTLE_TIMEOUT_MS)
+        attempt = await this.#fetchOnce(topicPartition, offset, options, signal)
       if (attempt === 'again') attempt = transientFailure('the quota of kdr (consumer_byte_rate) allows no fetch')
       if (!('why' in attempt)) return attempt
-      first ??= attempt.why
-      return attempt.error === UNKNOWN_TOPIC_ERROR && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS
+      firstReason ??= attempt.why
+      return attempt.error === UNKNOWN_TOPIC_ERROR && performance.now() - startedAt >= UNKNOWN_TOPIC_GRACE_MS
         ? { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR }
         : attempt
     }
-    const last = await poll(systemClock, fetchOrFail, {
+
+    const lastAttempt = await poll(systemClock, fetchOrFail, {
+      // With `once`, the caller does not want a retry if the leader cannot read this offset.
       until: (each) => !('why' in each) || (options.once === true && each.error === READ_FAILED_ERROR),
       every: RETRY_INTERVAL_MS,
       timeout: FIND_LEADER_TIMEOUT_MS,
       signal,
     })
-    if (!('why' in last)) return last
-    const text = first === last.why ? first : `${last.why}; before that, ${first}`
-    throw new KdrError(`${formatPartition(at)}: ${text}`, {
-      code: last.error === READ_FAILED_ERROR ? UNREADABLE_OFFSET_CODE : 'no-leader',
+    if (!('why' in lastAttempt)) return lastAttempt
+
+    const text = firstReason === lastAttempt.why ? firstReason : `${lastAttempt.why}; before that, ${firstReason}`
+    throw new KdrError(`${formatPartition(topicPartition)}: ${text}`, {
+      code: lastAttempt.error === READ_FAILED_ERROR ? UNREADABLE_OFFSET_CODE : 'no-leader',
       hint: advise`Check its brokers: ${kdrNext('diagnose')}`,
     })
   }
@@ -174,87 +177,107 @@ export class RawFetcher {
     this.#links.clear()
   }
 
-  async #try(
-    at: TopicPartition,
+  /** Sends one fetch, to the partition's follower in kdr's rack if one is known, and otherwise to its leader. */
+  async #fetchOnce(
+    topicPartition: TopicPartition,
     offset: bigint,
     { maxBytes, rack, wait = MAX_WAIT_MS, uncommitted = false }: RawFetchOptions,
     signal: AbortSignal,
   ): Promise<FetchAttempt> {
-    const leader = await this.#leaders.find(at, signal)
+    const leader = await this.#leaders.find(topicPartition, signal)
     if ('why' in leader) return transientFailure(leader.why, leader.why)
-    const nearby = rack === null ? null : this.#getFollower(at)
-    const endpoint = nearby?.endpoint ?? leader.endpoint
+
+    const rackChoice = rack === null ? null : this.#getFollower(topicPartition)
+    const endpoint = rackChoice?.endpoint ?? leader.endpoint
     const brokerLabel =
-      nearby?.endpoint == null ? `its leader, broker ${leader.broker} at ${endpoint}` : `a follower at ${endpoint}`
+      rackChoice?.endpoint == null ? `its leader, broker ${leader.broker} at ${endpoint}` : `a follower at ${endpoint}`
     try {
       const request = {
-        ...at,
+        ...topicPartition,
         offset,
         maxBytes,
         maxWait: wait,
         leaderEpoch: leader.leaderEpoch,
-        rack: nearby === null ? rack : null,
+        // Given a rack, the leader names a follower in it. kdr sends the rack only while it has no choice cached.
+        rack: rackChoice === null ? rack : null,
         uncommitted,
       }
       const response = await this.#send(endpoint, request, signal)
+
       const error = response.answer.error === 0 ? null : getKafkaErrorName(response.answer.error)
-      const follower = nearby?.endpoint != null
-      const empty = error === null && response.answer.batches.length === 0 && response.answer.throttle === 0
+      const isFollower = rackChoice?.endpoint != null
+      const isEmpty = error === null && response.answer.batches.length === 0 && response.answer.throttle === 0
       // A follower may lag behind. Only the leader can say that there are no records.
-      if (follower && empty) {
+      if (isFollower && isEmpty) {
         response.release()
-        this.#forget(at, true)
+        this.#forgetLeader(topicPartition, true)
         return 'again'
       }
-      if (error === null || (!follower && !RETRIABLE_ERRORS.includes(error)))
-        return this.#toAttempt(at, request, response, error)
+
+      // The caller gets a success, and an error of the leader that a retry would not cure.
+      if (error === null || (!isFollower && !RETRIABLE_ERRORS.includes(error)))
+        return this.#toAttempt(topicPartition, request, response, error)
       response.release()
-      this.#forget(at, nearby !== null)
+      this.#forgetLeader(topicPartition, rackChoice !== null)
       return transientFailure(`${brokerLabel}, answers ${error}`, error)
     } catch (error) {
       signal.throwIfAborted()
-      this.#forget(at, nearby !== null)
+      this.#forgetLeader(topicPartition, rackChoice !== null)
       this.#leaders.forgetEndpoint(endpoint)
       if (hasCode(error, ...FATAL_ERROR_CODES)) throw error
       return transientFailure(`${brokerLabel}: ${errorMessage(error)}`)
     }
   }
 
-  #getFollower(at: TopicPartition): { readonly endpoint: string | null } | null {
-    const nearby = this.#followers.get(formatPartition(at))
-    return nearby === undefined || nearby.until < performance.now() ? null : nearby
+  /** Returns the partition's entry in `#followers`, or null if it has none or the entry has expired. */
+  #getFollower(topicPartition: TopicPartition): { readonly endpoint: string | null } | null {
+    const rackChoice = this.#followers.get(formatPartition(topicPartition))
+    return rackChoice === undefined || rackChoice.until < performance.now() ? null : rackChoice
   }
 
   /**
    * Forgets a partition's cached leader after a failed fetch. If the fetch went to a follower, which may lag or be
    * gone, kdr asks only the leader for a while.
    */
-  #forget(at: TopicPartition, follower: boolean): void {
-    this.#leaders.forget(at)
-    if (follower)
-      this.#followers.set(formatPartition(at), { endpoint: null, until: performance.now() + LEADER_ONLY_MS })
+  #forgetLeader(topicPartition: TopicPartition, wasFollower: boolean): void {
+    this.#leaders.forget(topicPartition)
+    if (wasFollower)
+      this.#followers.set(formatPartition(topicPartition), {
+        endpoint: null,
+        until: performance.now() + LEADER_ONLY_MS,
+      })
   }
 
+  /** Turns a response into the result of the attempt. It releases the response's memory unless it returns batches. */
   #toAttempt(
-    at: TopicPartition,
+    topicPartition: TopicPartition,
     { offset, uncommitted }: FetchRequest,
     { answer, release }: PooledFetchResponse,
     error: string | null,
   ): FetchAttempt {
     const { logStart, lastStable, highWatermark, aborted } = answer
+    // A broker cuts the response at `maxBytes`, so its last batch may be incomplete.
     const batches = answer.batches.subarray(0, measureCompleteBatches(answer.batches))
     if (batches.length > 0) return { error, logStart, lastStable, highWatermark, aborted, batches, release }
-    const cutOff = answer.batches.length > 0
+
+    // A broker always sends the first batch whole. So bytes without one complete batch mean a damaged log.
+    const isCutOff = answer.batches.length > 0
     release()
-    if (cutOff)
-      throw new KdrError(`${formatPartition(at)}: the batch at offset ${offset} is incomplete`, {
+    if (isCutOff)
+      throw new KdrError(`${formatPartition(topicPartition)}: the batch at offset ${offset} is incomplete`, {
         code: 'corrupt-batch',
       })
-    const nearer = answer.preferredReplica < 0 ? undefined : this.#leaders.endpoint(answer.preferredReplica)
-    if (error === null && nearer !== undefined) {
-      this.#followers.set(formatPartition(at), { endpoint: nearer, until: performance.now() + FOLLOWER_TTL_MS })
+
+    // Instead of records, the leader may name a follower in kdr's rack.
+    const preferredEndpoint = answer.preferredReplica < 0 ? undefined : this.#leaders.endpoint(answer.preferredReplica)
+    if (error === null && preferredEndpoint !== undefined) {
+      this.#followers.set(formatPartition(topicPartition), {
+        endpoint: preferredEndpoint,
+        until: performance.now() + FOLLOWER_TTL_MS,
+      })
       return 'again'
     }
+
     // Over its quota, kdr gets an empty answer, and asks again when the broker allows it.
     const end = uncommitted === true ? highWatermark : lastStable
     if (error === null && answer.throttle > 0 && (end < 0n || offset < end)) return 'again'
@@ -288,11 +311,12 @@ export class RawFetcher {
    */
   #link(endpoint: string): RawLink {
     const links = (this.#links.get(endpoint) ?? []).filter((link) => !link.broken)
-    const best = links.reduce<RawLink | undefined>(
+    const leastBusy = links.reduce<RawLink | undefined>(
       (least, link) => (least === undefined || link.pendingRequests < least.pendingRequests ? link : least),
       undefined,
     )
-    if (best !== undefined && (best.pendingRequests === 0 || links.length >= CONNECTIONS_PER_BROKER)) return best
+    if (leastBusy !== undefined && (leastBusy.pendingRequests === 0 || links.length >= CONNECTIONS_PER_BROKER))
+      return leastBusy
     const link = new RawLink(endpoint, this.#settings, this.#slabs, this.#idleTimeoutMs)
     this.#links.set(endpoint, [...links, link])
     return link

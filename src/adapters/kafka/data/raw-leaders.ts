@@ -15,6 +15,7 @@ export interface RawLeader {
 
 export type RawLeaderLookup = RawLeader | { readonly why: string }
 
+/** The leader of each partition by its number, or a string that says why the whole topic could not be read. */
 type RawTopicLookup = ReadonlyMap<number, RawLeaderLookup> | string
 
 /** A Metadata request that collects topics until it is sent. */
@@ -59,25 +60,26 @@ export class RawLeaderCache {
   }
 
   /** Asks for a leader that is not cached. Returns the reason if there is none; throws only the signal's reason. */
-  async find(at: TopicPartition, signal: AbortSignal): Promise<RawLeaderLookup> {
-    const cached = this.getCached(at)
+  async find(topicPartition: TopicPartition, signal: AbortSignal): Promise<RawLeaderLookup> {
+    const cached = this.getCached(topicPartition)
     if (cached !== undefined) return cached
-    const rows = await this.#topic(at.topic, signal)
+    const topicLookup = await this.#lookUpTopic(topicPartition.topic, signal)
     signal.throwIfAborted()
-    return typeof rows === 'string'
-      ? { why: rows }
-      : (rows.get(at.partition) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) })
+    return typeof topicLookup === 'string'
+      ? { why: topicLookup }
+      : (topicLookup.get(topicPartition.partition) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) })
   }
 
-  #topic(topic: string, signal: AbortSignal): Promise<RawTopicLookup> {
+  /** Joins the topic's lookup if one is in flight, and otherwise adds the topic to the next request. */
+  #lookUpTopic(topic: string, signal: AbortSignal): Promise<RawTopicLookup> {
     const pending = this.#lookups.get(topic)
     if (pending !== undefined) return pending
-    this.#next ??= this.#request(signal)
+    this.#next ??= this.#scheduleRequest(signal)
     const { topics, answer } = this.#next
     topics.push(topic)
     const lookup = answer
       .then(
-        (found) => this.#cache(topic, found.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)),
+        (lookups) => this.#cache(topic, lookups.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)),
         errorMessage,
       )
       .finally(() => this.#lookups.delete(topic))
@@ -85,7 +87,8 @@ export class RawLeaderCache {
     return lookup
   }
 
-  #request(signal: AbortSignal): PendingLeaderRequest {
+  /** Prepares a request that is sent once the current synchronous code has added its topics. */
+  #scheduleRequest(signal: AbortSignal): PendingLeaderRequest {
     const topics: string[] = []
     const answer = Promise.resolve().then(() => {
       this.#next = null
@@ -94,13 +97,13 @@ export class RawLeaderCache {
     return { topics, answer }
   }
 
-  #cache(topic: string, rows: RawTopicLookup): RawTopicLookup {
-    if (typeof rows !== 'string')
+  #cache(topic: string, topicLookup: RawTopicLookup): RawTopicLookup {
+    if (typeof topicLookup !== 'string')
       this.#leaders.set(
         topic,
-        new Map([...rows].flatMap(([partition, found]) => ('endpoint' in found ? [[partition, found]] : []))),
+        new Map([...topicLookup].flatMap(([partition, leader]) => ('endpoint' in leader ? [[partition, leader]] : []))),
       )
-    return rows
+    return topicLookup
   }
 
   async #readLeaders(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, RawTopicLookup>> {

@@ -22,6 +22,7 @@ import { RawLeaderCache } from './raw-leaders.ts'
 
 /** How long a leader may wait for its followers. This is the default request.timeout.ms of Java's producer. */
 const ACK_TIMEOUT_MS: Millis = 30_000
+/** Extra time, so that the leader itself can report late followers. */
 const RESPONSE_GRACE_MS: Millis = 2000
 const CONNECT_TIMEOUT_MS: Millis = 4000
 
@@ -46,7 +47,10 @@ const LEADER_MOVED_ERRORS = [
   'FENCED_LEADER_EPOCH',
 ]
 
-/** Gets an id and an epoch for an idempotent producer. Throws Kafka's error, or `no-broker-answered`. */
+/**
+ * Gets an id and an epoch for an idempotent producer. The kind `plain` keeps the id that the cluster assigns, for a
+ * managed service that refuses any other. Throws Kafka's error, or `no-broker-answered`.
+ */
 export const initProducerId = async (
   cluster: ClusterClient,
   kind: ProducerKind,
@@ -97,6 +101,7 @@ export class RawProducer {
    */
   async produce(rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]> {
     signal.throwIfAborted()
+    // Send at once if all leaders are cached. But never overtake an earlier call that still looks up its leaders.
     const answers =
       this.#pendingLookups === 0 && rows.every((row) => this.#leaders.getCached(row) !== undefined)
         ? this.#send(rows, signal)
@@ -144,8 +149,8 @@ export class RawProducer {
     )
     return [
       Promise.resolve(leaderless),
-      ...[...byLeader].flatMap(([endpoint, own]) =>
-        endpoint === undefined ? [] : this.#sendTo(endpoint, own, signal),
+      ...[...byLeader].flatMap(([endpoint, leaderRows]) =>
+        endpoint === undefined ? [] : this.#sendTo(endpoint, leaderRows, signal),
       ),
     ]
   }
@@ -166,8 +171,8 @@ export class RawProducer {
       const answers = decodeResponse(endpoint, message, bytes)
       release()
       link.throttle(answers.throttle)
-      const found = new Map(answers.rows.map((answer) => [formatPartition(answer), answer]))
-      return rows.map((row) => this.#toResult(row, found.get(formatPartition(row))))
+      const answerByPartition = new Map(answers.rows.map((answer) => [formatPartition(answer), answer]))
+      return rows.map((row) => this.#toResult(row, answerByPartition.get(formatPartition(row))))
     } catch (error) {
       this.#leaders.forgetEndpoint(endpoint)
       // Destroy the link: its socket may still be sending the caller's buffers, which the caller is now free to reuse.

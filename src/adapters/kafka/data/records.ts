@@ -37,24 +37,25 @@ const toKafkaRecord = ({ offset, timestamp, key, value, headers }: DecodedRecord
   ...(headers.length > 0 && { headers }),
 })
 
+/** Counts the decompressed batches of all calls, for `DECOMPRESSIONS_PER_TURN`. */
 let decompressions = 0
 
 /**
- * Decodes the records from offset `from` on that a read_committed consumer sees. `next` is the offset after everything
+ * Decodes the records from `fromOffset` on that a read_committed consumer sees. `next` is the offset after everything
  * that was read, including control and aborted batches. Throws `corrupt-batch`, `old-message-format` or
  * `codec-unknown`.
  */
 export const decodeCommittedRecords = async (
   bytes: Buffer,
-  from: bigint,
+  fromOffset: bigint,
   aborted: readonly AbortedTransaction[],
 ): Promise<{ readonly records: readonly KafkaRecord[]; readonly next: bigint }> => {
-  const visible = createCommittedFilter(aborted)
+  const isVisible = createCommittedFilter(aborted)
   const records: KafkaRecord[] = []
-  let next = from
+  let next = fromOffset
   for (const batch of walkVerifiedBatches(bytes)) {
-    if (visible(batch)) {
-      for (const record of decodeRecords(batch)) if (record.offset >= from) records.push(toKafkaRecord(record))
+    if (isVisible(batch)) {
+      for (const record of decodeRecords(batch)) if (record.offset >= fromOffset) records.push(toKafkaRecord(record))
       if (batch.codec !== 0) {
         decompressions += 1
         if (decompressions % DECOMPRESSIONS_PER_TURN === 0) await nextTurn()
@@ -82,11 +83,11 @@ export function* decodeLogBatches(bytes: Buffer): Generator<DecodedLogBatch> {
   }
 }
 
-/** Encodes records as one uncompressed batch without a producer id. All records get the timestamp `at`. */
-export const encodePlainBatch = (records: readonly RecordInput[], at: Instant): Buffer => {
+/** Encodes records as one uncompressed batch without a producer id. All records get the timestamp `createdAt`. */
+export const encodePlainBatch = (records: readonly RecordInput[], createdAt: Instant): Buffer => {
   const stamped = records.map(({ key, value }, delta) => ({
     offset: BigInt(delta),
-    timestamp: at,
+    timestamp: createdAt,
     key,
     value,
     headers: [],
@@ -102,12 +103,12 @@ const RESPONSE_GRACE_MS: Millis = 500
 /** Returns the endpoint of a partition's leader. Throws `no-leader`. */
 export const findLeaderEndpoint = async (
   cluster: ClusterClient,
-  at: TopicPartition,
+  topicPartition: TopicPartition,
   signal: AbortSignal,
 ): Promise<string> => {
-  const [leader] = await cluster.leaders([at], signal)
+  const [leader] = await cluster.leaders([topicPartition], signal)
   if (leader === undefined || 'why' in leader)
-    throw new KdrError(`${formatPartition(at)}: ${leader?.why ?? 'no answer'}`, { code: 'no-leader' })
+    throw new KdrError(`${formatPartition(topicPartition)}: ${leader?.why ?? 'no answer'}`, { code: 'no-leader' })
   return leader.endpoint
 }
 
@@ -135,11 +136,19 @@ export class RecordLeaderCache {
     return raceAbort(result, signal)
   }
 
-  async withLeader<T>(at: TopicPartition, signal: AbortSignal, use: (endpoint: string) => Promise<T>): Promise<T> {
-    const key = formatPartition(at)
+  /** Calls `use` with the endpoint of the partition's leader, which stays cached for one second. */
+  async withLeader<T>(
+    topicPartition: TopicPartition,
+    signal: AbortSignal,
+    use: (endpoint: string) => Promise<T>,
+  ): Promise<T> {
+    const key = formatPartition(topicPartition)
     let leader = this.#leaders.get(key)
     if (leader === undefined || leader.until < performance.now()) {
-      leader = { endpoint: await findLeaderEndpoint(this.#cluster, at, signal), until: performance.now() + 1000 }
+      leader = {
+        endpoint: await findLeaderEndpoint(this.#cluster, topicPartition, signal),
+        until: performance.now() + 1000,
+      }
       this.#leaders.set(key, leader)
     }
     try {
@@ -178,15 +187,15 @@ const fetchOrDisconnect = async (
 export const fetchCommittedRecords = (
   cluster: ClusterClient,
   leaders: RecordLeaderCache,
-  at: TopicPartition,
+  topicPartition: TopicPartition,
   offset: bigint,
   options: { readonly maxBytes: number; readonly maxWait: Millis },
   signal: AbortSignal,
 ): Promise<{ readonly records: readonly KafkaRecord[]; readonly next: bigint }> =>
-  leaders.withLeader(at, signal, async (endpoint) => {
-    const request = { topic: at.topic, partition: at.partition, offset, ...options }
+  leaders.withLeader(topicPartition, signal, async (endpoint) => {
+    const request = { topic: topicPartition.topic, partition: topicPartition.partition, offset, ...options }
     const answer = await leaders.enqueue(endpoint, () => fetchOrDisconnect(cluster, endpoint, request, signal), signal)
-    throwOnKafkaError(`Fetch of ${formatPartition(at)} from ${endpoint}`, answer.error)
+    throwOnKafkaError(`Fetch of ${formatPartition(topicPartition)} from ${endpoint}`, answer.error)
     return decodeCommittedRecords(answer.batches, offset, answer.aborted)
   })
 
@@ -197,14 +206,14 @@ export const fetchCommittedRecords = (
 export const produceRecords = (
   cluster: ClusterClient,
   leaders: RecordLeaderCache,
-  at: TopicPartition,
+  topicPartition: TopicPartition,
   records: readonly RecordInput[],
   timeout: Millis,
   signal: AbortSignal,
 ): Promise<bigint> => {
   const batch = encodePlainBatch(records, Date.now())
-  const { topic, partition } = at
-  return leaders.withLeader(at, signal, async (endpoint) => {
+  const { topic, partition } = topicPartition
+  return leaders.withLeader(topicPartition, signal, async (endpoint) => {
     const { rows } = await cluster.request(
       endpoint,
       'write',
@@ -218,7 +227,7 @@ export const produceRecords = (
       message: 'the answer lacks the partition',
       baseOffset: -1n,
     }
-    throwOnKafkaError(`Produce to ${formatPartition(at)} at ${endpoint}`, error, message)
+    throwOnKafkaError(`Produce to ${formatPartition(topicPartition)} at ${endpoint}`, error, message)
     return baseOffset
   })
 }

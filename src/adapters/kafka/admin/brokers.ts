@@ -20,6 +20,7 @@ const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   const detail = errorMessage(error)
   const code = errorCode(error)
   if (error instanceof WrongListenerError) return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
+  // kdr has closed its own client, which says nothing about the broker.
   if (code === 'closed') throw error
   if (code === 'authentication-failed' || lacksCredentials(error))
     return { endpoint, answer: 'ready', id: null, detail }
@@ -36,8 +37,8 @@ interface PingAttempt {
 }
 
 /**
- * Pings one endpoint. A broker does not report its own id, so kdr takes the id of the broker that advertises this
- * endpoint.
+ * Pings one endpoint with a Metadata request for no topics. A broker does not report its own id, so kdr takes the id of
+ * the broker that advertises this endpoint.
  */
 const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<PingAttempt> => {
   const link = cluster.link(endpoint, PING_LANE)
@@ -45,6 +46,7 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     const until = link.certificateUntil
     return until !== null && until < Date.now() ? { certificateExpiredAt: until } : null
   }
+
   // An open connection keeps working after its certificate has expired. Close it, so that the retry sees what new
   // clients get.
   if (findExpiry() !== null) {
@@ -52,6 +54,7 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     link.destroy(error)
     return { ping: { ...toFailedPing(endpoint, error), ...findExpiry() }, broke: true }
   }
+
   const needsHandshake = link.certificateUntil === null
   try {
     const { brokers, controllerId } = await cluster.request(endpoint, PING_LANE, Metadata, [], signal)
@@ -95,6 +98,7 @@ export const pingBrokers = (
     }),
   )
 
+/** Returns null for -1, with which a broker says that it does not know the size. */
 const toByteCount = (bytes: bigint): number | null => (bytes < 0n ? null : Number(bytes))
 
 const readBrokerLogDirs = (
@@ -149,12 +153,13 @@ export const readPartitionSizes = async (
       const { dirs } = await cluster
         .request(endpoint, 'disk', DescribeLogDirs, 'all', signal)
         .catch(unlessAborted(signal, () => ({ dirs: [] })))
-      for (const { topics, sizes: all } of dirs)
+      for (const { topics, sizes: sizesByTopic } of dirs)
         for (const [at, topic] of topics.entries()) {
-          const rows = all[at] ?? []
-          for (let row = 0; row < rows.length; row += 2) {
-            const key = `${topic}-${rows[row]}`
-            sizes.set(key, Math.max(sizes.get(key) ?? 0, rows[row + 1] ?? 0))
+          // The numbers alternate: a partition, its bytes, the next partition, its bytes.
+          const pairs = sizesByTopic[at] ?? []
+          for (let pairStart = 0; pairStart < pairs.length; pairStart += 2) {
+            const key = `${topic}-${pairs[pairStart]}`
+            sizes.set(key, Math.max(sizes.get(key) ?? 0, pairs[pairStart + 1] ?? 0))
           }
         }
     }),

@@ -97,19 +97,26 @@ const REQUESTS_BY_CAPABILITY: Readonly<Partial<Record<Capability, readonly Versi
  */
 const OPTIONAL_CAPABILITIES: ReadonlySet<string> = new Set<Capability>(['scramUsers', 'clientSettings', 'acls'])
 
-type Lacks = Partial<Record<Capability, string>>
+/** The capabilities that a cluster lacks, each with the reason. */
+type LackingCapabilities = Partial<Record<Capability, string>>
 
-const hasServiceSign = (lacking: Lacks): boolean => Object.keys(lacking).some((one) => !OPTIONAL_CAPABILITIES.has(one))
+/** Returns whether the cluster lacks something that Apache Kafka always has, which is the sign of a managed service. */
+const hasServiceSign = (lacking: LackingCapabilities): boolean =>
+  Object.keys(lacking).some((one) => !OPTIONAL_CAPABILITIES.has(one))
 
-const listUnofferedRequests = (versions: OfferedVersions): Lacks => {
-  const lacking: Lacks = {}
+const listUnofferedRequests = (versions: OfferedVersions): LackingCapabilities => {
+  const lacking: LackingCapabilities = {}
+  // Go backwards, so that the reason of the first request in the list is the one that stays.
   for (const [capability, requests] of Object.entries(REQUESTS_BY_CAPABILITY))
     for (const request of requests.toReversed()) {
       const why = explainUnoffered(versions, request)
       if (why !== null) lacking[capability as Capability] = why
     }
-  const unchangeable = explainUnoffered(versions, IncrementalAlterConfigs)
-  if (unchangeable !== null && pickOfferedVersion(versions, AlterConfigs) === null) lacking.alterTopics = unchangeable
+
+  // Either of two requests can change a topic's settings.
+  const whyNotIncremental = explainUnoffered(versions, IncrementalAlterConfigs)
+  if (whyNotIncremental !== null && pickOfferedVersion(versions, AlterConfigs) === null)
+    lacking.alterTopics = whyNotIncremental
   // Apache Kafka offers DescribeQuorum with KRaft, and LeaderAndIsr with ZooKeeper. A cluster with neither hides its
   // quorum.
   if (versions[DescribeQuorum.key] === undefined && versions[LEADER_AND_ISR_KEY] === undefined)
@@ -141,6 +148,7 @@ const defineProbe = <Q>(
   send: async (cluster, { endpoint }, signal) => (await cluster.request(endpoint, lane, request, body, signal)).error,
 })
 
+/** The probe of each capability. The third argument is the lane: which of the connections to a broker it uses. */
 const REFUSAL_PROBES: Readonly<Partial<Record<Capability, RefusalProbe>>> = {
   quorum: defineProbe(DescribeQuorum, null, 'controller'),
   logDirs: defineProbe(DescribeLogDirs, 'none', 'disk'),
@@ -195,26 +203,36 @@ const FORWARDED_PROBES: readonly string[] = ['quorum', 'reassignments']
  */
 const FORWARDED_TIMEOUT_MS = seconds(2)
 
-const addWithheld = (unoffered: Lacks, { errors, granted, isConfluentCloud }: RefusalFacts): Lacks => {
+/**
+ * Returns the unoffered capabilities, together with those that the brokers withhold from every client. A probe that
+ * `isDeniedDespiteGrant` has failed as not authorized although kdr has the permission for it, so no ACL would help.
+ */
+const addWithheld = (
+  unoffered: LackingCapabilities,
+  { errors, granted, isConfluentCloud }: RefusalFacts,
+): LackingCapabilities => {
   const lacking = { ...unoffered }
-  const addIf = (isWithheld: (capability: string, error: string, isPermitted: boolean) => boolean): void => {
+  const addIf = (isWithheld: (capability: string, error: string, isDeniedDespiteGrant: boolean) => boolean): void => {
     for (const [capability, { request, needs }] of Object.entries(REFUSAL_PROBES)) {
       const error = errors.get(capability)
       if (error !== undefined && isWithheld(capability, error, error === NOT_AUTHORIZED && granted.has(needs)))
         lacking[capability as Capability] = `the brokers refuse ${request.name} to every client (${error})`
     }
   }
+
   // The controllers may refuse kdr a permission that the brokers grant. Only a forwarded probe that has succeeded rules
   // that out.
   const controllersPermit = FORWARDED_PROBES.some((capability) => errors.get(capability) === getKafkaErrorName(0))
   addIf(
-    (capability, error, isPermitted) =>
+    (capability, error, isDeniedDespiteGrant) =>
       FINAL_REFUSALS.includes(error) ||
-      (isPermitted && (controllersPermit || !FORWARDED_PROBES.includes(capability))) ||
+      (isDeniedDespiteGrant && (controllersPermit || !FORWARDED_PROBES.includes(capability))) ||
       (isConfluentCloud && error === NOT_AUTHORIZED && CONFLUENT_CLOUD.withholds.includes(capability)),
   )
+
+  // Once the cluster is known to be a managed service, weaker evidence is enough.
   if (isConfluentCloud || hasServiceSign(lacking))
-    addIf((_, error, isPermitted) => isPermitted || error === INVALID_REQUEST)
+    addIf((_, error, isDeniedDespiteGrant) => isDeniedDespiteGrant || error === INVALID_REQUEST)
   if (errors.get('acls') === NO_AUTHORIZER) lacking.acls = 'this cluster has no authorizer'
   return lacking
 }
@@ -229,39 +247,46 @@ const askCapabilities = async (cluster: ClusterClient, signal: AbortSignal) => {
   const versions = await cluster.link(by, 'read').versions(signal)
   const unoffered = listUnofferedRequests(versions)
   const isConfluentCloud = !selfRun && answer.clusterId?.startsWith(CONFLUENT_CLOUD.prefix) === true
-  const looksPlain = !isConfluentCloud && !hasServiceSign(unoffered)
+  const looksLikeApache = !isConfluentCloud && !hasServiceSign(unoffered)
+
   // Do not probe Apache Kafka with ZooKeeper. Its brokers read quotas and users from ZooKeeper, and wait without limit
   // if that is down.
-  const isPlainZooKeeper = versions[LEADER_AND_ISR_KEY] !== undefined && looksPlain
+  const isApacheWithZooKeeper = versions[LEADER_AND_ISR_KEY] !== undefined && looksLikeApache
   const brokers = answer.brokers.map((one) => ({ id: one.id, endpoint: formatBrokerEndpoint(one) }))
   const broker = brokers.find(({ endpoint }) => endpoint === by) ?? brokers[0]
+
   const errors = new Map<string, string>()
   let granted: ReadonlySet<string> = new Set()
   let isFinal = true
   const onSilence = unlessAborted(signal, () => {
     isFinal = false
   })
-  if (!selfRun && !isPlainZooKeeper && broker !== undefined) {
+
+  // `selfRun` means that the user runs the brokers. Every refusal there is a missing permission, so kdr sends no
+  // probes.
+  if (!selfRun && !isApacheWithZooKeeper && broker !== undefined) {
     const probes = Object.entries(REFUSAL_PROBES).filter(([, { request }]) => pickOfferedVersion(versions, request))
     await Promise.all(
       probes.map(([capability, { send }]) => {
-        const isLimited = looksPlain && FORWARDED_PROBES.includes(capability)
-        const limit = isLimited ? AbortSignal.timeout(FORWARDED_TIMEOUT_MS) : signal
+        const hasShortTimeout = looksLikeApache && FORWARDED_PROBES.includes(capability)
+        const limit = hasShortTimeout ? AbortSignal.timeout(FORWARDED_TIMEOUT_MS) : signal
         const answered = raceAbort(send(cluster, broker, signal), limit)
         return answered.then((code) => errors.set(capability, getKafkaErrorName(code)), onSilence)
       }),
     )
+    // Read kdr's permissions, to tell a missing ACL from a request that is withheld from every client.
     if ([...errors.values()].includes(NOT_AUTHORIZED) && pickOfferedVersion(versions, DescribeCluster) !== null) {
       const described = await cluster.request(by, 'read', DescribeCluster, null, signal).catch(onSilence)
       if (described?.error === 0) granted = parseOperationBits(described.operations)
     }
   }
+
   const lacking = addWithheld(unoffered, { errors, granted, isConfluentCloud })
   const isService = isConfluentCloud || hasServiceSign(lacking)
   // Version 4 of DescribeLogDirs is the first that reports the size of a disk.
-  const sizeless =
+  const whyNoDiskSizes =
     lacking.logDirs ?? explainUnoffered(versions, { ...pick(DescribeLogDirs, ['name', 'key']), version: 4 })
-  if (isService && sizeless !== null) lacking.diskSizes = sizeless
+  if (isService && whyNoDiskSizes !== null) lacking.diskSizes = whyNoDiskSizes
   // If the user runs the cluster's nodes, the quorum never counts as lacking: the safety checks before a start or stop
   // must insist on reading it.
   if (selfRun) delete lacking.quorum
@@ -279,9 +304,9 @@ export const readCapabilities = (cluster: ClusterClient, signal: AbortSignal): P
   const cache = cluster.capabilities
   if (cache.asked === undefined || cache.asked.until < performance.now()) {
     // Other callers wait for the same answer, so no caller's signal ends it. Each request has a timeout.
-    const table = askCapabilities(cluster, createSharedSignal()).then((found) => {
-      if (!found.isFinal) delete cache.asked
-      return found.table
+    const table = askCapabilities(cluster, createSharedSignal()).then((result) => {
+      if (!result.isFinal) delete cache.asked
+      return result.table
     })
     table.catch(() => delete cache.asked)
     cache.asked = { table, until: performance.now() + CAPABILITIES_TTL_MS }

@@ -1,5 +1,7 @@
 // Reads and changes the configuration of topics, brokers and groups. If one resource cannot be read, the result marks
 // that resource as unknown. kdr sends each change once, and retries only a request that had no effect.
+//
+// An override is a setting that was set on the resource itself, as opposed to a default. A response has them in `own`.
 import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
@@ -43,8 +45,11 @@ const describeConfigsPage = async (
   const by = `DescribeConfigs from ${endpoint}`
   try {
     const answers = await cluster.request(endpoint, 'configs', DescribeConfigs, request, signal)
-    const found = new Map(answers.map((answer) => [answer.name, knownUnlessRefused(answer, answer.values, by)]))
-    return request.names.map((name) => [name, found.get(name) ?? unknown('the answer has no settings for it', by)])
+    const valuesByName = new Map(answers.map((answer) => [answer.name, knownUnlessRefused(answer, answer.values, by)]))
+    return request.names.map((name) => [
+      name,
+      valuesByName.get(name) ?? unknown('the answer has no settings for it', by),
+    ])
   } catch (error) {
     signal.throwIfAborted()
     return request.names.map((name) => [name, unknown(errorMessage(error), by)])
@@ -69,6 +74,8 @@ export const readEffectiveConfigs = async (
       results.push(...(await describeConfigsPage(cluster, endpoint, { type, names: page, keys }, signal)))
     return new Map(results)
   }
+
+  // Only a broker itself knows its settings.
   const endpoints = await cluster.brokerEndpoints(signal)
   const answers = await Promise.all(
     names.map(async (name): Promise<ConfigsByName> => {
@@ -80,6 +87,7 @@ export const readEffectiveConfigs = async (
   return new Map(answers.flat())
 }
 
+/** Reads the overrides of one broker, or the defaults for all brokers if `broker` is null. */
 const readBrokerOverrides = (
   cluster: ClusterClient,
   endpoint: string,
@@ -113,6 +121,7 @@ export const readDynamicBrokerConfigs = async (
     if (!answer.known) return answer
     if (Object.keys(answer.value.configs).length > 0) settings.push(answer.value)
   }
+  // The first answer is that for the defaults, so it does not count as a broker.
   return known(settings, `DescribeConfigs from ${answers.length - 1} brokers`)
 }
 
@@ -160,12 +169,13 @@ const mergeWithOverrides = async (
     signal,
   )
   return topics.map((topic) => {
-    const own = current.get(topic.name)
-    if (own?.known !== true || [...own.value.values()].includes(null))
+    const overrides = current.get(topic.name)
+    // A broker hides a sensitive value as null, so kdr could not write it back.
+    if (overrides?.known !== true || [...overrides.value.values()].includes(null))
       throw new KdrError(`kdr could not read all settings of ${topic.name}, so it changes none`, {
         code: 'settings-unread',
       })
-    return { ...topic, changes: { ...Object.fromEntries(own.value), ...topic.changes } }
+    return { ...topic, changes: { ...Object.fromEntries(overrides.value), ...topic.changes } }
   })
 }
 
@@ -193,9 +203,9 @@ export const alterTopicConfigs = async (
         )
       },
     )
-    const found = new Map(answer.map((row) => [row.name, row]))
+    const answerByTopic = new Map(answer.map((row) => [row.name, row]))
     for (const { name } of request) {
-      const { error, message } = found.get(name) ?? { error: -1, message: 'the answer lacks the topic' }
+      const { error, message } = answerByTopic.get(name) ?? { error: -1, message: 'the answer lacks the topic' }
       if (error !== 0) refused.set(name, formatKafkaError(error, message))
     }
   }
@@ -219,18 +229,18 @@ export const readTopicOverrides = async (
 ): Promise<ReadonlyMap<string, Known<ConfigValues>>> => {
   const { by: endpoint } = await cluster.metadata([], signal)
   const by = `DescribeConfigs from ${endpoint}`
-  const found = new Map<string, Known<ConfigValues>>()
+  const overridesByTopic = new Map<string, Known<ConfigValues>>()
   for (const names of inChunks(topics, OVERRIDES_PER_REQUEST)) {
     try {
       const request = { type: 'topic' as const, names, keys: null }
       const answers = await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)
-      for (const answer of answers) found.set(answer.name, knownUnlessRefused(answer, answer.own, by))
+      for (const answer of answers) overridesByTopic.set(answer.name, knownUnlessRefused(answer, answer.own, by))
     } catch (error) {
       signal.throwIfAborted()
-      for (const name of names) found.set(name, unknown(errorMessage(error), by))
+      for (const name of names) overridesByTopic.set(name, unknown(errorMessage(error), by))
     }
   }
-  return new Map(topics.map((name) => [name, found.get(name) ?? unknown('the answer lacks the topic', by)]))
+  return new Map(topics.map((name) => [name, overridesByTopic.get(name) ?? unknown('the answer lacks the topic', by)]))
 }
 
 // The settings of groups and of client metrics.
@@ -259,9 +269,9 @@ const listConfiguredNames = async (
   type: ClientSettings['type'],
   signal: AbortSignal,
 ): Promise<readonly string[] | null> => {
-  const listsAll = await cluster.link(endpoint, 'configs').offers(ListConfigResources, signal)
-  if (!listsAll && type === 'group') return null
-  const { error, resources } = listsAll
+  const listsAnyType = await cluster.link(endpoint, 'configs').offers(ListConfigResources, signal)
+  if (!listsAnyType && type === 'group') return null
+  const { error, resources } = listsAnyType
     ? await cluster.request(endpoint, 'configs', ListConfigResources, type, signal)
     : await cluster.request(endpoint, 'configs', ListClientMetricsResources, null, signal)
   if (error === UNSUPPORTED_VERSION) return []
@@ -280,12 +290,13 @@ export const readClientSettings = (
 ): Promise<Known<readonly ClientSettings[]>> =>
   readOrUnknown('DescribeConfigs', signal, async (by) => {
     const { by: endpoint } = await cluster.metadata([], signal)
-    const found: ClientSettings[] = []
+    const settings: ClientSettings[] = []
     for (const type of CLIENT_SETTING_TYPES) {
       if (!(await hasClientSettings(cluster.link(endpoint, 'configs'), type, signal))) continue
       const listed = await listConfiguredNames(cluster, endpoint, type, signal)
-      const all = listed ?? unique([...groups, ...(await listGroupIds(cluster, signal))]).filter((name) => name !== '')
-      for (const names of inChunks(all.toSorted(), OVERRIDES_PER_REQUEST)) {
+      const candidates =
+        listed ?? unique([...groups, ...(await listGroupIds(cluster, signal))]).filter((name) => name !== '')
+      for (const names of inChunks(candidates.toSorted(), OVERRIDES_PER_REQUEST)) {
         const request = { type, names, keys: null }
         for (const answer of await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)) {
           // This broker cannot list the groups that have settings, so kdr tries all groups. Few have any, so a group
@@ -294,12 +305,12 @@ export const readClientSettings = (
           // A managed service may not know this type of resource.
           if (answer.error === INVALID_REQUEST && (await readCapabilities(cluster, signal)).isService) continue
           throwOnKafkaError(`DescribeConfigs of ${type} ${answer.name}`, answer.error, answer.message)
-          const own = [...answer.own].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
-          if (own.length > 0) found.push({ type, name: answer.name, configs: Object.fromEntries(own) })
+          const overrides = [...answer.own].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
+          if (overrides.length > 0) settings.push({ type, name: answer.name, configs: Object.fromEntries(overrides) })
         }
       }
     }
-    return known(found, by)
+    return known(settings, by)
   })
 
 /** Changes the settings of a group or of a client metrics subscription. Throws `api-not-offered`, or Kafka's error. */

@@ -79,18 +79,18 @@ export const toQuorumVoters = (
   answer: Pick<QuorumResponse, 'leaderId' | 'voters' | 'listeners'>,
   replicas = answer.voters,
 ): readonly QuorumVoter[] => {
-  const now = Math.max(
+  const leaderTime = Math.max(
     ...answer.voters.flatMap(({ lastFetch, lastCaughtUp }) => [Number(lastFetch), Number(lastCaughtUp)]),
   )
-  const ago = ({ id }: QuorumReplica, at: bigint): Millis | null => {
+  const toAge = ({ id }: QuorumReplica, timestamp: bigint): Millis | null => {
     if (id === answer.leaderId) return 0
-    return at < 0n ? null : now - Number(at)
+    return timestamp < 0n ? null : leaderTime - Number(timestamp)
   }
   return replicas.map((voter) => ({
     id: voter.id,
     logEndOffset: voter.logEndOffset,
-    lastFetchAgo: ago(voter, voter.lastFetch),
-    lastCaughtUpAgo: ago(voter, voter.lastCaughtUp),
+    lastFetchAgo: toAge(voter, voter.lastFetch),
+    lastCaughtUpAgo: toAge(voter, voter.lastCaughtUp),
     ...omitUndefined({ directoryId: voter.directoryId ?? undefined, listeners: answer.listeners?.get(voter.id) }),
   }))
 }
@@ -128,6 +128,7 @@ export const readKraftQuorum = async (
     throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
     return answer
   }
+
   const {
     responses: answers,
     failures,
@@ -136,23 +137,27 @@ export const readKraftQuorum = async (
   const denied = 'kafka-cluster-authorization-failed'
   if (answers.length === 0 && failures.some(({ error }) => hasCode(error, denied)))
     throw new KdrError(why, { code: denied })
+  // No broker has answered, so look for other bootstrap addresses in the background, for the next request.
   if (answers.length === 0 && controllers === null) cluster.startRouteChoice()
   if (answers.length === 0) throw noQuorumLeaderError(why)
-  const responses = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)
-  if (responses.length === 0 && answers.includes(KRAFT_PREVIEW))
+
+  // An answer of null comes from a broker without KRaft.
+  const quorums = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)
+  if (quorums.length === 0 && answers.includes(KRAFT_PREVIEW))
     throw new KdrError(KRAFT_PREVIEW_MESSAGE, { code: 'kraft-preview', hint: 'Upgrade Kafka to 3.3 or later' })
-  const best = responses.reduce<QuorumResponse | null>(
+
+  const newestQuorum = quorums.reduce<QuorumResponse | null>(
     (newest, next) => (newest === null || next.leaderEpoch > newest.leaderEpoch ? next : newest),
     null,
   )
-  if (best === null) return null
-  const { leaderId, leaderEpoch, highWatermark, observers } = best
+  if (newestQuorum === null) return null
+  const { leaderId, leaderEpoch, highWatermark, observers } = newestQuorum
   return {
     leaderId,
     leaderEpoch,
     highWatermark,
-    voters: toQuorumVoters(best),
-    observers: toQuorumVoters(best, observers),
+    voters: toQuorumVoters(newestQuorum),
+    observers: toQuorumVoters(newestQuorum, observers),
   }
 }
 
@@ -162,6 +167,7 @@ export const readMetadataOffset = async (
   endpoint: string,
   signal: AbortSignal,
 ): Promise<bigint | null> => {
+  // With KRaft, the epoch of the finalized features in ApiVersions is the offset of the broker's metadata.
   const { epoch = -1n } = (await cluster.request(endpoint, PING_LANE, ApiVersionsFeatures, null, signal)) ?? {}
   return epoch < 0n ? null : epoch
 }

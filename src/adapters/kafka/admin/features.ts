@@ -12,6 +12,7 @@ export const readFeatures = async (cluster: ClusterClient, signal: AbortSignal):
   const { by: endpoint } = await cluster.metadata([], signal)
   const by = `ApiVersions from ${endpoint}`
   const isOffered = await cluster.link(endpoint, 'read').offers(ApiVersionsFeatures, signal)
+  // A broker that does not offer this version of ApiVersions has no features to report.
   const answer = isOffered ? await cluster.request(endpoint, 'read', ApiVersionsFeatures, null, signal) : {}
   if (answer === null) return unknown('the broker has refused the request', by)
 

@@ -33,6 +33,7 @@ export const fetchCoordinatorOffsets = async (
   const answers = await cluster.request(endpoint, 'groups', OffsetFetch, groups, signal)
   return new Map(
     answers.map(({ group, error, offsets }) => {
+      // Offset -1 means that the group has committed nothing for the partition.
       const committed = offsets.filter(({ offset }) => offset >= 0n)
       return [group, error === 0 ? known(committed, by) : unknown(getKafkaErrorName(error), by)]
     }),

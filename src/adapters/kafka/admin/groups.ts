@@ -49,10 +49,12 @@ const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, 
     .request(endpoint, 'read', DescribeCluster, null, signal)
     .catch(onCode({ error: 0, message: null, operations: 0 }, 'api-not-offered'))
   if (error === 0 && (operations & DESCRIBE_OPERATION_BIT) !== 0) return
+
   if ((await readCapabilities(cluster, signal)).isService) {
-    const [any] = await cluster.request(endpoint, 'read', OffsetFetch, [randomUUID()], signal)
-    if (any !== undefined && !getKafkaErrorName(any.error).endsWith('AUTHORIZATION_FAILED')) return
+    const [randomGroup] = await cluster.request(endpoint, 'read', OffsetFetch, [randomUUID()], signal)
+    if (randomGroup !== undefined && !getKafkaErrorName(randomGroup.error).endsWith('AUTHORIZATION_FAILED')) return
   }
+
   throwOnKafkaError(`DescribeCluster at ${endpoint}`, error, message)
   throw groupsIncompleteError(
     'some groups may be missing, because this principal may not describe the cluster',
@@ -60,6 +62,7 @@ const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, 
   )
 }
 
+/** The result of a step that met a coordinator which is loading or has moved. kdr then repeats the whole read. */
 const RETRY = 'retried'
 
 const listBrokerGroups = async (
@@ -84,11 +87,13 @@ const fetchBrokerOffsets = async (
   signal: AbortSignal,
 ): Promise<readonly GroupOffsets[] | typeof RETRY> => {
   const answers = new Map<string, OffsetFetchGroup>()
+  // Share groups commit no offsets.
   const requested = listed.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL).map(({ id }) => id)
-  for (const some of inChunks(requested, GROUPS_PER_FETCH)) {
-    for (const answer of await cluster.request(endpoint, 'read', OffsetFetch, some, signal))
+  for (const chunk of inChunks(requested, GROUPS_PER_FETCH)) {
+    for (const answer of await cluster.request(endpoint, 'read', OffsetFetch, chunk, signal))
       answers.set(answer.group, answer)
   }
+
   const results = [...answers.values()]
   const fatal = results.find(({ error }) => error !== 0 && !COORDINATOR_RETRY_CODES.includes(error))
   if (fatal !== undefined)
@@ -97,7 +102,9 @@ const fetchBrokerOffsets = async (
   const missing = requested.find((group) => !answers.has(group))
   if (missing !== undefined)
     throw groupsIncompleteError(`cannot read the offsets of group ${missing}: the answer lacks the group`)
+
   return listed.map(({ id, state, protocolType }) => {
+    // Offset -1 means that the group has committed nothing for the partition.
     const offsets = (answers.get(id)?.offsets ?? []).filter(({ offset }) => offset >= 0n)
     return { group: id, state, protocolType, offsets }
   })
@@ -140,16 +147,20 @@ const assignToCoordinators = async (
   lists: GroupsByBroker,
   signal: AbortSignal,
 ): Promise<GroupsByBroker | typeof RETRY> => {
+  // `only` is the endpoint of the one broker that lists the group, or null if several do.
   const listedBy = new Map<string, { readonly group: ListedGroup; readonly only: string | null }>()
   for (const [endpoint, groups] of lists)
     for (const group of groups) listedBy.set(group.id, { group, only: listedBy.has(group.id) ? null : endpoint })
+
   const coordinators = new Map<ListedGroup, string>()
   for (const { group, only } of listedBy.values()) {
-    const found = only ?? (await findGroupCoordinator(cluster, 'read', group.id, signal))
-    if (typeof found === 'string') coordinators.set(group, found)
-    else if (COORDINATOR_RETRY_CODES.includes(found.error)) return RETRY
+    const coordinator = only ?? (await findGroupCoordinator(cluster, 'read', group.id, signal))
+    if (typeof coordinator === 'string') coordinators.set(group, coordinator)
+    else if (COORDINATOR_RETRY_CODES.includes(coordinator.error)) return RETRY
     else
-      throw groupsIncompleteError(`cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(found.error)}`)
+      throw groupsIncompleteError(
+        `cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(coordinator.error)}`,
+      )
   }
   return groupBy(coordinators.keys(), (group) => coordinators.get(group) as string)
 }
@@ -170,9 +181,13 @@ const locateAllGroups = async (
   const endpoints = leaders ?? view.brokers
   const lists = await listGroupsByBroker(cluster, endpoints, signal)
   if (lists === RETRY) return RETRY
-  const coordinated = leaders === undefined ? await probeCoordinators(cluster, view, signal) : 'all'
-  if (coordinated === 'some') return RETRY
-  if (coordinated === 'none' && [...lists.values()].every(({ length }) => length === 0)) return lists
+
+  // If the topic is not shown, test whether 'all', only 'some' or 'none' of the possible groups have a coordinator.
+  // With 'some', the lists may be incomplete. With 'none' and empty lists, the cluster has never had a group.
+  const coverage = leaders === undefined ? await probeCoordinators(cluster, view, signal) : 'all'
+  if (coverage === 'some') return RETRY
+  if (coverage === 'none' && [...lists.values()].every(({ length }) => length === 0)) return lists
+
   await assertAllGroupsVisible(cluster, endpoints[0] as string, signal)
   return assignToCoordinators(cluster, lists, signal)
 }
@@ -193,6 +208,7 @@ const locateNamedGroups = async (
   for (const [at, route] of (await findGroupRoutes(cluster, view, names, signal)).entries()) {
     if ('endpoint' in route) endpoints.push(route.endpoint)
     else if (view.leaders !== null) throw groupsIncompleteError(`cannot read group ${names[at]} in ${route.why}`)
+    // Metadata does not show `__consumer_offsets`: either no group has ever existed, or a coordinator is missing.
     else return (await probeCoordinators(cluster, view, signal)) === 'none' ? null : RETRY
   }
   const lists = await listGroupsByBroker(cluster, endpoints, signal)
@@ -271,15 +287,16 @@ const commitWithRetry = async (
   offsets: readonly GroupOffset[],
   signal: AbortSignal,
 ): Promise<void> => {
-  let left = offsets
-  const commitLeft = async (): Promise<ResponseStatus & { readonly what: string }> => {
+  let uncommitted = offsets
+  const commitRest = async (): Promise<ResponseStatus & { readonly what: string }> => {
     const coordinator = await findGroupCoordinator(cluster, 'write', group, signal)
     if (typeof coordinator !== 'string') return { what: `group ${group} has no coordinator`, ...coordinator }
     const refused = listRefusedRows(
-      left,
-      await cluster.request(coordinator, 'write', OffsetCommit, { group, offsets: left }, signal),
+      uncommitted,
+      await cluster.request(coordinator, 'write', OffsetCommit, { group, offsets: uncommitted }, signal),
     )
-    left = refused.map(({ row }) => row)
+    uncommitted = refused.map(({ row }) => row)
+    // Report an error that a retry cannot cure before any other, so that the retries end.
     const worst = refused.find(({ error }) => !COMMIT_RETRY_CODES.includes(error)) ?? refused[0]
     if (worst === undefined) return { what: 'committed', error: 0, message: null }
     return {
@@ -288,7 +305,8 @@ const commitWithRetry = async (
       message: null,
     }
   }
-  const last = await poll(systemClock, commitLeft, {
+
+  const last = await poll(systemClock, commitRest, {
     ...COORDINATOR_RETRIES,
     until: ({ error }) => !COMMIT_RETRY_CODES.includes(error),
     signal,
@@ -306,7 +324,7 @@ export const commitConsumerOffsets = async (
   offsets: readonly GroupOffset[],
   signal: AbortSignal,
 ): Promise<void> => {
-  for (const some of inChunks(offsets, COMMITS_PER_REQUEST)) await commitWithRetry(cluster, group, some, signal)
+  for (const chunk of inChunks(offsets, COMMITS_PER_REQUEST)) await commitWithRetry(cluster, group, chunk, signal)
 }
 
 /**

@@ -1,4 +1,5 @@
-// Parses the records of the KRaft controllers' metadata log, and replays them to get the state of the cluster.
+// Parses the records of the KRaft controllers' metadata log, and replays them to get the state of the cluster. As in
+// Kafka, that state is called an image.
 import { KdrError } from '../../../errors.ts'
 import {
   bool,
@@ -105,6 +106,7 @@ const readRegistration = (reader: WireReader, version: number): MetadataRecord =
   return { kind: 'broker', id, fenced: REGISTRATION_FIELDS.read(reader).fenced }
 }
 
+/** The values of `fenced` in a BrokerRegistrationChangeRecord. Any other value leaves the broker as it is. */
 const FENCED = 1
 const UNFENCED = -1
 
@@ -113,6 +115,7 @@ const REGISTRATION_CHANGE = untagged({ id: i32, epoch: i64, tags: tagged({ fence
     fenced === FENCED || fenced === UNFENCED ? { kind: 'broker', id, fenced: fenced === FENCED } : null,
 )
 
+/** The layout of each kind of record that kdr needs, by Kafka's API key of the record. */
 const RECORD_LAYOUTS: Readonly<Record<number, MetadataRecordLayout>> = {
   0: { newest: 4, read: readRegistration },
   1: { newest: 0, read: (reader) => ({ kind: 'broker-gone', id: reader.i32() }) },
@@ -196,9 +199,9 @@ export class MetadataImage {
     if (record.kind === 'begin') this.#transaction = []
     else if (record.kind === 'abort') this.#transaction = null
     else if (record.kind === 'end') {
-      const all = this.#transaction ?? []
+      const records = this.#transaction ?? []
       this.#transaction = null
-      for (const each of all) this.#replay(each)
+      for (const each of records) this.#replay(each)
     } else if (this.#transaction !== null) this.#transaction.push(record)
     else this.#replay(record)
   }
@@ -208,10 +211,10 @@ export class MetadataImage {
    * if a single broker overrides the default.
    */
   setting(topic: string, key: string): string | null {
-    const own = this.#topicConfigs.get(topic)?.get(key)
-    if (own !== undefined) return own
-    const single = [...this.#brokerConfigs].some(([name, settings]) => name !== '' && settings.has(key))
-    return single ? null : (this.#brokerConfigs.get('')?.get(key) ?? null)
+    const topicValue = this.#topicConfigs.get(topic)?.get(key)
+    if (topicValue !== undefined) return topicValue
+    const isOverriddenByBroker = [...this.#brokerConfigs].some(([name, settings]) => name !== '' && settings.has(key))
+    return isOverriddenByBroker ? null : (this.#brokerConfigs.get('')?.get(key) ?? null)
   }
 
   #replay(record: MetadataRecord): void {
@@ -247,7 +250,8 @@ export class MetadataImage {
   }
 
   /**
-   * A record that names a leader begins a new epoch, even if the leader stays the same (PartitionRegistration.merge).
+   * Applies a partition's change. A record that names a leader begins a new epoch, even if the leader stays the same
+   * (PartitionRegistration.merge).
    */
   #change({ topic, index, change }: Extract<MetadataRecord, { kind: 'partition-changed' }>): void {
     const partitions = this.topics.get(topic)?.partitions

@@ -53,8 +53,11 @@ const findRaftLeader = async (
 /** Follows the metadata log. Each call of `view` fetches the new records, and returns the resulting state. */
 export class MetadataLogReader {
   readonly #cluster: ClusterClient
+  /** The state of the cluster after the records that were replayed so far. */
   #image = new MetadataImage()
+  /** The offset of the next record to replay. */
   #offset = 0n
+  /** The leader epoch of the last replayed batch. The leader uses it to check that kdr's copy matches its log. */
   #lastEpoch = 0
   /** One reader at a time, so that each record is applied only once. */
   readonly #enqueue = createSerialQueue()
@@ -66,6 +69,7 @@ export class MetadataLogReader {
   async view(controllers: readonly string[], signal: AbortSignal): Promise<ControllerMetadata> {
     signal.throwIfAborted()
     const leader = await findRaftLeader(this.#cluster, controllers, signal)
+    // Requests for the controller can now go to this leader while no broker answers.
     this.#cluster.setQuorumLeader(leader.endpoint)
     await this.#enqueue(() => this.#catchUp(leader, signal))
     return this.#buildView(leader, signal)
@@ -77,7 +81,12 @@ export class MetadataLogReader {
     this.#lastEpoch = 0
   }
 
+  /**
+   * Replays the log up to its high watermark. If the leader no longer has the next records, it names a snapshot, which
+   * kdr loads first. If kdr's copy has diverged from the leader's log, kdr starts again from the beginning.
+   */
   async #catchUp({ endpoint, epoch }: RaftLeaderAddress, signal: AbortSignal): Promise<void> {
+    // The high watermark is -1 until a response with records has reported it.
     for (let highWatermark = -1n; highWatermark < 0n || this.#offset < highWatermark; ) {
       const request = {
         leaderEpoch: epoch,
@@ -103,21 +112,22 @@ export class MetadataLogReader {
   }
 
   /** Applies only committed records, because others may still be removed. Returns whether there were any. */
-  #applyBatches(bytes: Buffer, end: bigint): boolean {
-    let any = false
+  #applyBatches(bytes: Buffer, highWatermark: bigint): boolean {
+    let hasApplied = false
     for (const { lastOffset, leaderEpoch, records } of decodeLogBatches(bytes)) {
-      if (lastOffset >= end) break
+      if (lastOffset >= highWatermark) break
       applyRecords(this.#image, records)
       this.#offset = lastOffset + 1n
       this.#lastEpoch = leaderEpoch
-      any = true
+      hasApplied = true
     }
-    return any
+    return hasApplied
   }
 
   async #loadSnapshot(endpoint: string, leaderEpoch: number, id: RaftSnapshotId, signal: AbortSignal): Promise<void> {
     const parts: Buffer[] = []
     let position = 0n
+    // Each response reports the snapshot's size. The 1 only lets the first request go out.
     for (let size = 1n; position < size; ) {
       const answer = await this.#cluster.request(
         endpoint,
@@ -135,6 +145,7 @@ export class MetadataLogReader {
       position += BigInt(answer.bytes.length)
       size = answer.size
     }
+
     this.#restart()
     for (const { records } of decodeLogBatches(Buffer.concat(parts))) applyRecords(this.#image, records)
     this.#offset = id.endOffset

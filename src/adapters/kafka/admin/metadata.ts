@@ -66,12 +66,12 @@ export const buildAclSampleNames = (patterns: readonly TopicAclPattern[], random
 /** Returns the first name that the principal may not describe, or null if it may describe all. */
 const findForbiddenName = async (
   cluster: ClusterClient,
-  by: string,
+  endpoint: string,
   names: readonly string[],
   signal: AbortSignal,
 ): Promise<string | null> => {
   for (const page of inChunks(names, SAMPLES_PER_REQUEST)) {
-    const { topics } = await cluster.request(by, 'read', Metadata, page, signal)
+    const { topics } = await cluster.request(endpoint, 'read', Metadata, page, signal)
     const allowed = new Set(
       topics.filter((topic) => AUTHORIZED_ERROR_CODES.includes(topic.error)).map((topic) => topic.name),
     )
@@ -135,6 +135,7 @@ export const hasBuiltInAuthorizer = async (
   return BUILT_IN_AUTHORIZERS.has(configs?.values.get(AUTHORIZER_KEY))
 }
 
+/** Stands in for the response of a broker that does not offer DescribeAcls. */
 const NO_ACL_REQUEST = { error: -1, patterns: [] }
 
 /**
@@ -157,15 +158,19 @@ const proveNoTopicHidden = (
       .request(metadata.by, 'read', DescribeTopicAcls, null, signal)
       .catch(onCode(NO_ACL_REQUEST, 'api-not-offered'))
     if (error === SECURITY_DISABLED) return known(true, source)
+
     // Another authorizer may store its rules elsewhere and list none: then the list proves nothing.
     const aclsComplete = error === 0 && (patterns.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal)))
     if (!aclsComplete) {
       const onDisks = await compareWithLogDirs(cluster, metadata, signal)
       if (onDisks.known) return onDisks
       const { lacking } = await readCapabilities(cluster, signal)
+      // Go on to the sample names only if the cluster shows its disks to no client. If kdr merely lacks the permission
+      // for the disks or the ACLs, nothing is proved.
       if (lacking.logDirs === undefined) return onDisks
       if (error !== 0 && lacking.acls === undefined) return unknown(formatKafkaError(error), source)
     }
+
     const forbidden = await findForbiddenName(
       cluster,
       metadata.by,
@@ -199,6 +204,7 @@ const FETCH_API_KEY = 1
  */
 const FETCH_VERSION_OF_3_7 = 16
 
+/** The settings of a topic that matter for a recovery, such as its min ISR. This file calls them policies. */
 export type TopicPolicies = Omit<TopicInfo, 'name' | 'id' | 'internal'>
 
 const unknownPolicies = (why: string, source: string): TopicPolicies => ({
@@ -216,6 +222,7 @@ const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCap
   return {
     minIsrCapped,
     ...(tiering != null && { isTiered: tiering === 'true' }),
+    // A restore marks a topic in its settings for as long as it loads records into it.
     ...(showsLoadMarker(answer.values) && { isLoading: true }),
     minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : toMissingSetting(MIN_ISR_CONFIG, source),
     uncleanElection:
@@ -233,11 +240,11 @@ const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCap
  */
 export const readTopicPolicies = async (
   cluster: ClusterClient,
-  by: string,
+  endpoint: string,
   topics: readonly string[],
   signal: AbortSignal,
 ): Promise<(topic: string) => TopicPolicies> => {
-  const source = `DescribeConfigs from ${by}`
+  const source = `DescribeConfigs from ${endpoint}`
   const policies = new Map<string, TopicPolicies>()
   const pendingBroker = cluster.findPendingConfigsBroker()
   if (pendingBroker !== undefined)
@@ -246,18 +253,21 @@ export const readTopicPolicies = async (
         `${pendingBroker} has not answered an earlier DescribeConfigs yet: check whether ZooKeeper is down`,
         source,
       )
+
   let why = 'the answer lacks the topic'
   try {
-    const link = cluster.link(by, 'read')
-    const capped = (await link.newest(FETCH_API_KEY, signal)) >= FETCH_VERSION_OF_3_7
-    // In KRaft, a broker has all settings in memory, and can answer two requests at a time.
+    const link = cluster.link(endpoint, 'read')
+    const minIsrCapped = (await link.newest(FETCH_API_KEY, signal)) >= FETCH_VERSION_OF_3_7
+    // A lane is one of the connections to a broker. With KRaft, the broker has all settings in memory, so kdr uses two
+    // lanes at a time. With ZooKeeper, the request may hang, so it goes on the lane `configs`.
     const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['read', 'fetch'] : ['configs']
+    // The lanes share this iterator, so each page is sent only once.
     const pages = [...inChunks(topics, TOPICS_PER_REQUEST)].values()
     const drainPages = async (lane: RequestLane) => {
       for (const names of pages) {
         const request = { type: 'topic' as const, names, keys: POLICY_KEYS }
-        const answers = await cluster.request(by, lane, DescribeConfigs, request, signal)
-        for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, capped))
+        const answers = await cluster.request(endpoint, lane, DescribeConfigs, request, signal)
+        for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, minIsrCapped))
       }
     }
     await Promise.all(lanes.map(drainPages))
@@ -307,25 +317,26 @@ const readElr = async (
 const toElrKey = (topic: string, partition: number): string => `${topic} ${partition}`
 const NO_REPLICAS: readonly number[] = []
 
+/** Combines a partition's Metadata with its ELR. `elr: null` in the result means that the ELR is unknown. */
 const toPartitionRow = (
   topic: string,
   row: MetadataPartition,
   elr: ReadonlyMap<string, ElrPartition> | null,
 ): PartitionRow => {
   const { partition, leader, leaderEpoch, replicas, isr } = row
-  const plain = { topic, partition, leader, leaderEpoch, replicas, isr }
-  if (elr === null || !mayHaveElr(row)) return { ...plain, elr: NO_REPLICAS, lastKnownElr: NO_REPLICAS }
-  const found = elr.get(toElrKey(topic, partition))
+  const metadataRow = { topic, partition, leader, leaderEpoch, replicas, isr }
+  if (elr === null || !mayHaveElr(row)) return { ...metadataRow, elr: NO_REPLICAS, lastKnownElr: NO_REPLICAS }
+  const described = elr.get(toElrKey(topic, partition))
   // Metadata and DescribeTopicPartitions came from the same broker. If the second response is usable and not older, kdr
   // takes all fields from it, so that they describe the same moment.
   if (
-    found === undefined ||
-    (found.error !== 0 && found.error !== LEADER_NOT_AVAILABLE) ||
-    found.leaderEpoch < leaderEpoch
+    described === undefined ||
+    (described.error !== 0 && described.error !== LEADER_NOT_AVAILABLE) ||
+    described.leaderEpoch < leaderEpoch
   ) {
-    return { ...plain, elr: null, lastKnownElr: null }
+    return { ...metadataRow, elr: null, lastKnownElr: null }
   }
-  const { error: _, ...fields } = found
+  const { error: _, ...fields } = described
   return { topic, ...fields }
 }
 
@@ -358,25 +369,25 @@ export const readMetadataView = async (cluster: ClusterClient, signal: AbortSign
   const { answer, by } = metadata
   const source = `Metadata from ${by}`
   const names = answer.topics.map((topic) => topic.name)
-  const [policy, elr, complete] = await Promise.all([
+  const [policiesOf, elr, complete] = await Promise.all([
     readTopicPolicies(cluster, by, names, signal),
     readElr(cluster, metadata, signal),
     proveNoTopicHidden(cluster, metadata, signal),
   ])
-  const missing = findUnreadableTopic(answer)
+  const whyUnreadable = findUnreadableTopic(answer)
   return {
     clusterId: answer.clusterId,
     controllerId: answer.controllerId,
     brokers: listBrokers(answer),
     partitions: PartitionTable.byTopic(
-      answer.topics.map((topic) => toTopicInfo(topic, policy(topic.name), source)),
+      answer.topics.map((topic) => toTopicInfo(topic, policiesOf(topic.name), source)),
       countMetadataPartitions(answer),
       (at) => {
         const { name, partitions } = answer.topics[at] as MetadataTopic
         return partitions.map((row) => toPartitionRow(name, row, elr))
       },
     ),
-    complete: missing === null ? complete : unknown(missing, source),
+    complete: whyUnreadable === null ? complete : unknown(whyUnreadable, source),
     by,
   }
 }
@@ -392,6 +403,7 @@ export const readPartialMetadata = async (
 ): Promise<PartialMetadata> => {
   const { answer, by } = await cluster.metadata(names, signal)
   const toRow = (topic: string, { partition, leader, leaderEpoch, replicas, isr }: MetadataPartition): PartitionRow => {
+    // A partition with a leader and a full ISR has no ELR. For any other, the ELR is not read here and stays unknown.
     const elr = leader >= 0 && isr.length === replicas.length ? NO_REPLICAS : null
     return { topic, partition, leader, leaderEpoch, replicas, isr, elr, lastKnownElr: elr }
   }
@@ -416,6 +428,7 @@ export const readBackupTopics = async (
     clusterId: answer.clusterId,
     brokers: listBrokers(answer),
     topics: answer.topics.filter(isTopicReadable),
+    // A managed service may have groups and transactions without showing Kafka's internal topics for them.
     ...(names === null && (await readCapabilities(cluster, signal)).isService && { mayHideInternal: true as const }),
     missing: answer.topics
       .filter((topic) => !isTopicReadable(topic))

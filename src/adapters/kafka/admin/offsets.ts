@@ -35,7 +35,9 @@ const SEARCH_TIMEOUT_MS: Millis = 4000
 
 type OffsetLookup = PartitionResponse<ListOffsetsRow>
 
+/** The state of the binary search for one partition's latest record. */
 interface TimestampSearch {
+  /** The position of the partition in the input. */
   readonly index: number
   readonly at: TopicPartition
   /** The latest record is the one in `found`, or its time is at least `from` and before `to`. */
@@ -46,6 +48,7 @@ interface TimestampSearch {
 
 const computeMidpoint = ({ from, to }: TimestampSearch): bigint => from + (to - from) / 2n
 
+/** Halves the range of a search with the answer for its midpoint. An error ends the search, by emptying its range. */
 const narrowSearch = (search: TimestampSearch, lookup: OffsetLookup): TimestampSearch => {
   if ('why' in lookup || lookup.answer.error !== 0) return { ...search, to: search.from, found: lookup }
   if (lookup.answer.offset >= 0n) return { ...search, from: lookup.answer.timestamp + 1n, found: lookup }
@@ -71,14 +74,14 @@ const searchLatestRecords = async (
   }
   const results: OffsetLookup[] = partitions.map(() => timedOut)
   const deadline = performance.now() + SEARCH_TIMEOUT_MS
-  let open = partitions.map(
+  let searches = partitions.map(
     (at, index): TimestampSearch => ({ index, at, from: 0n, to: FAR_FUTURE_MS, found: timedOut }),
   )
-  while (open.length > 0 && performance.now() < deadline) {
-    const answers = await listOffsets(open.map((search) => ({ ...search.at, timestamp: computeMidpoint(search) })))
-    const next = open.map((search, at) => narrowSearch(search, answers[at] ?? timedOut))
-    for (const { index, from, to, found } of next) if (from >= to) results[index] = found
-    open = next.filter(({ from, to }) => from < to)
+  while (searches.length > 0 && performance.now() < deadline) {
+    const answers = await listOffsets(searches.map((search) => ({ ...search.at, timestamp: computeMidpoint(search) })))
+    const narrowed = searches.map((search, at) => narrowSearch(search, answers[at] ?? timedOut))
+    for (const { index, from, to, found } of narrowed) if (from >= to) results[index] = found
+    searches = narrowed.filter(({ from, to }) => from < to)
   }
   return results
 }
@@ -95,6 +98,7 @@ const TIMESTAMP_BY_QUERY = {
   'local-epoch': MAX_TIMESTAMP,
 }
 
+/** Returns the fields of ListOffsets for a query. A follower answers only a request with the debugging replica id. */
 const toListOffsetsFields = (query: OffsetQuery) => ({
   replica: query.kind.startsWith('local-') ? DEBUGGING_REPLICA_ID : CONSUMER_REPLICA_ID,
   isolation: query.kind === 'last-stable' ? READ_COMMITTED : READ_UNCOMMITTED,
@@ -114,11 +118,18 @@ const searchLeaderlessLatest = async (
   const leaders = await cluster.leaders(partitions, signal)
   const leaderless = partitions.filter((_, at) => !('endpoint' in (leaders[at] ?? {})))
   const fields = { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
-  const found = await searchLatestRecords(leaderless, (rows) => {
+  const latestRecords = await searchLatestRecords(leaderless, (rows) => {
     const routes = rows.map(() => route)
-    return requestByRoute(cluster, rows, routes, ListOffsets, (own) => ({ ...fields, partitions: own }), signal)
+    return requestByRoute(
+      cluster,
+      rows,
+      routes,
+      ListOffsets,
+      (brokerRows) => ({ ...fields, partitions: brokerRows }),
+      signal,
+    )
   })
-  const byName = new Map(leaderless.map((row, at) => [formatPartition(row), found[at]]))
+  const byName = new Map(leaderless.map((row, at) => [formatPartition(row), latestRecords[at]]))
   return partitions.map(
     (row) =>
       byName.get(formatPartition(row)) ?? {
@@ -131,6 +142,7 @@ const searchLeaderlessLatest = async (
 
 type LocalOffsetQuery = Extract<OffsetQuery, { broker: number }>
 
+/** Asks the broker that the query names about its own replicas, whether or not it leads them. */
 const listLocalOffsets = async (
   cluster: ClusterClient,
   query: LocalOffsetQuery,
@@ -146,6 +158,7 @@ const listLocalOffsets = async (
     !(await isOfferedOrUnreachable(cluster, endpoint, 'read', ListOffsets, signal))
   )
     return searchLeaderlessLatest(cluster, partitions, route, signal)
+
   const routes = partitions.map(() => route)
   return requestByRoute(
     cluster,
@@ -212,11 +225,11 @@ export const readEpochEndOffsets = async (
   const results = await requestFromLeaders(cluster, partitions, OffsetForLeaderEpoch, (rows) => rows, signal)
   const isUnoffered = results.some((result) => 'why' in result && result.code === 'not-offered')
   if (isUnoffered && (await readCapabilities(cluster, signal)).lacking.leaderEpochs !== undefined) {
-    const ends = await listPartitionOffsets(cluster, { kind: 'high-watermark' }, partitions, signal)
-    return ends.map(({ topic, partition, offset }) => ({ topic, partition, endOffset: offset, epoch: null }))
+    const highWatermarks = await listPartitionOffsets(cluster, { kind: 'high-watermark' }, partitions, signal)
+    return highWatermarks.map(({ topic, partition, offset }) => ({ topic, partition, endOffset: offset, epoch: null }))
   }
   return results.map((result, at) => {
-    const { topic, partition, epoch: requested } = partitions[at] as TopicPartition & { epoch: number }
+    const { topic, partition, epoch: requestedEpoch } = partitions[at] as TopicPartition & { epoch: number }
     if ('why' in result) return { topic, partition, endOffset: unknown(result.why, result.by), epoch: null }
     const { error, epoch, endOffset } = result.answer
     if (error !== 0) return { topic, partition, endOffset: unknown(getKafkaErrorName(error), result.by), epoch: null }
@@ -224,7 +237,7 @@ export const readEpochEndOffsets = async (
       return {
         topic,
         partition,
-        endOffset: unknown(`the leader knows no epoch ${requested} or lower`, result.by),
+        endOffset: unknown(`the leader knows no epoch ${requestedEpoch} or lower`, result.by),
         epoch: null,
       }
     return { topic, partition, endOffset: known(endOffset, result.by), epoch }

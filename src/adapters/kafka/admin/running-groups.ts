@@ -30,6 +30,7 @@ const DESCRIBE_MESSAGES = [
   ['streams', StreamsGroupDescribe],
 ] as const
 
+/** Describes a running group. Its `topics` are null if it subscribes to some, but kdr cannot see to which. */
 const toRunningGroup = ({ id, protocolType }: ListedGroup, described: GroupMembers | undefined): RunningGroup => {
   const members = described?.members ?? []
   const subscribes = DESCRIBE_MESSAGES.some(([type]) => type === protocolType)
@@ -50,16 +51,19 @@ const listBrokerRunningGroups = async (
   const { error, groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
   throwOnKafkaError(`ListGroups of ${endpoint}`, error)
   const running = groups.filter(isGroupRunning)
+
   const described = new Map<string, GroupMembers>()
   for (const [type, message] of DESCRIBE_MESSAGES) {
-    const left = running.filter(({ id, protocolType }) => protocolType === type && !described.has(id))
-    if (left.length === 0 || !(await cluster.link(endpoint, 'read').offers(message, signal))) continue
-    for (const some of inChunks(left, GROUPS_PER_REQUEST)) {
-      const ids = some.map(({ id }) => id)
+    const undescribed = running.filter(({ id, protocolType }) => protocolType === type && !described.has(id))
+    if (undescribed.length === 0 || !(await cluster.link(endpoint, 'read').offers(message, signal))) continue
+    for (const chunk of inChunks(undescribed, GROUPS_PER_REQUEST)) {
+      const ids = chunk.map(({ id }) => id)
       for (const answer of await cluster.request(endpoint, 'read', message, ids, signal))
         if (answer.error === 0 && answer.state !== 'Dead') described.set(answer.group, answer)
     }
   }
+
+  // Drop a group whose last member has left since it was listed. A group that could not be described stays.
   return running
     .filter(({ id }) => described.get(id)?.members.length !== 0)
     .map((listed) => toRunningGroup(listed, described.get(listed.id)))
@@ -77,6 +81,7 @@ export const listRunningGroups = async (
     throw new KdrError(`not every broker listed its groups: ${joinErrorMessages(errors)}`, {
       code: 'groups-incomplete',
     })
+
   // Some managed services list all groups at every broker, but only the coordinator describes them. The sort puts
   // described entries last, so that they win in the map.
   const hiddenFirst = values.flat().sort((a, b) => Number(b.topics === null) - Number(a.topics === null))

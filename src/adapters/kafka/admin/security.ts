@@ -56,6 +56,10 @@ const OPERATIONS_OMITTED = -(2 ** 31)
 
 type AuthorizedOperationsRow = { readonly name: string; readonly error: number; readonly operations: number }
 
+/**
+ * Returns the permissions in a response, whose `operations` has one bit for each. With an error, a 0 there does not
+ * prove that kdr has none, so the error decides.
+ */
 const toKnownOperations = ({ error, operations }: AuthorizedOperationsRow, by: string): Known<AclOperations> => {
   if (operations !== OPERATIONS_OMITTED && (operations !== 0 || error === 0))
     return known(parseOperationBits(operations), by)
@@ -72,38 +76,40 @@ const readAuthorizedOperations = async (
   signal: AbortSignal,
 ): Promise<readonly (readonly [string, Known<AclOperations>])[]> => {
   const by = `${message.name} from ${endpoint}`
-  const found: (readonly [string, Known<AclOperations>])[] = []
-  for (const some of inChunks(names, NAMES_PER_REQUEST)) {
+  const permissions: (readonly [string, Known<AclOperations>])[] = []
+  for (const chunk of inChunks(names, NAMES_PER_REQUEST)) {
     try {
-      for (const row of await cluster.request(endpoint, 'read', message, some, signal))
-        found.push([row.name, toKnownOperations(row, by)])
+      for (const row of await cluster.request(endpoint, 'read', message, chunk, signal))
+        permissions.push([row.name, toKnownOperations(row, by)])
     } catch (error) {
       signal.throwIfAborted()
-      for (const name of some) found.push([name, unknown(errorMessage(error), by)])
+      for (const name of chunk) permissions.push([name, unknown(errorMessage(error), by)])
     }
   }
-  return found
+  return permissions
 }
 
 const toPermissionMap = (
   names: readonly string[],
-  found: readonly (readonly [string, Known<AclOperations>])[],
+  permissions: readonly (readonly [string, Known<AclOperations>])[],
 ): ReadonlyMap<string, Known<AclOperations>> => {
-  const byName = new Map(found)
+  const byName = new Map(permissions)
   return new Map(names.map((name) => [name, byName.get(name) ?? unknown('the answer lacks this name', 'the brokers')]))
 }
 
-/** Sorts groups by the endpoint of their coordinator. A group without a coordinator goes to the broker `by`. */
+/** Sorts groups by the endpoint of their coordinator. A group without a coordinator goes to `fallbackEndpoint`. */
 const groupByCoordinator = async (
   cluster: ClusterClient,
   groups: readonly string[],
-  by: string,
+  fallbackEndpoint: string,
   signal: AbortSignal,
 ): Promise<Map<string, string[]>> => {
   if (groups.length === 0) return new Map()
   const routes = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), groups, signal)
-  const endpoints = new Map(routes.map((route, at) => [groups[at], 'endpoint' in route ? route.endpoint : by]))
-  return groupBy(groups, (group) => endpoints.get(group) ?? by)
+  const endpoints = new Map(
+    routes.map((route, at) => [groups[at], 'endpoint' in route ? route.endpoint : fallbackEndpoint]),
+  )
+  return groupBy(groups, (group) => endpoints.get(group) ?? fallbackEndpoint)
 }
 
 const readClusterOperations = (
@@ -141,27 +147,28 @@ export const readKafkaPermissions = async (
     .request(by, 'read', DescribeTopicAcls, null, signal)
     .catch(unlessAborted(signal, () => null))
   if (acls?.error === SECURITY_DISABLED) {
-    const all = known(ALL_ACL_OPERATIONS, `DescribeAcls from ${by}`)
+    const allOperations = known(ALL_ACL_OPERATIONS, `DescribeAcls from ${by}`)
     return {
       principal,
-      cluster: all,
-      topics: new Map(topics.map((name) => [name, all])),
-      groups: new Map(groups.map((name) => [name, all])),
+      cluster: allOperations,
+      topics: new Map(topics.map((name) => [name, allOperations])),
+      groups: new Map(groups.map((name) => [name, allOperations])),
     }
   }
+
   const coordinators = await groupByCoordinator(cluster, groups, by, signal)
-  const [own, ofTopics, ofGroups] = await Promise.all([
+  const [ofCluster, ofTopics, ofGroups] = await Promise.all([
     readClusterOperations(cluster, by, signal),
     readAuthorizedOperations(cluster, by, MetadataWithPermissions, topics, signal),
     Promise.all(
-      [...coordinators].map(([endpoint, some]) =>
-        readAuthorizedOperations(cluster, endpoint, DescribeGroupsWithPermissions, some, signal),
+      [...coordinators].map(([endpoint, chunk]) =>
+        readAuthorizedOperations(cluster, endpoint, DescribeGroupsWithPermissions, chunk, signal),
       ),
     ),
   ])
   return {
     principal,
-    cluster: own,
+    cluster: ofCluster,
     topics: toPermissionMap(topics, ofTopics),
     groups: toPermissionMap(groups, ofGroups.flat()),
   }
@@ -255,14 +262,14 @@ export const changeAclBindings = async (
   const denying = bindings.filter(({ permission }) => permission === 'DENY')
   const others = bindings.filter(({ permission }) => permission !== 'DENY')
   const controller = openControllerChannel(cluster)
-  for (const some of [...inChunks(denying, ENTRIES_PER_REQUEST), ...inChunks(others, ENTRIES_PER_REQUEST)]) {
+  for (const chunk of [...inChunks(denying, ENTRIES_PER_REQUEST), ...inChunks(others, ENTRIES_PER_REQUEST)]) {
     const { answer } = await requestFromController(
       controller,
       verb === 'create' ? CreateAcls : DeleteAcls,
-      some,
+      chunk,
       signal,
     )
-    for (const [at, { resourceType, resourceName, principal }] of some.entries()) {
+    for (const [at, { resourceType, resourceName, principal }] of chunk.entries()) {
       const { error, message } = answer[at] ?? { error: -1, message: 'the answer lacks the ACL' }
       if (error !== 0)
         throw kafkaResponseError(
@@ -284,12 +291,12 @@ export const alterClientQuotas = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const controller = openControllerChannel(cluster)
-  for (const some of inChunks(quotas, ENTRIES_PER_REQUEST)) {
-    const { answer, endpoint } = await requestFromController(controller, AlterClientQuotas, some, signal)
+  for (const chunk of inChunks(quotas, ENTRIES_PER_REQUEST)) {
+    const { answer, endpoint } = await requestFromController(controller, AlterClientQuotas, chunk, signal)
     const failed = answer.find(({ error }) => error !== 0)
     if (failed !== undefined)
       throw kafkaResponseError(`cannot set the quota of ${formatQuotaEntity(failed)}`, failed.error, failed.message)
-    if (answer.length < some.length)
+    if (answer.length < chunk.length)
       throw kafkaResponseError(`AlterClientQuotas at ${endpoint}`, -1, 'the answer lacks some quotas')
   }
 }
@@ -308,6 +315,7 @@ export const upsertScramUser = async (
     throw new KdrError(`cannot create user ${user}: kdr does not support ${mechanism}`, {
       code: 'scram-mechanism-unknown',
     })
+
   const salt = randomBytes(24)
   const credential = {
     user,

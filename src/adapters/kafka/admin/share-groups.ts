@@ -32,7 +32,10 @@ const OFFSETS_PER_REQUEST = 200
  */
 const READ_RETRIES = { every: 250, timeout: seconds(3) }
 
-/** Returns the first error of the group or of one of its partitions, except the `ignored` ones. */
+/**
+ * Returns the first error of the group or of one of its partitions, except the `ignored` ones. If there is none, it
+ * returns the answer itself.
+ */
 const findError = (
   answer: ResponseStatus & { readonly topics: readonly { readonly partitions: readonly ResponseStatus[] }[] },
   ignored: readonly number[] = [],
@@ -41,6 +44,7 @@ const findError = (
     ({ error }) => error !== 0 && !ignored.includes(error),
   ) ?? answer
 
+/** A share group's start offset in one partition. `key` identifies its records in `__share_group_state`. */
 type ShareStart = GroupOffset & { readonly key: string }
 type ShareGroupRow = readonly [group: string, offsets: Known<readonly ShareStart[]>]
 
@@ -70,14 +74,14 @@ const readBrokerShareGroups = async (
   const { groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
   const ids = groups.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL).map(({ id }) => id)
   const rows: ShareGroupRow[] = []
-  for (const some of inChunks(ids, GROUPS_PER_REQUEST)) {
-    const read = poll(systemClock, () => cluster.request(endpoint, 'read', DescribeShareGroupOffsets, some, signal), {
+  for (const chunk of inChunks(ids, GROUPS_PER_REQUEST)) {
+    const read = poll(systemClock, () => cluster.request(endpoint, 'read', DescribeShareGroupOffsets, chunk, signal), {
       ...READ_RETRIES,
       until: (answers) => !answers.some((answer) => COORDINATOR_RETRY_CODES.includes(findError(answer).error)),
       signal,
     })
     const onFailure = unlessAborted(signal, (error) =>
-      some.map((group): ShareGroupRow => [group, unknown(errorMessage(error), by)]),
+      chunk.map((group): ShareGroupRow => [group, unknown(errorMessage(error), by)]),
     )
     rows.push(...(await read.then((answers) => answers.map((answer) => toShareGroupRow(answer, by)), onFailure)))
   }
@@ -97,8 +101,9 @@ const PARALLEL_STATE_READS = 8
 type StateReader = Pick<KafkaReader, 'offsets' | 'fetch'>
 
 /**
- * Returns the first offset from `start` on that is not done, which means neither acknowledged nor archived. The result
- * never passes a record that is still open, even if later ones are done.
+ * Returns the first offset from `start` on that is not done. A done record is acknowledged or archived. With start 10
+ * and the done ranges 10-14 and 17-19, the result is 15. The state records before the last snapshot do not count,
+ * because the snapshot replaces them.
  */
 export const skipDoneRecords = (start: bigint, records: readonly ShareStateRecord[]): bigint =>
   records
@@ -112,20 +117,23 @@ export const skipDoneRecords = (start: bigint, records: readonly ShareStateRecor
     .sort((a, b) => Number(a.first - b.first))
     .reduce((next, { first, last }) => (first <= next && next <= last ? last + 1n : next), start)
 
+/** Reads the last records of one partition of `__share_group_state`. */
 const readStateTail = async (reader: StateReader, partition: number, signal: AbortSignal) => {
-  const at = { topic: SHARE_STATE_TOPIC, partition }
+  const statePartition = { topic: SHARE_STATE_TOPIC, partition }
   const readOffset = async (kind: 'log-start' | 'high-watermark') => {
-    const [answer] = await reader.offsets({ kind }, [at], signal)
-    if (answer?.offset.known !== true) throw new Error(`the offsets of ${formatPartition(at)} could not be read`)
+    const [answer] = await reader.offsets({ kind }, [statePartition], signal)
+    if (answer?.offset.known !== true)
+      throw new Error(`the offsets of ${formatPartition(statePartition)} could not be read`)
     return answer.offset.value
   }
   const [start, end] = await Promise.all([readOffset('log-start'), readOffset('high-watermark')])
+
   const states: ShareStateRecord[] = []
-  for (let from = end - start > STATE_TAIL_RECORDS ? end - STATE_TAIL_RECORDS : start; from < end; ) {
-    const { records, next } = await reader.fetch(at, from, { maxBytes: MIB, maxWait: 100 }, signal)
-    if (next <= from) throw new Error(`${formatPartition(at)} ends before ${end}`)
+  for (let position = end - start > STATE_TAIL_RECORDS ? end - STATE_TAIL_RECORDS : start; position < end; ) {
+    const { records, next } = await reader.fetch(statePartition, position, { maxBytes: MIB, maxWait: 100 }, signal)
+    if (next <= position) throw new Error(`${formatPartition(statePartition)} ends before ${end}`)
     for (const record of records) states.push(parseShareStateRecord(record))
-    from = next
+    position = next
   }
   return states
 }
@@ -143,13 +151,14 @@ const advanceStarts = async (
   const advanced = new Map<string, bigint>()
   if (starts.length === 0) return advanced
   const { answer } = await cluster.metadata([SHARE_STATE_TOPIC], signal)
-  const count = answer.topics.find(({ name }) => name === SHARE_STATE_TOPIC)?.count ?? 0
-  if (count === 0) return advanced
-  const byPartition = groupBy(starts, ({ key }) => computeCoordinatorPartition(key, count))
-  await mapConcurrently([...byPartition], PARALLEL_STATE_READS, async ([partition, own]) => {
+  const partitionCount = answer.topics.find(({ name }) => name === SHARE_STATE_TOPIC)?.count ?? 0
+  if (partitionCount === 0) return advanced
+
+  const byPartition = groupBy(starts, ({ key }) => computeCoordinatorPartition(key, partitionCount))
+  await mapConcurrently([...byPartition], PARALLEL_STATE_READS, async ([partition, partitionStarts]) => {
     const tail = readStateTail(reader, partition, systemClock.deadline(STATE_TIMEOUT_MS, signal))
     const byKey = groupBy(await tail.catch(unlessAborted(signal, () => [])), ({ key }) => key)
-    for (const { key, offset } of own) advanced.set(key, skipDoneRecords(offset, byKey.get(key) ?? []))
+    for (const { key, offset } of partitionStarts) advanced.set(key, skipDoneRecords(offset, byKey.get(key) ?? []))
   })
   return advanced
 }
@@ -163,8 +172,10 @@ export const readShareGroupOffsets = async (
   const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const requests = endpoints.map((endpoint) => readBrokerShareGroups(cluster, endpoint, signal))
   const { values } = await settleAll(requests, signal)
+
   // Several brokers list a group while it moves. The answer of its coordinator comes last, and counts.
   const groups = new Map(values.flat().sort(([, a], [, b]) => Number(a.known) - Number(b.known)))
+
   const advanced = await advanceStarts(cluster, reader, listKnownValues([...groups.values()]).flat(), signal)
   const advance = ({ key, ...row }: ShareStart): GroupOffset => ({ ...row, offset: advanced.get(key) ?? row.offset })
   return new Map(Array.from(groups, ([group, read]) => [group, mapKnown(read, (starts) => starts.map(advance))]))
@@ -186,11 +197,11 @@ export const alterShareGroupOffsets = async (
   offsets: readonly GroupOffset[],
   signal: AbortSignal,
 ): Promise<void> => {
-  for (const some of inChunks(offsets, OFFSETS_PER_REQUEST)) {
+  for (const chunk of inChunks(offsets, OFFSETS_PER_REQUEST)) {
     const alter = async (): Promise<ResponseStatus> => {
       const coordinator = await findGroupCoordinator(cluster, 'write', group, signal)
       if (typeof coordinator !== 'string') return coordinator
-      const request = { group, offsets: some }
+      const request = { group, offsets: chunk }
       return findError(
         await cluster.request(coordinator, 'write', AlterShareGroupOffsets, request, signal, ADMIN_RETRIES.timeout),
       )

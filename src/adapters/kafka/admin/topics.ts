@@ -56,10 +56,10 @@ export const countMissingLeaders = (
 ): Map<string, number> => {
   const missing = new Map(Array.from(counts.keys(), (name) => [name, 0]))
   for (const { topics } of views) {
-    const found = new Map(topics.map(({ name, partitions }) => [name, partitions]))
+    const partitionsByTopic = new Map(topics.map(({ name, partitions }) => [name, partitions]))
     for (const [name, count] of counts) {
-      const led = (found.get(name) ?? []).filter(({ leader }) => leader >= 0).length
-      missing.set(name, Math.max(missing.get(name) ?? 0, count - led))
+      const withLeader = (partitionsByTopic.get(name) ?? []).filter(({ leader }) => leader >= 0).length
+      missing.set(name, Math.max(missing.get(name) ?? 0, count - withLeader))
     }
   }
   return missing
@@ -75,15 +75,17 @@ const measureWorkLeft = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, number>> => {
   const views = (await cluster.metadataFromAll([...counts.keys()], signal)).map(({ answer }) => answer)
-  const missing = countMissingLeaders(views, counts)
-  const work = new Map(Array.from(counts, ([topic, count]) => [topic, count + (missing.get(topic) ?? 0)]))
+  const missingLeaders = countMissingLeaders(views, counts)
+  // At first no log counts as open: a topic of 3 partitions with 1 missing leader has 3 + 1 unmet conditions.
+  const unmet = new Map(Array.from(counts, ([topic, count]) => [topic, count + (missingLeaders.get(topic) ?? 0)]))
 
+  // A leader that returns a high watermark has opened its log. Only topics that have all their leaders are asked.
   const rows = [...counts].flatMap(([topic, length]) =>
-    missing.get(topic) === 0 ? Array.from({ length }, (_, partition) => ({ topic, partition })) : [],
+    missingLeaders.get(topic) === 0 ? Array.from({ length }, (_, partition) => ({ topic, partition })) : [],
   )
   for (const { topic, offset } of await listPartitionOffsets(cluster, { kind: 'high-watermark' }, rows, signal))
-    if (offset.known) work.set(topic, (work.get(topic) ?? 0) - 1)
-  return work
+    if (offset.known) unmet.set(topic, (unmet.get(topic) ?? 0) - 1)
+  return unmet
 }
 
 /**
@@ -95,25 +97,31 @@ const waitUntilWritable = async (
   topics: readonly CreatableTopic[],
   signal: AbortSignal,
 ): Promise<void> => {
-  const left = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
-  let least = Number.POSITIVE_INFINITY
+  const pendingTopics = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
+  let lowestTotal = Number.POSITIVE_INFINITY
   const hasProgressed = async (): Promise<boolean> => {
-    const work = await measureWorkLeft(cluster, left, signal)
-    for (const [name, amount] of work) if (amount === 0) left.delete(name)
-    const [before, total] = [least, sumBy([...work.values()], (amount) => amount)]
-    least = Math.min(least, total)
-    return total < before
+    const unmet = await measureWorkLeft(cluster, pendingTopics, signal)
+    for (const [name, amount] of unmet) if (amount === 0) pendingTopics.delete(name)
+    const [previousLowest, total] = [lowestTotal, sumBy([...unmet.values()], (amount) => amount)]
+    lowestTotal = Math.min(lowestTotal, total)
+    return total < previousLowest
   }
+
   const waitForProgress = (): Promise<void> => {
-    const [first] = left.keys()
+    const [first] = pendingTopics.keys()
     const what =
-      left.size === 1
+      pendingTopics.size === 1
         ? `topic ${first} does not have all its leaders`
-        : `${left.size} new topics do not have all their leaders`
+        : `${pendingTopics.size} new topics do not have all their leaders`
     return waitUntilSettled(what, hasProgressed, signal)
   }
-  if (left.size > 0)
-    await poll(systemClock, waitForProgress, { until: () => left.size === 0, every: getAdminRetryDelay, signal })
+
+  if (pendingTopics.size > 0)
+    await poll(systemClock, waitForProgress, {
+      until: () => pendingTopics.size === 0,
+      every: getAdminRetryDelay,
+      signal,
+    })
 }
 
 const countNewPartitions = (topic: CreatableTopic): number =>
@@ -133,16 +141,16 @@ const createTopicBatch = async (
   signal: AbortSignal,
 ): Promise<TopicChangeResult[]> => {
   const outcomes = new Map<string, TopicChangeResult>()
-  let left = topics
+  let pendingTopics = topics
   const tryCreate = async (): Promise<boolean> => {
-    const request = { topics: left, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: false }
+    const request = { topics: pendingTopics, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: false }
     const { answer } = await controller.request(CreateTopics, request, signal)
     const byName = new Map(answer.map((outcome) => [outcome.name, outcome]))
-    for (const { name } of left)
+    for (const { name } of pendingTopics)
       outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
-    left = left.filter(({ name }) => RETRY_CODES.includes(byName.get(name)?.error ?? -1))
-    if (left.length > 0) controller.invalidate()
-    return left.length === 0
+    pendingTopics = pendingTopics.filter(({ name }) => RETRY_CODES.includes(byName.get(name)?.error ?? -1))
+    if (pendingTopics.length > 0) controller.invalidate()
+    return pendingTopics.length === 0
   }
   await waitUntilSettled('no controller accepted the new topics', tryCreate, signal)
   return [...outcomes.values()]
@@ -219,6 +227,7 @@ export const deleteKafkaTopics = async (
     const failed = answer.find(({ error }) => !NON_REFUSAL_CODES.includes(error))
     if (failed !== undefined)
       throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
+
     const areGone = async () =>
       (await cluster.metadataFromAll(names, signal)).every(({ answer: metadata }) =>
         metadata.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION),
@@ -245,6 +254,7 @@ export const assertCanaryTopic = (topic: string): void => {
     )
 }
 
+/** In CreateTopics, -1 asks for the cluster's default. */
 const DEFAULT_REPLICATION_FACTOR = -1
 
 /**
@@ -279,6 +289,7 @@ interface DeleteRecordsFailure {
   /** Whether a retry may help, for example because the leader has moved or its followers were late. */
   readonly retriable: boolean
 }
+/** The errors after which kdr retries. 6 is NOT_LEADER_OR_FOLLOWER, and 9 is REPLICA_NOT_AVAILABLE. */
 const DELETE_RETRY_CODES = [UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, 6, REQUEST_TIMED_OUT, 9]
 const DELETE_TIMEOUT_MS: Millis = 5000
 
@@ -298,21 +309,26 @@ const tryDeleteRecords = async (
   const routes = await cluster.leaders(rows, signal)
   for (const [at, route] of routes.entries())
     if ('why' in route) failures.set(rows[at] as DeleteRecordsRow, toNoLeaderFailure(route.why))
-  const deleteAtLeader = async ([endpoint, own]: readonly [string, readonly DeleteRecordsRow[]]): Promise<void> => {
+
+  const deleteAtLeader = async ([endpoint, leaderRows]: readonly [
+    string,
+    readonly DeleteRecordsRow[],
+  ]): Promise<void> => {
     try {
       const answers = await cluster.request(
         endpoint,
         'write',
         DeleteRecords,
-        { rows: own, timeout: DELETE_TIMEOUT_MS },
+        { rows: leaderRows, timeout: DELETE_TIMEOUT_MS },
         signal,
         DELETE_TIMEOUT_MS,
       )
-      for (const { row, error } of listRefusedRows(own, answers))
+      for (const { row, error } of listRefusedRows(leaderRows, answers))
         failures.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })
     } catch (error) {
       signal.throwIfAborted()
-      for (const row of own) failures.set(row, { why: errorMessage(error), error: REQUEST_TIMED_OUT, retriable: true })
+      for (const row of leaderRows)
+        failures.set(row, { why: errorMessage(error), error: REQUEST_TIMED_OUT, retriable: true })
     }
   }
   await Promise.all(groupByRoute(rows, routes).map(deleteAtLeader))
@@ -329,18 +345,23 @@ export const deletePartitionRecords = async (
   signal: AbortSignal,
 ): Promise<void> => {
   if (rows.length === 0) return
-  let left = rows
-  const deleteLeft = async () => {
-    const failures = await tryDeleteRecords(cluster, left, signal)
+  let pendingRows = rows
+  const deletePending = async () => {
+    const failures = await tryDeleteRecords(cluster, pendingRows, signal)
     for (const [row, { error, retriable }] of failures)
       if (!retriable) throw kafkaResponseError(`cannot delete records of ${formatPartition(row)}`, error)
-    left = [...failures.keys()]
+    pendingRows = [...failures.keys()]
     return failures
   }
-  const [first] = await poll(systemClock, deleteLeft, { ...ADMIN_RETRIES, until: ({ size }) => size === 0, signal })
-  if (first === undefined) return
-  const last = `${formatPartition(first[0])}: ${first[1].why}`
-  throw new KdrError(`cannot delete records, after ${ADMIN_RETRIES.timeout / 1000} s of tries: ${last}`, {
+
+  const [firstFailure] = await poll(systemClock, deletePending, {
+    ...ADMIN_RETRIES,
+    until: ({ size }) => size === 0,
+    signal,
+  })
+  if (firstFailure === undefined) return
+  const detail = `${formatPartition(firstFailure[0])}: ${firstFailure[1].why}`
+  throw new KdrError(`cannot delete records, after ${ADMIN_RETRIES.timeout / 1000} s of tries: ${detail}`, {
     code: 'records-not-deleted',
   })
 }

@@ -42,9 +42,12 @@ const listCoordinatorTransactions = async (
 ): Promise<readonly TransactionState[]> => {
   const { error, transactions: listed } = await cluster.request(endpoint, 'read', ListTransactions, null, signal)
   throwOnKafkaError(`ListTransactions of ${endpoint}`, error)
-  const open = listed.filter(({ state }) => !FINISHED_STATES.has(state)).map(({ transactionalId }) => transactionalId)
-  if (open.length === 0) return listed
-  const rows = await cluster.request(endpoint, 'read', DescribeTransactions, open, signal)
+  const openIds = listed
+    .filter(({ state }) => !FINISHED_STATES.has(state))
+    .map(({ transactionalId }) => transactionalId)
+  if (openIds.length === 0) return listed
+
+  const rows = await cluster.request(endpoint, 'read', DescribeTransactions, openIds, signal)
   const described = new Map(rows.filter(({ error }) => error === 0).map((row) => [row.transactionalId, row]))
   return listed.map((each) => {
     const row = described.get(each.transactionalId)
@@ -83,14 +86,24 @@ export const listAllTransactions = async (
  */
 export const writeAbortMarker = async (
   cluster: ClusterClient,
-  at: TopicPartition,
+  topicPartition: TopicPartition,
   { producerId, producerEpoch, coordinatorEpoch = 0 }: ProducerState,
   signal: AbortSignal,
 ): Promise<void> => {
-  const endpoint = await findLeaderEndpoint(cluster, at, signal)
-  const marker = { producerId, producerEpoch, partitions: [at], coordinatorEpoch: Math.max(0, coordinatorEpoch) }
+  const endpoint = await findLeaderEndpoint(cluster, topicPartition, signal)
+  // The leader reports the coordinator epoch -1 if the producer has never written a marker. kafka-transactions also
+  // sends 0 then.
+  const marker = {
+    producerId,
+    producerEpoch,
+    partitions: [topicPartition],
+    coordinatorEpoch: Math.max(0, coordinatorEpoch),
+  }
   const [answer] = await cluster.request(endpoint, 'write', WriteTxnMarkers, [marker], signal, CONTROLLER_TIMEOUT_MS)
-  throwOnKafkaError(`the abort of producer ${producerId} on ${formatPartition(at)}`, answer?.rows[0]?.error ?? -1)
+  throwOnKafkaError(
+    `the abort of producer ${producerId} on ${formatPartition(topicPartition)}`,
+    answer?.rows[0]?.error ?? -1,
+  )
 }
 
 /**
@@ -106,14 +119,16 @@ const AUTHORIZED_ERRORS = ['NOT_COORDINATOR', 'TRANSACTIONAL_ID_NOT_FOUND']
 export const mayDescribeAllTransactions = async (cluster: ClusterClient, signal: AbortSignal): Promise<boolean> => {
   const [metadata, acls] = [await cluster.metadata([], signal), await listAclBindings(cluster, signal)]
   if (!acls.known || !(await hasBuiltInAuthorizer(cluster, metadata, signal))) return false
+
   const patterns = acls.value
     .filter(({ resourceType }) => resourceType === 'TRANSACTIONAL_ID')
     .map(({ resourceName, patternType }) => ({ name: resourceName, prefixed: patternType === 'PREFIXED' }))
   const ids = buildAclSampleNames(patterns, randomBytes(12).toString('hex'))
+
   // Ask every broker, because each has its own super.users.
   const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const answers = await Promise.all(
-    endpoints.map((at) => cluster.request(at, 'read', DescribeTransactions, ids, signal)),
+    endpoints.map((endpoint) => cluster.request(endpoint, 'read', DescribeTransactions, ids, signal)),
   )
   const rows = answers.flat()
   return (

@@ -44,11 +44,11 @@ const readConfigEntries = (
   reader: WireReader,
   includesSource: (source: number) => boolean,
 ): ReadonlyMap<string, string | null> => {
-  const found = new Map<string, string | null>()
+  const settings = new Map<string, string | null>()
   reader.array((each) => {
-    const [key, value] = [each.skipString(), each.skipString()]
+    const [keyPosition, valuePosition] = [each.skipString(), each.skipString()]
     each.bool() // read-only
-    if (includesSource(each.i8())) found.set(each.stringAt(key) ?? '', each.stringAt(value))
+    if (includesSource(each.i8())) settings.set(each.stringAt(keyPosition) ?? '', each.stringAt(valuePosition))
     each.bool() // sensitive
     each.array((synonym) => {
       synonym.skipString()
@@ -60,7 +60,7 @@ const readConfigEntries = (
     each.skipString() // documentation
     each.tags()
   })
-  return found
+  return settings
 }
 
 export interface DescribeConfigsRequest {

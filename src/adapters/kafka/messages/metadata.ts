@@ -61,8 +61,8 @@ export const LEADER_COLUMN = 1
 export const EPOCH_COLUMN = 2
 
 /**
- * The index at which a partition's row begins; -1 if the topic does not have it. Brokers mostly list partitions in
- * order.
+ * Returns the index at which a partition's row begins, or -1 if the topic does not have it. Brokers mostly list
+ * partitions in order, so it tries that position before it searches.
  */
 export const findLeaderRow = (leaderRows: Int32Array, partition: number): number => {
   if (leaderRows[partition * LEADER_ROW_LENGTH] === partition) return partition * LEADER_ROW_LENGTH
@@ -92,6 +92,7 @@ const readMetadataPartition = (reader: WireReader): MetadataPartition => {
 /** The size of a partition's first fields: error code, partition number, leader and leader epoch. */
 const PARTITION_HEADER_BYTES = 2 + LEADER_ROW_LENGTH * 4
 
+/** Skips the rest of a partition: its replicas, its ISR and its offline replicas, which are lists of 4-byte ids. */
 const skipReplicaLists = (reader: WireReader): void => {
   for (let lists = 3; lists > 0; lists -= 1) reader.skipArray(4)
   reader.tags()

@@ -52,7 +52,7 @@ interface ListOffsetsRequest {
 const ANY_LEADER_EPOCH = fixed(i32, -1)
 
 const listOffsetsRequest = (commonTimestamp: bigint) => {
-  const timestamp = i64.from((own: bigint | undefined) => own ?? commonTimestamp)
+  const timestamp = i64.from((partitionTimestamp: bigint | undefined) => partitionTimestamp ?? commonTimestamp)
   return struct({
     replica: i32,
     isolation: i8,
@@ -159,7 +159,7 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
   version: 11,
   flexible: false,
   encode: (writer, { topic, partition, offset, maxBytes, maxWait, leaderEpoch, rack, uncommitted }) => {
-    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1).i32(maxBytes)
+    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1).i32(maxBytes) // 1 is min_bytes
     writer.i8(uncommitted === true ? READ_UNCOMMITTED : READ_COMMITTED)
     writer.i32(0).i32(-1) // no fetch session
     writer.oldArray([topic], (each, name) =>
@@ -168,17 +168,17 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
           .i32(index)
           .i32(leaderEpoch ?? -1)
           .i64(offset)
-          .i64(-1n)
+          .i64(-1n) // log start offset, which only followers send
           .i32(maxBytes),
       ),
     )
-    writer.oldArray([], () => {}).oldString(rack ?? '')
+    writer.oldArray([], () => {}).oldString(rack ?? '') // the empty list is that of forgotten topics
   },
   decode: (reader) => {
     const throttle = reader.i32()
     const error = reader.i16()
     reader.i32() // session
-    const none = {
+    const emptyResponse = {
       error,
       throttle,
       logStart: -1n,
@@ -188,13 +188,13 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
       preferredReplica: -1,
       batches: NO_BATCHES,
     }
-    if (error !== 0) return none
+    if (error !== 0) return emptyResponse
     const topics = reader.oldArray((each) => {
       each.oldString()
       return each.oldArray((row) => readFetchPartition(row, throttle))
     })
     // Over a quota, the answer has no topics at all (FetchContext.getThrottledResponse): the caller asks again later.
-    return topics.flat()[0] ?? { ...none, error: throttle > 0 ? 0 : -1 }
+    return topics.flat()[0] ?? { ...emptyResponse, error: throttle > 0 ? 0 : -1 }
   },
 }
 
@@ -207,6 +207,7 @@ const ACKS_ALL = -1
 const encodeProduceV7Buffers = (rows: readonly ProduceRequestRow[], timeout: number): readonly Buffer[] => {
   const topics = groupRowsByTopic(rows)
   return [
+    // The first -1 is the length of a null string: there is no transactional id.
     new WireWriter(16).i16(-1).i16(ACKS_ALL).i32(timeout).i32(topics.length).finish(),
     ...topics.flatMap(([topic, partitions]) => [
       new WireWriter(64).oldString(topic).i32(partitions.length).finish(),

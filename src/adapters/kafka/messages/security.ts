@@ -69,11 +69,12 @@ export const parseOperationBits = (bits: number): ReadonlySet<string> =>
 /** All operations: the permissions in a cluster without an authorizer. */
 export const ALL_ACL_OPERATIONS: ReadonlySet<string> = new Set(ACL_OPERATIONS.slice(ACL_OPERATIONS.indexOf('READ')))
 
+/** Returns the numeric code of a name, which is its index in `names`. `CODE_17` gives 17. */
 const toAclCode = (names: readonly string[], name: string): number => {
-  const code = /^CODE_(\d+)$/.exec(name)?.[1]
-  const found = code === undefined ? names.indexOf(name) : Number(code)
-  if (found < 0) throw new KdrError(`an ACL contains ${name}, which Kafka does not know`, { code: 'acl-not-readable' })
-  return found
+  const digits = /^CODE_(\d+)$/.exec(name)?.[1]
+  const code = digits === undefined ? names.indexOf(name) : Number(digits)
+  if (code < 0) throw new KdrError(`an ACL contains ${name}, which Kafka does not know`, { code: 'acl-not-readable' })
+  return code
 }
 
 /**
@@ -98,6 +99,7 @@ const DESCRIBED_ACLS = throttled(
   untagged({ ...STATUS_FIELDS, resources: structs({ ...ACL_RESOURCE, entries: structs(ACL_ENTRY) }) }),
 )
 
+/** Returns the layout of a request that matches every ACL on this type of resource. */
 const aclFilter = (resourceType: 'ANY' | 'TOPIC') =>
   struct({
     resourceType: fixed(ACL_RESOURCE.resourceType, resourceType),

@@ -94,6 +94,7 @@ export const parseShareStateRecord = (record: RecordInput): ShareStateRecord => 
   const keyReader = new WireReader(record.key ?? Buffer.alloc(0))
   const type = keyReader.i16()
   const key = toSharePartitionKey(keyReader.oldString(), keyReader.uuid(), keyReader.i32())
+  // A tombstone deletes the state, which has the same effect as an empty snapshot.
   if (record.value === null) return { key, isSnapshot: true, done: [] }
   const reader = new WireReader(record.value)
   const version = reader.i16()

@@ -118,6 +118,7 @@ const LOG_DIR_TOPICS = structs({ name: str, sizes: REPLICA_SIZES }).map((topics)
 
 const CLUSTER_AUTHORIZATION_FAILED = 31
 
+/** Returns the message in one of its versions. For a field that this version lacks, `readWith` supplies a constant. */
 const defineDescribeLogDirs = (version: number) => {
   // From 3.3 on, the response has the free space (KIP-827). -1: the broker does not know.
   const space = version >= 4 ? i64 : readWith(() => -1n)

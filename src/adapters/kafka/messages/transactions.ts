@@ -27,6 +27,7 @@ const PRODUCERS = structs({
   lastSequence: skipped(i32),
   lastTimestamp: i64.map(Number),
   coordinatorEpoch: i32,
+  /** The first offset of the producer's open transaction, or null if it has none. */
   openSince: i64.map((offset) => (offset < 0n ? null : offset)),
 })
 

@@ -1,5 +1,7 @@
 // Layouts describe the fields of flexible messages (KIP-482) in their order on the wire. One layout gives the type, the
 // encoder and the decoder.
+//
+// For example, `struct({ name: str, count: i32 })` writes and reads `{ name: 'orders', count: 3 }`.
 import { groupBy } from '../../../collections.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { WireReader, WireWriter } from './wire.ts'
@@ -30,9 +32,11 @@ const defineLayout = <In, Out = In>(
 })
 
 type AnyLayout = WireLayout<never, unknown>
+/** The type of the value that a layout writes. */
 export type Encoded<Layout> = Layout extends { readonly write: (writer: WireWriter, value: infer In) => unknown }
   ? In
   : never
+/** The type of the value that a layout reads. */
 export type Decoded<Layout extends AnyLayout> = ReturnType<Layout['read']>
 
 /** A part of a response that is read by hand. */
@@ -93,6 +97,7 @@ type DecodedFields<Fields extends LayoutFields> = {
   readonly [Key in keyof Fields as Decoded<Fields[Key]> extends undefined ? never : Key]: Decoded<Fields[Key]>
 }
 
+/** Reads the fields in their order into `into`. It leaves out those that yield no value, such as `skipped` ones. */
 const readFields = <T>(reader: WireReader, fields: LayoutFields, into: Record<string, unknown>): T => {
   for (const key in fields) {
     const value = fields[key]?.read(reader)
@@ -183,7 +188,9 @@ export const partitionRows = <Fields extends LayoutFields>(fields: Fields) => {
   const { write } = untagged(row) as WireLayout<unknown>
   return defineLayout<readonly (TopicRow & EncodedFields<Fields>)[], readonly (TopicRow & DecodedFields<Fields>)[]>(
     (writer, rows) =>
-      writer.array(groupRowsByTopic(rows), (each, [topic, own]) => each.string(topic).array(own, write).tags()),
+      writer.array(groupRowsByTopic(rows), (each, [topic, topicRows]) =>
+        each.string(topic).array(topicRows, write).tags(),
+      ),
     (reader) => {
       const readTopic = () => {
         const topic = reader.string()
@@ -199,7 +206,10 @@ export const partitionRows = <Fields extends LayoutFields>(fields: Fields) => {
 /** Partition numbers, grouped by topic. */
 export const partitionIds = structs({ topic: str, partitions: i32s })
   .from((rows: readonly TopicPartition[]) =>
-    groupRowsByTopic(rows).map(([topic, own]) => ({ topic, partitions: own.map(({ partition }) => partition) })),
+    groupRowsByTopic(rows).map(([topic, topicRows]) => ({
+      topic,
+      partitions: topicRows.map(({ partition }) => partition),
+    })),
   )
   .map((topics) =>
     topics.flatMap(({ topic, partitions }) => partitions.map((partition): TopicPartition => ({ topic, partition }))),

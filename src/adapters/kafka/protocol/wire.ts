@@ -13,6 +13,7 @@ export class WireWriter {
     this.#buffer = Buffer.allocUnsafe(capacity)
   }
 
+  /** Makes room for this many bytes, and returns the position at which to write them. */
   #reserve(bytes: number): number {
     const at = this.#length
     if (at + bytes > this.#buffer.length) {
@@ -142,6 +143,7 @@ export class WireReader {
     return this.#buffer.length - this.#at
   }
 
+  /** Moves past this many bytes, and returns the position at which they begin. */
   #take(bytes: number): number {
     if (bytes < 0 || bytes > this.remaining) throw new WireError(`wanted ${bytes} bytes, ${this.remaining} are left`)
     const at = this.#at
@@ -183,6 +185,7 @@ export class WireReader {
     for (let shift = 0; shift < 35; shift += 7) {
       const byte = this.i8()
       value |= (byte & 0x7f) << shift
+      // The byte was read as signed, so it is negative if its top bit says that another byte follows.
       if (byte >= 0) return value >>> 0
     }
     throw new WireError('a varint has more than 5 bytes')

@@ -8,38 +8,41 @@ import { formatInstant, type Instant } from '../../units.ts'
 import type { Bucket } from './bucket.ts'
 import { compareBytewise, noSuchObjectError } from './objects.ts'
 
-/** Matches the names of the objects through which running kdr processes coordinate. */
+/** Matches the names of live objects: those through which running kdr processes coordinate. */
 const LIVE_NAME_PATTERN = /^(jobs|reading|restores|runs)\//
 
 /**
- * Returns whether a version was current at the time `at`. Both ends count, because S3 reports only whole seconds, and a
- * deletion may fall into the same second as a write.
+ * Returns whether a version was current at the time `asOf`. Both ends count, because S3 reports only whole seconds, and
+ * a deletion may fall into the same second as a write.
  */
-const existedAt = ({ modified, deleted }: StoredVersion, at: Instant): boolean =>
-  modified <= at && (typeof deleted !== 'number' || deleted >= at)
+const existedAt = ({ modified, deleted }: StoredVersion, asOf: Instant): boolean =>
+  modified <= asOf && (typeof deleted !== 'number' || deleted >= asOf)
 
-const listVersionsAt = async (bucket: Bucket, folder: string, at: Instant, signal: AbortSignal) => {
-  const found = new Map<string, StoredVersion>()
-  for await (const one of bucket.listVersions(folder, signal))
-    if (existedAt(one, at) && one.modified > (found.get(one.name)?.modified ?? -1)) found.set(one.name, one)
-  return new Map([...found].sort(([one], [other]) => compareBytewise(one, other)))
+/** Returns the version that each object of a folder had at the time `asOf`, sorted by name. */
+const listVersionsAt = async (bucket: Bucket, folder: string, asOf: Instant, signal: AbortSignal) => {
+  const newestByName = new Map<string, StoredVersion>()
+  for await (const version of bucket.listVersions(folder, signal))
+    if (existedAt(version, asOf) && version.modified > (newestByName.get(version.name)?.modified ?? -1))
+      newestByName.set(version.name, version)
+  return new Map([...newestByName].sort(([one], [other]) => compareBytewise(one, other)))
 }
 
-/** Returns a `Bucket` that shows the objects as they were at the time `at`. */
-export const viewBucketAsOf = (bucket: Bucket, at: Instant): Bucket => {
-  const where = `${bucket.location.where}?as-of=${formatInstant(at)}`
+/** Returns a `Bucket` that shows the objects as they were at the time `asOf`. */
+export const viewBucketAsOf = (bucket: Bucket, asOf: Instant): Bucket => {
+  const where = `${bucket.location.where}?as-of=${formatInstant(asOf)}`
   const folders = new Map<string, Promise<ReadonlyMap<string, StoredVersion>>>()
-  /** The past does not change, so each folder is listed once. */
+  /** Lists the folder of an object. The past does not change, so each folder is listed once, unless that fails. */
   const listFolderOf = (name: string, signal: AbortSignal) => {
     const folder = name.slice(0, name.lastIndexOf('/') + 1)
-    const listing = folders.get(folder) ?? listVersionsAt(bucket, folder, at, signal)
+    const listing = folders.get(folder) ?? listVersionsAt(bucket, folder, asOf, signal)
     if (!folders.has(folder)) listing.catch(() => folders.delete(folder))
     folders.set(folder, listing)
     return listing
   }
+
   const requireLive = (name: string): string => {
     if (LIVE_NAME_PATTERN.test(name)) return name
-    throw new KdrError(`kdr cannot change ${bucket.location.where} while it reads it as of ${formatInstant(at)}`, {
+    throw new KdrError(`kdr cannot change ${bucket.location.where} while it reads it as of ${formatInstant(asOf)}`, {
       code: 'store-denied',
       hint: `leave out --store-as-of, or use ${nameCommand('backup restore')}, which saves nothing in the store`,
     })

@@ -109,6 +109,7 @@ export interface Bucket extends Pick<BackupStore, 'retention' | 'softDelete' | '
    */
   create(name: string, body: Buffer, mark: string | null, signal: AbortSignal): Promise<void>
   beginUpload(name: string, mark: string, signal: AbortSignal): Promise<PartUpload>
+  /** Removes an object. With `hide`, an object that is locked against deletion may stay as an older version. */
   remove(name: string, hide: boolean, signal: AbortSignal): Promise<void>
   /**
    * Deletes many objects with one request; locked ones may stay as older versions. Returns false if this server cannot
@@ -133,7 +134,8 @@ export const resolveBucketPrefix = (scheme: string, { bucket, prefix = '' }: Buc
  * Converts an object's modification time. A missing time counts as now, so that kdr never removes the object for being
  * old.
  */
-export const toModifiedTime = (at: Date | string | null | undefined): Instant => new Date(at ?? Date.now()).getTime()
+export const toModifiedTime = (time: Date | string | null | undefined): Instant =>
+  new Date(time ?? Date.now()).getTime()
 
 /** Removes objects in any order, with one request if possible. A locked object may stay as an older version. */
 export const removeAtOnce = async (bucket: Bucket, names: readonly string[], signal: AbortSignal): Promise<void> => {

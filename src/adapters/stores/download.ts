@@ -40,6 +40,10 @@ const brokenAnswerError = ({ location: { where, server } }: Bucket, name: string
 /** The tags (such as ETags) of all responses for one object. A second tag means that the object was replaced. */
 type SeenTags = Set<string | undefined>
 
+/**
+ * Requests a range and returns its body. Throws if the object was replaced or ends too early, or if the server ignores
+ * the range.
+ */
 const requestRange = async (
   bucket: Bucket,
   object: ObjectReference,
@@ -53,6 +57,7 @@ const requestRange = async (
   const size = /^bytes \d+-\d+\/(\d+)$/.exec(response.contentRange ?? '')?.[1]
   tags.add(response.tag)
   if (tags.size === 1 && Number(size) >= range.end) return response.body
+
   response.body.on('error', () => {}).destroy()
   if (tags.size > 1) throw downloadError(bucket, name, 'was replaced while kdr read it')
   throw size === undefined
@@ -90,6 +95,7 @@ export const downloadRange = async (
       throw downloadError(bucket, object.name, `broke off at byte ${start + filled}`)
     return 'ended'
   }
+
   await poll(systemClock, download, {
     until: () => filled === into.length,
     every: (attempt, outcome) => (outcome === 'failed' ? 100 * 2 ** attempt : 0),
@@ -109,25 +115,29 @@ export async function* streamRange(
   retryOutage: OutageRetry,
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
-  const count = Math.ceil((end - start) / RANGE_BYTES)
-  const memory = Array.from({ length: Math.min(PREFETCH_RANGES, count) }, () =>
+  const chunkCount = Math.ceil((end - start) / RANGE_BYTES)
+  const buffers = Array.from({ length: Math.min(PREFETCH_RANGES, chunkCount) }, () =>
     Buffer.allocUnsafe(Math.min(RANGE_BYTES, end - start)),
   )
   const tags: SeenTags = new Set()
   const stopping = new AbortController()
   const combinedSignal = AbortSignal.any([signal, stopping.signal])
-  const fetch = (piece: number): Promise<Buffer> => {
-    const from = start + piece * RANGE_BYTES
-    const into = (memory[piece % PREFETCH_RANGES] as Buffer).subarray(0, Math.min(RANGE_BYTES, end - from))
-    const download = (own: AbortSignal) => downloadRange(bucket, object, from, into, own, tags)
+
+  const fetchChunk = (chunkIndex: number): Promise<Buffer> => {
+    const chunkStart = start + chunkIndex * RANGE_BYTES
+    const into = (buffers[chunkIndex % PREFETCH_RANGES] as Buffer).subarray(0, Math.min(RANGE_BYTES, end - chunkStart))
+    const download = (attemptSignal: AbortSignal) =>
+      downloadRange(bucket, object, chunkStart, into, attemptSignal, tags)
     return suppressUnhandledRejection(retryOutage(download, combinedSignal))
   }
-  const ahead: Promise<Buffer>[] = memory.map((_, piece) => fetch(piece))
+
+  const ahead: Promise<Buffer>[] = buffers.map((_, chunkIndex) => fetchChunk(chunkIndex))
   try {
-    for (let piece = 0; piece < count; piece += 1) {
+    for (let chunkIndex = 0; chunkIndex < chunkCount; chunkIndex += 1) {
       signal.throwIfAborted()
       yield await (ahead.shift() as Promise<Buffer>)
-      if (piece + PREFETCH_RANGES < count) ahead.push(fetch(piece + PREFETCH_RANGES))
+      // The caller has finished with this chunk, so its buffer is free for a later one.
+      if (chunkIndex + PREFETCH_RANGES < chunkCount) ahead.push(fetchChunk(chunkIndex + PREFETCH_RANGES))
     }
   } finally {
     stopping.abort()

@@ -16,6 +16,7 @@ const MODIFIED_TIME_PRECISION_MS: Millis = seconds(1)
 
 const ownerSchema = v.object({
   id: v.string(),
+  /** Names the holder in messages, such as `kdr protect`. */
   holder: v.string(),
   user: v.string(),
   host: v.string(),

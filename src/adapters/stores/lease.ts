@@ -1,12 +1,12 @@
 // Locks in a bucket. They need only "create if absent": nothing is overwritten, and nothing has to be deleted. Each
 // lock is a lease, which expires unless its owner renews it.
 //
-// 1. A lock is a series (a row) of numbered objects, of which the newest counts. The numbers count down, so that a
+// 1. A lock is a series of numbered objects, of which the newest counts. The numbers count down, so that a
 //    listing begins with the newest, however many old ones remain.
 // 2. To take, renew or release the lock, a kdr creates the next object. The server lets only one kdr succeed.
 // 3. A kdr may take the lock if the newest object is released or expired, or if its owner's process has ended.
 // 4. Old objects are deleted if that is permitted, so a kdr that is late may succeed in creating an old number again.
-//    Therefore it lists the row after its write, unless its own lease was still running.
+//    Therefore it lists the series after its write, unless its own lease was still running.
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { StoredObject, StoreLease } from '../../ports/backup-store.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
@@ -32,7 +32,7 @@ import { lockLostError, RENEWALS_PER_LEASE, toLockName } from './objects.ts'
 /** The first object of a lock gets the number one below this. */
 const START_NUMBER = 1e12
 const REQUEST_TIMEOUT_MS: Millis = seconds(30)
-/** A holder lists its row this often, to delete old objects and to notice an emptied bucket. */
+/** A holder lists its series this often, to delete old objects and to notice an emptied bucket. */
 const LIST_INTERVAL_MS: Millis = minutes(1)
 const MAX_LISTED_OBJECTS = 100
 const MIN_OBJECTS_TO_DELETE = 8
@@ -40,6 +40,7 @@ const MAX_WRITE_ATTEMPTS = 5
 
 type LeaseObject = StoredObject & { readonly number: number }
 
+/** Stands in for the stopwatch of something that has not happened yet. */
 const NEVER = () => Number.POSITIVE_INFINITY
 
 const renewalTimeoutError = ({ location: { where, server } }: Bucket): KdrError =>
@@ -52,13 +53,17 @@ const renewalTimeoutError = ({ location: { where, server } }: Bucket): KdrError 
 class BucketLease {
   readonly #bucket: Bucket
   readonly #folder: string
+  /** How long the lease lasts without a renewal. */
   readonly #length: Millis
+  /** The single lock object of older versions of kdr, which this kdr holds beside its lease. */
   readonly #legacy: LegacyLock | undefined
   #owner: LeaseOwner
   /** The number of the newest object that this kdr knows. */
   #number = START_NUMBER
+  /** Returns the time since kdr sent the last write that took or renewed the lease. */
   #sinceConfirmed: () => Millis = NEVER
   #sinceListed: () => Millis = NEVER
+  /** The error that has shown that another kdr has the lock. */
   #lost: KdrError | null = null
   #renewing: Promise<void> | null = null
   #deleting: Promise<void> | undefined
@@ -72,21 +77,26 @@ class BucketLease {
     this.#owner = owner
   }
 
+  /**
+   * Returns whether the lease is sure to be still running. Its last quarter does not count, as a margin.
+   * A lease of 2 min is certain for 90 s after each renewal.
+   */
   #isCertain(): boolean {
     return this.#sinceConfirmed() < this.#length * (1 - 1 / RENEWALS_PER_LEASE)
   }
 
   /** Lists the lock's objects, newest first. */
   async #list(signal: AbortSignal): Promise<readonly LeaseObject[]> {
-    const row: LeaseObject[] = []
+    const series: LeaseObject[] = []
     for await (const object of this.#bucket.list(this.#folder, signal, MAX_LISTED_OBJECTS)) {
       const digits = object.name.slice(this.#folder.length)
-      if (/^\d{12}$/.test(digits) && row.push({ ...object, number: Number(digits) }) === MAX_LISTED_OBJECTS) break
+      if (/^\d{12}$/.test(digits) && series.push({ ...object, number: Number(digits) }) === MAX_LISTED_OBJECTS) break
     }
     this.#sinceListed = startStopwatch()
-    return row
+    return series
   }
 
+  /** Returns the owner that an object names, or null if the object is missing, empty or unreadable. */
   async #readOwner(object: LeaseObject | undefined, signal: AbortSignal): Promise<LeaseOwner | null> {
     if (object === undefined || object.bytes === 0) return null
     const reading = downloadRange(this.#bucket, object, 0, Buffer.alloc(object.bytes), signal)
@@ -106,14 +116,14 @@ class BucketLease {
   }
 
   /** Throws `store-locked` unless the object that this kdr has just created is the one that counts. */
-  async #requireLast(signal: AbortSignal): Promise<void> {
-    const [last, before, ...old] = await this.#list(signal)
+  async #requireNewest(signal: AbortSignal): Promise<void> {
+    const [newest, previous, ...old] = await this.#list(signal)
     const { where } = this.#bucket.location
-    if (last?.number !== this.#number) throw leaseTakenError(where, await this.#readOwner(last, signal))
-    if (before !== undefined && before.number !== last.number + 1) {
-      // The gap in the numbers shows that the bucket was emptied, and that another kdr has begun a new row.
-      await this.#deleteIfPermitted([last])
-      throw leaseTakenError(where, await this.#readOwner(before, signal))
+    if (newest?.number !== this.#number) throw leaseTakenError(where, await this.#readOwner(newest, signal))
+    if (previous !== undefined && previous.number !== newest.number + 1) {
+      // The gap in the numbers shows that the bucket was emptied, and that another kdr has begun a new series.
+      await this.#deleteIfPermitted([newest])
+      throw leaseTakenError(where, await this.#readOwner(previous, signal))
     }
     if (old.length >= MIN_OBJECTS_TO_DELETE) this.#deleting = this.#deleteIfPermitted(old)
   }
@@ -123,27 +133,29 @@ class BucketLease {
     const { where } = this.#bucket.location
     for (let attempt = 1; !(await this.#create(this.#number - 1, signal)); attempt += 1) {
       // The existing object may be this kdr's own, from a write whose response was lost, perhaps long ago.
-      const [last] = await this.#list(signal)
-      const owner = await this.#readOwner(last, signal)
-      if (last === undefined || owner?.id !== this.#owner.id) throw leaseTakenError(where, owner)
+      const [newest] = await this.#list(signal)
+      const owner = await this.#readOwner(newest, signal)
+      if (newest === undefined || owner?.id !== this.#owner.id) throw leaseTakenError(where, owner)
       if (attempt === MAX_WRITE_ATTEMPTS)
         throw new KdrError(`${where} keeps refusing the next object of its lock`, { code: 'store-failed' })
-      this.#number = last.number
+      this.#number = newest.number
     }
+
     this.#number -= 1
-    if (!this.#isCertain() || this.#sinceListed() >= LIST_INTERVAL_MS) await this.#requireLast(signal)
+    // Step 4 of the header: without a running lease, the number may be an old one whose object was deleted.
+    if (!this.#isCertain() || this.#sinceListed() >= LIST_INTERVAL_MS) await this.#requireNewest(signal)
   }
 
   /** Returns the number of the newest object if the lock is free, and throws `store-locked` otherwise. */
   async findFreeNumber(signal: AbortSignal): Promise<number> {
-    const [last] = await this.#list(signal)
-    const age = this.#bucket.now() - (last?.modified ?? 0)
-    const owner = await this.#readOwner(last, signal)
+    const [newest] = await this.#list(signal)
+    const age = this.#bucket.now() - (newest?.modified ?? 0)
+    const owner = await this.#readOwner(newest, signal)
     // The newest object may be this owner's own, if an outage interrupted an earlier attempt after its write.
-    if (last !== undefined && owner?.id !== this.#owner.id && !isLeaseFree(owner, age))
+    if (newest !== undefined && owner?.id !== this.#owner.id && !isLeaseFree(owner, age))
       throw leaseTakenError(this.#bucket.location.where, owner)
     await this.#legacy?.requireFree(signal)
-    return last?.number ?? START_NUMBER
+    return newest?.number ?? START_NUMBER
   }
 
   /**
@@ -152,6 +164,7 @@ class BucketLease {
    * the lock to every kdr, and would overwrite backups.
    */
   async acquire(freeNumber: number, testsServer: boolean, signal: AbortSignal): Promise<this> {
+    // The lease counts from before the write, because the server may store the object long before it answers.
     const sinceSent = startStopwatch()
     this.#number = freeNumber
     await this.#writeNext(signal)
@@ -234,13 +247,13 @@ export const createBucketLeases = (bucket: Bucket) => {
   const freeNumbers = new Map<string, number | undefined>()
   let isServerTested = false
   const acquire = async (key: string, owner: LeaseOwner, signal: AbortSignal): Promise<BucketLease> => {
-    const left = freeNumbers.get(key)
+    const releasedNumber = freeNumbers.get(key)
     freeNumbers.delete(key)
     const lease = new BucketLease(bucket, key, owner)
-    if (left === undefined) return lease.acquire(await lease.findFreeNumber(signal), !isServerTested, signal)
+    if (releasedNumber === undefined) return lease.acquire(await lease.findFreeNumber(signal), !isServerTested, signal)
     // If this shortcut fails, start again with a listing. Do so for a full store too, which must not hide that another
     // kdr has the lock.
-    const taken = await lease.acquire(left, false, signal).catch(onCode(null, 'store-locked', 'store-full'))
+    const taken = await lease.acquire(releasedNumber, false, signal).catch(onCode(null, 'store-locked', 'store-full'))
     return taken ?? acquire(key, owner, signal)
   }
   return {

@@ -24,8 +24,8 @@ import { MAX_BUCKET_OBJECT_BYTES, uploadObject } from './upload.ts'
 const MAX_BATCH_OBJECTS = 1000
 
 /** Opens a bucket as a backup store. No request is sent until a method is called. */
-export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions): BackupStore => {
-  const bucket = asOf === undefined ? current : viewBucketAsOf(current, asOf)
+export const openBucketStore = (currentBucket: Bucket, { asOf, outage }: BucketOptions): BackupStore => {
+  const bucket = asOf === undefined ? currentBucket : viewBucketAsOf(currentBucket, asOf)
   const { where } = bucket.location
   const leases = createBucketLeases(bucket)
   const { retention, removeUnfinished, softDelete, lacksDeletionTimes } = bucket
@@ -37,37 +37,48 @@ export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions
     for await (const object of objects) if (isValidObjectName(object.name)) yield object
     isKnownToExist = true
   }
+
   async function* list(prefix: string, signal: AbortSignal) {
-    let last = ''
-    const isRepeated = ({ name }: StoredObject) => compareBytewise(name, last) <= 0
-    for await (const object of listThroughOutages(retryOutage, (own) => bucket.list(prefix, own), isRepeated, signal)) {
-      last = object.name
+    let lastName = ''
+    const isRepeated = ({ name }: StoredObject) => compareBytewise(name, lastName) <= 0
+    for await (const object of listThroughOutages(
+      retryOutage,
+      (attemptSignal) => bucket.list(prefix, attemptSignal),
+      isRepeated,
+      signal,
+    )) {
+      lastName = object.name
       yield object
     }
   }
+
   async function* listVersions(prefix: string, signal: AbortSignal) {
-    const seen = new Set<string>()
+    const listedIds = new Set<string>()
     const toId = ({ name, version }: StoredVersion) => `${version} ${name}`
-    const listAll = (own: AbortSignal) => bucket.listVersions(prefix, own)
-    for await (const version of listThroughOutages(retryOutage, listAll, (one) => seen.has(toId(one)), signal)) {
-      seen.add(toId(version))
+    const listAll = (attemptSignal: AbortSignal) => bucket.listVersions(prefix, attemptSignal)
+    for await (const version of listThroughOutages(retryOutage, listAll, (one) => listedIds.has(toId(one)), signal)) {
+      listedIds.add(toId(version))
       yield version
     }
   }
+
   /**
    * Throws if the bucket does not exist, which it finds out with a listing. A response about one object does not show
    * that, and some servers create a missing bucket at the first write.
    */
   const requireBucket = async (signal: AbortSignal): Promise<void> => {
     if (isKnownToExist) return
+    // Any prefix would do, and this one matches few objects. If kdr may not list, it assumes that the bucket exists.
     await listValid('', list('.kdr-', signal)).next().catch(onCode(null, 'store-denied'))
     isKnownToExist = true
   }
+
   const head = async (name: string, signal: AbortSignal): Promise<StoredObject | null> => {
-    const found = await retryOutage((own) => bucket.head(requireObjectName(name), own), signal)
+    const found = await retryOutage((attemptSignal) => bucket.head(requireObjectName(name), attemptSignal), signal)
     if (found === null) await requireBucket(signal)
     return found
   }
+
   /**
    * Returns the range to download, which is the whole object if `range` is null. Throws if the object is missing or
    * ends too early.
@@ -86,7 +97,8 @@ export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions
     ...(retention && {
       retention: {
         until: retention.until,
-        extend: (names, until, signal) => retryOutage((own) => retention.extend(names, until, own), signal),
+        extend: (names, until, signal) =>
+          retryOutage((attemptSignal) => retention.extend(names, until, attemptSignal), signal),
       },
     }),
     list: ({ prefix = '' }, signal) => listValid(prefix, list(prefix, signal)),
@@ -96,11 +108,15 @@ export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions
     ...omitUndefined({ softDelete, lacksDeletionTimes }),
     head,
     read: async (name, range, signal, into) => {
-      const memory = allocateRangeBuffer(range, into)
-      if (memory.length === 0) return resolveRange(name, range, signal).then(() => memory)
+      const buffer = allocateRangeBuffer(range, into)
+      // An empty range cannot be requested, so only check that the object exists and is long enough.
+      if (buffer.length === 0) return resolveRange(name, range, signal).then(() => buffer)
       try {
         const object = { name: requireObjectName(name) }
-        return await retryOutage((own) => downloadRange(bucket, object, range.start, memory, own), signal)
+        return await retryOutage(
+          (attemptSignal) => downloadRange(bucket, object, range.start, buffer, attemptSignal),
+          signal,
+        )
       } catch (error) {
         if (hasCode(error, 'no-such-object')) await requireBucket(signal)
         throw error
@@ -121,22 +137,26 @@ export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions
     },
     remove: async (names, signal, { hide, atOnce = false } = { hide: false }) => {
       names.forEach(requireObjectName)
+      // With `hide`, a locked object may stay as an older version. With `atOnce`, the order does not matter. Only with
+      // both can one request remove many objects.
       for (const batch of inChunks(names, hide && atOnce ? MAX_BATCH_OBJECTS : 1)) {
         await requireBucket(signal)
-        await retryOutage(async (own) => {
+        await retryOutage(async (attemptSignal) => {
           await leases.check()
-          await (hide ? removeAtOnce(bucket, batch, own) : bucket.remove(batch[0] as string, false, own))
+          await (hide
+            ? removeAtOnce(bucket, batch, attemptSignal)
+            : bucket.remove(batch[0] as string, false, attemptSignal))
         }, signal)
       }
     },
     removeUnfinished: (what, signal) =>
       removeUnfinished
-        ? retryOutage((own) => removeUnfinished(what, own), signal)
+        ? retryOutage((attemptSignal) => removeUnfinished(what, attemptSignal), signal)
         : requireBucket(signal).then(() => 0),
     lock: (key, holder, signal) =>
       lockAfterLeases(() => {
         const owner = createLeaseOwner(holder, undefined)
-        return retryOutage((own) => leases.take(key, owner, own), signal)
+        return retryOutage((attemptSignal) => leases.take(key, owner, attemptSignal), signal)
       }, signal),
     lease: (key, holder, length, signal) => leases.take(key, createLeaseOwner(holder, length), signal),
   }

@@ -26,6 +26,7 @@ export type OutageRetry = <T>(work: (signal: AbortSignal) => Promise<T>, signal:
 
 const isOutage = (error: unknown): error is StoreOutageError => error instanceof StoreOutageError
 
+/** Returns a pause that doubles with each attempt. The random factor keeps operations from retrying all at once. */
 const computePause = (attempt: number): Millis => Math.min(MAX_PAUSE_MS, 250 * 2 ** attempt) * (0.5 + Math.random())
 
 const outageTimeoutError = ({ message, code, hint = '', cause }: StoreOutageError, timeout: Millis): KdrError =>
@@ -40,7 +41,7 @@ export const openOutageRetries = ({ server, where }: BucketLocation, options: Ou
   const { timeout = DEFAULT_STORE_RETRY_TIMEOUT_MS, interrupt = new AbortController().signal, report } = options
   const key = `${server} ${where}`
   const closed = new AbortController()
-  let waiting = 0
+  let waitingOperations = 0
   let reportedAt: Millis | null = null
 
   /** Reports the outage. All waiting operations share one report in each interval. */
@@ -51,13 +52,14 @@ export const openOutageRetries = ({ server, where }: BucketLocation, options: Ou
     report?.(`${error.message}; retrying for up to ${formatDuration(seconds(Math.ceil((timeout - elapsed) / 1000)))}`)
   }
 
-  const waitForStore: OutageRetry = async (work, outer) => {
-    const signal = createSharedSignal(outer, interrupt, closed.signal)
+  const waitForStore: OutageRetry = async (work, callerSignal) => {
+    const signal = createSharedSignal(callerSignal, interrupt, closed.signal)
     const schedule = { when: isOutage, every: computePause, timeout, signal, onWait }
-    waiting += 1
+    waitingOperations += 1
     try {
       const result = await retry(systemClock, () => work(signal), schedule)
-      if (waiting === 1) report?.(null)
+      // The last operation that still waits reports that the store works again.
+      if (waitingOperations === 1) report?.(null)
       return result
     } catch (error) {
       if (!isOutage(error)) throw error
@@ -65,8 +67,8 @@ export const openOutageRetries = ({ server, where }: BucketLocation, options: Ou
       reachedStores.delete(key)
       throw outageTimeoutError(error, timeout)
     } finally {
-      waiting -= 1
-      if (waiting === 0) reportedAt = null
+      waitingOperations -= 1
+      if (waitingOperations === 0) reportedAt = null
     }
   }
 
@@ -95,8 +97,9 @@ export async function* listThroughOutages<Item>(
 ): AsyncGenerator<Item> {
   let iterator: AsyncIterator<Item> | null = null
   let hasFailed = false
-  const readNext = async (own: AbortSignal): Promise<IteratorResult<Item>> => {
-    iterator ??= list(own)[Symbol.asyncIterator]()
+
+  const readNext = async (attemptSignal: AbortSignal): Promise<IteratorResult<Item>> => {
+    iterator ??= list(attemptSignal)[Symbol.asyncIterator]()
     try {
       for (;;) {
         const next = await iterator.next()
@@ -108,6 +111,7 @@ export async function* listThroughOutages<Item>(
       throw error
     }
   }
+
   for (;;) {
     const next = await retryOutage(readNext, signal)
     if (next.done) return

@@ -92,6 +92,7 @@ const EXITS_BY_CODE: Readonly<Record<string, ExitName>> = {
   'object-locked': 'refused',
 }
 
+/** Returns whether the server is silent or busy. A failure to which the adapter has given a code is no outage. */
 const isOutage = ({ status, code }: RequestFailure): boolean =>
   code === undefined && (status === 0 || isOutageStatus(status))
 
@@ -104,8 +105,8 @@ const toStoreError = (error: unknown, failure: RequestFailure, { where, server }
   const detail = (failure.detail ?? errorMessage(error).split('\n')[0] ?? '')
     .replaceAll(/\?\S+/g, '')
     .slice(0, MAX_DETAIL_CHARS)
-  const silence = code === 'store-denied' ? 'needs a login' : 'did not answer'
-  const outcome = `${status === 0 ? silence : `answered ${status}`}${detail === '' ? '' : ` (${detail})`}`
+  const noStatusOutcome = code === 'store-denied' ? 'needs a login' : 'did not answer'
+  const outcome = `${status === 0 ? noStatusOutcome : `answered ${status}`}${detail === '' ? '' : ` (${detail})`}`
   const usualHint = status === 0 ? UNREACHABLE_STORE_HINT : undefined
   const hint = failure.hint ?? (isTransientStatus(status) ? FAILING_SERVER_HINT : usualHint)
   const StoreError = isOutage(failure) ? StoreOutageError : KdrError
@@ -132,8 +133,8 @@ export const createRequestSender = <Answer>(
   const { attempts = DEFAULT_REQUEST_ATTEMPTS } = options
   const { ready, ...agents } = openAgents(options)
   let clockSkew = 0
-  let hasWorked = false
-  let loginCount = 0
+  let hasLoginWorked = false
+  let loginNumber = 0
 
   /**
    * Runs a request, and reloads the credentials if it is denied. The libraries cache a key and its token, although
@@ -141,22 +142,23 @@ export const createRequestSender = <Answer>(
    * login fails without delay.
    */
   const withRenewedLogin = async <T>(action: string, signal: AbortSignal, request: () => Promise<T>): Promise<T> => {
-    const usedLogin = loginCount
+    const usedLoginNumber = loginNumber
     try {
       const answer = await request()
-      hasWorked = true
+      hasLoginWorked = true
       return answer
     } catch (error) {
       const { code, status } = service.classify(error, action)
-      hasWorked ||= status === 404
+      // Only a request with a valid login gets the answer "not found".
+      hasLoginWorked ||= status === 404
       if (service.forgetLogin === undefined || code !== 'store-denied') throw error
 
       // Parallel requests are refused together, and share one new login.
-      if (usedLogin === loginCount) {
-        loginCount += 1
+      if (usedLoginNumber === loginNumber) {
+        loginNumber += 1
         service.forgetLogin()
       }
-      if (!hasWorked || signal.aborted) throw error
+      if (!hasLoginWorked || signal.aborted) throw error
       return request()
     }
   }

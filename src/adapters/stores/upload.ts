@@ -35,6 +35,7 @@ export class UploadBufferPool {
   readonly #inFlight = new Set<Promise<void>>()
   #free: Buffer[] = []
 
+  /** Returns a free buffer of this size. It first waits while too many parts are in transfer. */
   async take(size: number): Promise<Buffer> {
     while (this.#inFlight.size > computeMaxPartsInFlight(size)) await Promise.race(this.#inFlight)
     this.#free = this.#free.filter((buffer) => buffer.length === size)
@@ -63,6 +64,7 @@ const CLEANUP_TIMEOUT_MS = seconds(15)
 interface UploadLeases {
   /** Throws if one of this kdr's locks on the store has been lost. */
   check(): Promise<void>
+  /** Returns whether kdr has seen this server refuse a second object of one name. */
   isServerTested(): boolean
 }
 
@@ -88,8 +90,10 @@ const alreadyStoredError = ({ bucket, name }: UploadTarget): KdrError =>
  */
 const requireAbsent = async (target: UploadTarget): Promise<void> => {
   const { bucket, name, retryOutage, signal } = target
-  const found = await retryOutage((own) => bucket.head(name, own), signal).catch(onCode(null, 'store-denied'))
-  if (found !== null) throw alreadyStoredError(target)
+  const existing = await retryOutage((attemptSignal) => bucket.head(name, attemptSignal), signal).catch(
+    onCode(null, 'store-denied'),
+  )
+  if (existing !== null) throw alreadyStoredError(target)
 }
 
 type PublishRequest = (signal: AbortSignal) => Promise<void>
@@ -104,16 +108,17 @@ const publishOnce = async (target: UploadTarget, bytes: number, request: Publish
   try {
     await request(signal)
   } catch (error) {
-    const found = await bucket.head(name, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch((failure: unknown) => {
+    const existing = await bucket.head(name, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch((failure: unknown) => {
       signal.throwIfAborted()
       // The existing object may be this upload's own, but an outage prevents the check. Throw the outage, so that a
       // retry finds out.
       if (failure instanceof StoreOutageError && hasCode(error, 'object-exists')) throw failure
       return null
     })
-    if (found?.mark === mark && found.bytes === bytes) return bytes
+    if (existing?.mark === mark && existing.bytes === bytes) return bytes
     signal.throwIfAborted()
-    if (found !== null && found.mark !== mark) throw alreadyStoredError(target)
+    // An object with another mark was written by another upload.
+    if (existing !== null && existing.mark !== mark) throw alreadyStoredError(target)
     if (!hasCode(error, 'object-exists')) throw error
     const message = `cannot write ${name} in ${bucket.location.where}: another write to that name came between`
     throw new KdrError(message, { code: 'store-failed', cause: error })
@@ -128,8 +133,10 @@ const publishOnce = async (target: UploadTarget, bytes: number, request: Publish
 const publish = (target: UploadTarget, bytes: number, request: PublishRequest): Promise<number> =>
   target.retryOutage((signal) => publishOnce({ ...target, signal }, bytes, request), target.signal)
 
+/** Uploads a small object in one request. */
 const putWhole = async (target: UploadTarget, body: Buffer): Promise<number> => {
   const { bucket, name, mark, leases } = target
+  // A server that ignores "create if absent" would overwrite the object, so check first until the server is tested.
   if (!leases.isServerTested()) await requireAbsent(target)
   return publish(target, body.length, (signal) => bucket.create(name, body, mark, signal))
 }
@@ -152,49 +159,54 @@ export const uploadObject = async (
   name: string,
   source: ChunkSource,
   { leases, retryOutage }: Pick<UploadTarget, 'leases' | 'retryOutage'>,
-  outer: AbortSignal,
+  callerSignal: AbortSignal,
 ): Promise<number> => {
-  const target = { bucket, name, mark: randomBytes(12).toString('hex'), leases, retryOutage, signal: outer }
-  const memory = new UploadBufferPool()
-  const failing = new AbortController()
-  const stop = (why: unknown) => failing.abort(why)
-  const signal = AbortSignal.any([outer, failing.signal])
+  const target = { bucket, name, mark: randomBytes(12).toString('hex'), leases, retryOutage, signal: callerSignal }
+  const bufferPool = new UploadBufferPool()
+  const failure = new AbortController()
+  const stop = (why: unknown) => failure.abort(why)
+  const signal = AbortSignal.any([callerSignal, failure.signal])
+
+  // The upload in parts begins only when the first buffer is full. It stays null for a small object.
   let upload = null as Promise<PartUpload> | null
-  let [parts, filled, bytes] = [0, 0, 0]
-  let buffer = await memory.take(UPLOAD_PART_BYTES)
+  let [partCount, filledBytes, totalBytes] = [0, 0, 0]
+  let buffer = await bufferPool.take(UPLOAD_PART_BYTES)
   const sendBuffer = (): void => {
-    if (parts === MAX_UPLOAD_PARTS)
+    if (partCount === MAX_UPLOAD_PARTS)
       throw new KdrError(`${name} is too large for an upload of ${MAX_UPLOAD_PARTS} parts`, { code: 'store-failed' })
     upload ??= beginUpload(target)
-    const [begun, number, body] = [upload, ++parts, buffer.subarray(0, filled)]
-    const send = ({ sendPart }: PartUpload) => retryOutage((own) => sendPart(number, body, own), signal)
-    memory.lend(buffer, () => begun.then(send), stop)
-    filled = 0
+    const [begun, number, body] = [upload, ++partCount, buffer.subarray(0, filledBytes)]
+    const send = ({ sendPart }: PartUpload) =>
+      retryOutage((attemptSignal) => sendPart(number, body, attemptSignal), signal)
+    bufferPool.lend(buffer, () => begun.then(send), stop)
+    filledBytes = 0
   }
+
   try {
     for await (const chunk of iterateUntilAborted(source, signal)) {
-      bytes += chunk.byteLength
+      totalBytes += chunk.byteLength
       for (let at = 0; at < chunk.byteLength; ) {
-        const taken = Math.min(buffer.length - filled, chunk.byteLength - at)
-        copyIntoShared(buffer, filled, chunk.subarray(at, at + taken))
+        const taken = Math.min(buffer.length - filledBytes, chunk.byteLength - at)
+        copyIntoShared(buffer, filledBytes, chunk.subarray(at, at + taken))
         at += taken
-        filled += taken
-        if (filled < buffer.length) continue
+        filledBytes += taken
+        if (filledBytes < buffer.length) continue
         sendBuffer()
-        buffer = await memory.take(UPLOAD_PART_BYTES)
+        buffer = await bufferPool.take(UPLOAD_PART_BYTES)
       }
     }
-    if (upload === null) return await putWhole(target, buffer.subarray(0, filled))
-    if (filled > 0) sendBuffer()
-    await memory.drain()
+
+    if (upload === null) return await putWhole(target, buffer.subarray(0, filledBytes))
+    if (filledBytes > 0) sendBuffer()
+    await bufferPool.drain()
     signal.throwIfAborted()
     const { complete } = await upload
-    return await publish(target, bytes, (own) => complete(bytes, own))
+    return await publish(target, totalBytes, (attemptSignal) => complete(totalBytes, attemptSignal))
   } catch (error) {
     stop(error)
     // Wait for the parts in transfer before abandoning the upload. A part that arrives afterwards would stay and cost
     // money.
-    await memory.drain()
+    await bufferPool.drain()
     await upload?.then(({ abandon }) => abandon(AbortSignal.timeout(CLEANUP_TIMEOUT_MS))).catch(() => {})
     throw error
   }

@@ -123,19 +123,20 @@ export const readRangeDirect = async (
 ): Promise<Buffer | null> => {
   if (into === undefined || end - start < MIN_DIRECT_READ_BYTES || into.length < end - start + PAGE_PADDING_BYTES)
     return null
-  const from = Math.floor(start / DIRECT_IO_ALIGN_BYTES) * DIRECT_IO_ALIGN_BYTES
-  const to = Math.ceil(end / DIRECT_IO_ALIGN_BYTES) * DIRECT_IO_ALIGN_BYTES
+
+  const pagesStart = Math.floor(start / DIRECT_IO_ALIGN_BYTES) * DIRECT_IO_ALIGN_BYTES
+  const pagesEnd = Math.ceil(end / DIRECT_IO_ALIGN_BYTES) * DIRECT_IO_ALIGN_BYTES
   const direct = await openDirectIo(path, constants.O_RDONLY | constants.O_NONBLOCK)
   if (direct === null) return null
   try {
-    for (let at = from; at < end; ) {
-      const { bytesRead } = await direct.read(into, at - from, to - at, at)
-      at += bytesRead
+    for (let position = pagesStart; position < end; ) {
+      const { bytesRead } = await direct.read(into, position - pagesStart, pagesEnd - position, position)
+      position += bytesRead
       // A short read is only expected at the end of the range. Otherwise give up, and let the normal read report the
       // error.
-      if (at < end && (bytesRead === 0 || at % DIRECT_IO_ALIGN_BYTES !== 0)) return null
+      if (position < end && (bytesRead === 0 || position % DIRECT_IO_ALIGN_BYTES !== 0)) return null
     }
-    return into.subarray(start - from, end - from)
+    return into.subarray(start - pagesStart, end - pagesStart)
   } finally {
     await direct.close()
   }
@@ -152,25 +153,27 @@ export async function* streamFileRange(
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
   const end = range?.end ?? (await handle.stat().catch(onFileError(path, 'read'))).size
-  let at = range?.start ?? 0
-  let [filling, other] = [
-    Buffer.allocUnsafe(Math.min(READ_CHUNK_BYTES, Math.max(0, end - at))),
-    Buffer.allocUnsafe(Math.min(READ_CHUNK_BYTES, Math.max(0, end - at - READ_CHUNK_BYTES))),
+  let position = range?.start ?? 0
+  let [filling, inUse] = [
+    Buffer.allocUnsafe(Math.min(READ_CHUNK_BYTES, Math.max(0, end - position))),
+    Buffer.allocUnsafe(Math.min(READ_CHUNK_BYTES, Math.max(0, end - position - READ_CHUNK_BYTES))),
   ]
-  const fetch = (): Promise<Buffer> | null => {
-    if (at >= end) return null
-    const chunk = filling.subarray(0, Math.min(filling.length, end - at))
-    const reading = suppressUnhandledRejection(readFileExactly(handle, path, chunk, at))
-    at += chunk.length
-    ;[filling, other] = [other, filling]
+
+  const readNextChunk = (): Promise<Buffer> | null => {
+    if (position >= end) return null
+    const chunk = filling.subarray(0, Math.min(filling.length, end - position))
+    const reading = suppressUnhandledRejection(readFileExactly(handle, path, chunk, position))
+    position += chunk.length
+    ;[filling, inUse] = [inUse, filling]
     return reading
   }
-  let ahead = fetch()
+
+  let ahead = readNextChunk()
   try {
     while (ahead !== null) {
       signal.throwIfAborted()
       const chunk = await ahead
-      ahead = fetch()
+      ahead = readNextChunk()
       yield chunk
     }
   } finally {
@@ -200,7 +203,7 @@ const createChunkWriter = (handle: FileHandle, temporary: string) => {
    * not work.
    */
   let opening: Promise<FileHandle | null> | undefined
-  let synced = 0
+  let syncedBytes = 0
   /** Writes a chunk with direct I/O, and returns whether that worked. After one failure, it does not try again. */
   const tryWriteDirect = async (chunk: Uint8Array, position: number): Promise<boolean> => {
     opening ??= openDirectIo(temporary, constants.O_WRONLY).catch(() => null)
@@ -218,8 +221,8 @@ const createChunkWriter = (handle: FileHandle, temporary: string) => {
       if (aligned && (await tryWriteDirect(chunk, position))) return
       await writeFully(handle, chunk, position)
       const end = position + chunk.length
-      if (end - synced < SYNC_INTERVAL_BYTES) return
-      synced = end
+      if (end - syncedBytes < SYNC_INTERVAL_BYTES) return
+      syncedBytes = end
       await handle.datasync()
     },
     // An error here does not matter: the last sync has proved that the data is on the disk.
@@ -297,8 +300,10 @@ const CLAIM_TIMEOUT_MS = seconds(10)
  * renames.
  */
 const renameIfAbsent = async (temporary: string, path: string): Promise<void> => {
+  // The id is all zeros, so that every kdr uses the same claim file for this name.
   const claim = buildTemporaryPath(path, Buffer.alloc(6))
   const schedule = { when: (error: unknown) => hasCode(error, 'EEXIST'), every: 20, timeout: CLAIM_TIMEOUT_MS }
+  // After the timeout, go on despite the claim file, because its owner was killed.
   await retry(systemClock, () => writeFile(claim, '', { flag: 'wx' }), schedule).catch(onCode(null, 'EEXIST'))
   try {
     await requireNoFile(path)
@@ -337,6 +342,7 @@ export const writeObjectAtomically = async (
 ): Promise<{ readonly bytes: number }> => {
   const folder = dirname(path)
   await requireNoFile(path)
+
   const temporary = buildTemporaryPath(path)
   const handle = await open(temporary, 'wx', 0o600).catch(onFileError(folder, 'write to'))
   try {
@@ -346,6 +352,7 @@ export const writeObjectAtomically = async (
     signal.throwIfAborted()
     await linkToFinalName(temporary, path).catch(onFileError(path, 'write'))
     await unlinkQuietly(temporary)
+    // If the name might not survive a crash, the write fails, and so must leave no file.
     await fsyncDirectory(folder).catch(async (error: unknown) => {
       await unlinkQuietly(path)
       onFileError(folder, 'write to')(error)

@@ -53,13 +53,15 @@ export const createDirectoryLocks = (folder: string, requireFolder: () => Promis
   const findExpiredOwner = async (path: string): Promise<string | null> => {
     const owner = await openStoreLockFile(path).read()
     if (owner?.lease === undefined) return null
+    // This text changes whenever the lease is renewed or gets another owner.
     const renewal = `${owner.id} ${(await stat(path).catch(onCode(null, 'ENOENT')))?.mtimeMs}`
-    const before = watched.get(path)
-    if (before?.renewal === renewal) return performance.now() - before.since > owner.lease ? owner.id : null
+    const previous = watched.get(path)
+    if (previous?.renewal === renewal) return performance.now() - previous.since > owner.lease ? owner.id : null
     watched.set(path, { renewal, since: performance.now() })
     return null
   }
 
+  /** Touches the lock file. Throws `store-locked` if the file is gone or names another owner. */
   const renew = async (path: string, { id }: DirectoryLockOwner): Promise<void> => {
     const owner = await openStoreLockFile(path).read().catch(onFileError(folder, 'lock'))
     if (owner?.id === id) return utimes(path, new Date(), new Date()).catch(onFileError(folder, 'lock'))
@@ -81,13 +83,14 @@ export const createDirectoryLocks = (folder: string, requireFolder: () => Promis
       const file = openStoreLockFile(path)
       const processes = openSystemProcesses()
       const id = randomBytes(6).toString('hex')
-      const expired = await findExpiredOwner(path).catch(onFileError(folder, 'lock'))
+      const expiredOwnerId = await findExpiredOwner(path).catch(onFileError(folder, 'lock'))
       const owner = await file
         .acquire(
-          (before) => before.id === expired || processes.isGone(before),
+          (previous) => previous.id === expiredOwnerId || processes.isGone(previous),
           () => ({ id, holder, ...processes.own, since: Date.now(), lease }),
         )
         .catch(onFileError(folder, 'lock'))
+
       const check = () => renew(path, owner)
       const timer =
         lease === undefined ? undefined : setInterval(() => check().catch(() => {}), lease / RENEWALS_PER_LEASE).unref()

@@ -64,6 +64,7 @@ class StoreDirectory {
     this.#create = create
   }
 
+  /** Returns the path of an object's file. */
   at(name: string): string {
     return join(this.path, requireObjectName(name))
   }
@@ -81,8 +82,9 @@ class StoreDirectory {
   async make(name: string): Promise<void> {
     const folder = dirname(this.at(name))
     if ((await this.exists()) && folder === this.path) return
-    const first = await mkdir(folder, { recursive: true, mode: 0o700 }).catch(onFileError(this.path, 'create'))
-    if (first !== undefined) await fsyncDirectory(dirname(first)).catch(onFileError(dirname(first), 'write to'))
+    const firstCreated = await mkdir(folder, { recursive: true, mode: 0o700 }).catch(onFileError(this.path, 'create'))
+    if (firstCreated !== undefined)
+      await fsyncDirectory(dirname(firstCreated)).catch(onFileError(dirname(firstCreated), 'write to'))
   }
 
   /**
@@ -91,6 +93,7 @@ class StoreDirectory {
    */
   async makeForGroup(name: string): Promise<number> {
     await this.exists()
+    // 0o2070 keeps the group's permissions and the setgid bit, with which new files inherit the folder's group.
     const mode = 0o700 | ((await stat(this.path)).mode & 0o2070)
     let folder = this.path
     for (const part of requireObjectName(name).split('/').slice(0, -1)) {
@@ -98,6 +101,7 @@ class StoreDirectory {
       // Set the mode again, because the umask may have removed some of its bits.
       await mkdir(folder, { mode }).then(() => chmod(folder, mode).catch(() => {}), onCode(null, 'EEXIST'))
     }
+    // The group may at most read the file.
     return mode & 0o640
   }
 
@@ -111,11 +115,11 @@ class StoreDirectory {
 }
 
 async function* listObjects(folder: StoreDirectory, prefix: string, signal: AbortSignal): AsyncGenerator<StoredObject> {
-  const inside = requirePrefixFolder(prefix)
-  const entries = await folder.entries(inside)
+  const subfolder = requirePrefixFolder(prefix)
+  const entries = await folder.entries(subfolder)
   const names = entries
     .filter((entry) => entry.isFile() || entry.isSymbolicLink())
-    .map((entry) => `${inside}${entry.name}`)
+    .map((entry) => `${subfolder}${entry.name}`)
     .filter((name) => name.startsWith(prefix) && isValidObjectName(name))
     .sort(compareBytewise)
   for (const chunk of inChunks(names, STAT_CONCURRENCY)) {
@@ -141,6 +145,7 @@ const removeObject = async (folder: StoreDirectory, name: string): Promise<void>
   try {
     await unlink(path)
   } catch (error) {
+    // A missing file is no error, but `exists` throws if the whole store is missing.
     if (hasCode(error, 'ENOENT')) return void (await folder.exists())
     if (!hasCode(error, 'EPERM')) onFileError(path, 'remove')(error)
     throw new KdrError(`${path} cannot be removed: it is immutable, or belongs to another user`, {
@@ -154,6 +159,10 @@ const removeObject = async (folder: StoreDirectory, name: string): Promise<void>
   await fsyncDirectory(dirname(path)).catch(onFileError(path, 'remove'))
 }
 
+/**
+ * Removes the temporary files that unfinished writes have left, and returns their number. It takes only those that were
+ * last written before `olderThan`, and whose final name matches `ours`.
+ */
 const removeTemporaryFiles = async (
   folder: StoreDirectory,
   { olderThan, ours }: UnfinishedWrites,
@@ -181,6 +190,7 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
   const locks = createDirectoryLocks(folder.path, () => folder.exists())
   const takeLock = async (key: string, holder: string, signal: AbortSignal, lease?: Millis) => {
     signal.throwIfAborted()
+    // Any name without a subfolder would do here: the call only creates the store's folder.
     await folder.make('lock')
     return locks.take(key, holder, lease)
   }
@@ -191,8 +201,9 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
     list: ({ prefix = '' }, signal) => listObjects(folder, prefix, signal),
     head: async (name, signal) => {
       signal.throwIfAborted()
-      const at = folder.at(name)
-      const found = await statObject(at, name).catch(onFileError(at, 'look at'))
+      const filePath = folder.at(name)
+      const found = await statObject(filePath, name).catch(onFileError(filePath, 'look at'))
+      // `exists` throws if the whole store is missing, and not only this file.
       if (found === null) await folder.exists()
       return found
     },
@@ -201,14 +212,16 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
       // Try direct I/O first. If it fails, the normal read below either works or gives a better error.
       const pages = await readRangeDirect(folder.at(name), range, into).catch(() => null)
       if (pages !== null) return pages
-      const { handle, path: at } = await openObject(folder, path, name)
-      return readFileExactly(handle, at, allocateRangeBuffer(range, into), range.start).finally(() => handle.close())
+      const { handle, path: filePath } = await openObject(folder, path, name)
+      return readFileExactly(handle, filePath, allocateRangeBuffer(range, into), range.start).finally(() =>
+        handle.close(),
+      )
     },
     stream: async function* (name, range, signal) {
       signal.throwIfAborted()
-      const { handle, path: at } = await openObject(folder, path, name)
+      const { handle, path: filePath } = await openObject(folder, path, name)
       try {
-        yield* streamFileRange(handle, at, range, signal)
+        yield* streamFileRange(handle, filePath, range, signal)
       } finally {
         await handle.close()
       }

@@ -85,13 +85,14 @@ const explainDenial = (url: string): Pick<RequestFailure, 'detail' | 'hint'> => 
 const classify = (error: unknown, action: string, url: string): RequestFailure => {
   const { name = '', statusCode: status = 0, code, response } = error as Partial<RestError>
   if (/Credential|Authentication/.test(name)) return classifyLoginError(error)
-  const known = FAILURES[response?.headers.get('x-ms-error-code') ?? code ?? '']
+  const knownFailure = FAILURES[response?.headers.get('x-ms-error-code') ?? code ?? '']
   // If a blob already exists in an immutable container, Azure reports the immutability instead of "already exists".
-  if (known === LOCKED && action.startsWith('write')) return { status, code: 'object-exists' }
-  if (known !== undefined || (status !== 401 && status !== 403)) return { status, ...known }
+  if (knownFailure === LOCKED && action.startsWith('write')) return { status, code: 'object-exists' }
+  if (knownFailure !== undefined || (status !== 401 && status !== 403)) return { status, ...knownFailure }
   return { status, code: 'store-denied', ...explainDenial(url) }
 }
 
+/** Removes a URL's query, which may be a SAS token, and its last slash. */
 const toBareUrl = (url: string): string => url.replace(/\/?(\?.*)?$/, '')
 
 const parseConnectionString = (text: string): BlobServiceClient => {
@@ -122,18 +123,33 @@ const moveToEndpoint = (text: string, endpoint: string, account: string | undefi
  * configured one is ignored, because it was set for another program.
  */
 const chooseAccount = ({ account: configured, endpoint }: AzureStoreOptions, where: string) => {
-  const { AZURE_STORAGE_CONNECTION_STRING: text, AZURE_STORAGE_KEY: key, AZURE_STORAGE_SAS_TOKEN: sas } = process.env
-  const given = text && endpoint === undefined ? parseConnectionString(text) : null
-  if (given !== null && (configured ?? given.accountName) === given.accountName) return given
+  const {
+    AZURE_STORAGE_CONNECTION_STRING: connectionString,
+    AZURE_STORAGE_KEY: key,
+    AZURE_STORAGE_SAS_TOKEN: sas,
+  } = process.env
+  const fromConnectionString =
+    connectionString && endpoint === undefined ? parseConnectionString(connectionString) : null
+  if (
+    fromConnectionString !== null &&
+    (configured ?? fromConnectionString.accountName) === fromConnectionString.accountName
+  )
+    return fromConnectionString
+
   const account = configured ?? process.env['AZURE_STORAGE_ACCOUNT']
-  const moved = text && endpoint !== undefined && !key && !sas ? moveToEndpoint(text, endpoint, account) : null
-  if (moved !== null) return moved
+  const atEndpoint =
+    connectionString && endpoint !== undefined && !key && !sas
+      ? moveToEndpoint(connectionString, endpoint, account)
+      : null
+  if (atEndpoint !== null) return atEndpoint
+
   if (!account) {
     const hint = 'set backup.azure.account in the configuration, or AZURE_STORAGE_ACCOUNT'
     throw usageError(`kdr does not know the storage account of ${where}`, hint, 'bad-store')
   }
   if (!/^[a-z0-9]{3,24}$/.test(account))
     throw usageError('AZURE_STORAGE_ACCOUNT is not the name of an account', 'write only the name', 'bad-store')
+
   const url = endpoint ?? `https://${account}.blob.core.windows.net`
   if (key) return { url, credential: new StorageSharedKeyCredential(account, key) }
   if (sas) return { url: `${url}?${sas.replace(/^\?/, '')}`, credential: undefined }

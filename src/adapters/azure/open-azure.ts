@@ -49,18 +49,18 @@ async function* listBlobs(
   abortSignal: AbortSignal,
 ): AsyncGenerator<BlobItem> {
   const query = { prefix: `${root}${prefix}`, ...include, abortSignal }
-  for (let from = {}; ; ) {
+  for (let nextPage = {}; ; ) {
     const readPage = async (): Promise<ContainerListBlobHierarchySegmentResponse> =>
       (
         await container()
           .listBlobsByHierarchy('/', query)
-          .byPage({ maxPageSize, ...from })
+          .byPage({ maxPageSize, ...nextPage })
           .next()
       ).value
     const { segment, continuationToken } = await send('list', abortSignal, readPage)
     for (const item of segment.blobItems) yield { ...item, name: item.name.slice(root.length) }
     if (!continuationToken) return
-    from = { continuationToken }
+    nextPage = { continuationToken }
   }
 }
 
@@ -73,6 +73,7 @@ const openBlockUpload = (azure: AzureConnection, name: string, mark: string): Pa
   const ids: string[] = []
   return {
     sendPart: async (number, body, abortSignal) => {
+      // Azure requires that all block ids of a blob have the same length.
       const id = btoa(`${mark}-${String(number).padStart(5, '0')}`)
       ids[number - 1] = id
       await azure.send(action, abortSignal, () => azure.blob(name).stageBlock(id, body, body.length, { abortSignal }))
@@ -82,6 +83,7 @@ const openBlockUpload = (azure: AzureConnection, name: string, mark: string): Pa
         azure.blob(name).commitBlockList(ids, buildWriteOptions(azure, mark, signal)),
       )
     },
+    // There is nothing to do, because Azure discards the blocks by itself.
     abandon: async () => {},
   }
 }

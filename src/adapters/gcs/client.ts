@@ -44,6 +44,7 @@ const classify = (error: unknown, action: string): RequestFailure => {
  */
 const onLoginError = (error: unknown): never => {
   const status = getStatus(error)
+  // The field `config` marks an error of an HTTP request, here the one to the token server.
   if (error instanceof Error && 'config' in error && (status === 0 || status === 429 || status >= 500)) throw error
   // Do not pass on the message of a syntax error: it quotes the credentials file, which contains a private key.
   throw new LoginError(error instanceof SyntaxError ? 'the credentials file is not JSON' : errorMessage(error))
@@ -74,9 +75,11 @@ export const connectToGcs = (options: GcsStoreOptions) => {
       credentials = openCredentials()
     },
   })
+
   // Requests for objects need no project id. kdr gives a dummy, because the library would otherwise ask gcloud and the
   // metadata server for one.
   const login = { scopes: SCOPE, projectId: 'unused', clientOptions: { transporterOptions: { agent } } }
+  // The two differ only if the endpoint comes from STORAGE_EMULATOR_HOST. An emulator gets no credentials.
   const openCredentials = () => (endpoint === options.endpoint ? new auth.GoogleAuth(login) : null)
   let credentials = openCredentials()
   const getLoginHeaders = async () => {

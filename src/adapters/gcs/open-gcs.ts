@@ -39,16 +39,16 @@ const describeNewObject = ({ root, options: { storageClass } }: GcsConnection, n
 async function* listItems(
   { options: { bucket }, root, objects, send }: GcsConnection,
   prefix: string,
-  more: storage_v1.Params$Resource$Objects$List,
+  extraQuery: storage_v1.Params$Resource$Objects$List,
   signal: AbortSignal,
 ): AsyncGenerator<storage_v1.Schema$Object> {
   const fields = 'nextPageToken,items(name,size,generation,timeCreated,timeDeleted,softDeleteTime,hardDeleteTime)'
-  for (let from = {}; ; ) {
-    const query = { bucket, prefix: `${root}${prefix}`, delimiter: '/', fields, ...more, ...from }
+  for (let nextPage = {}; ; ) {
+    const query = { bucket, prefix: `${root}${prefix}`, delimiter: '/', fields, ...extraQuery, ...nextPage }
     const { data } = await send('list', signal, (settings) => objects.list(query, settings))
     yield* data.items ?? []
     if (!data.nextPageToken) return
-    from = { pageToken: data.nextPageToken }
+    nextPage = { pageToken: data.nextPageToken }
   }
 }
 
@@ -60,23 +60,29 @@ const beginResumableUpload = async (
   gcs: GcsConnection,
   name: string,
   mark: string,
-  beginning: AbortSignal,
+  beginSignal: AbortSignal,
 ): Promise<PartUpload> => {
-  const request = (what: () => MethodOptions, signal: AbortSignal, headers = {}) =>
-    gcs.send(`write ${name}`, signal, (settings) => gcs.transport.request({ ...settings, ...what() }), headers)
+  const request = (buildRequest: () => MethodOptions, signal: AbortSignal, headers = {}) =>
+    gcs.send(`write ${name}`, signal, (settings) => gcs.transport.request({ ...settings, ...buildRequest() }), headers)
   const failed = (what: string) => new KdrError(`${gcs.location.server} ${what} of ${name}`, { code: 'store-failed' })
+
   const data = describeNewObject(gcs, name, mark)
   const params = { uploadType: 'resumable', name: data.name, ...IF_ABSENT }
-  const start = `${gcs.rootUrl}/upload/storage/v1/b/${gcs.options.bucket}/o`
-  const session = getHeader(await request(() => ({ url: start, method: 'POST', params, data }), beginning), 'location')
+  const startUrl = `${gcs.rootUrl}/upload/storage/v1/b/${gcs.options.bucket}/o`
+  const session = getHeader(
+    await request(() => ({ url: startUrl, method: 'POST', params, data }), beginSignal),
+    'location',
+  )
   if (session === undefined) throw failed('did not start the upload')
   // Behind a private endpoint or a port mapping, the server may name an address that kdr cannot reach.
   const url = session.replace(/^https?:\/\/[^/]+/, gcs.rootUrl)
-  let [stored, checksum] = [0, 0]
-  let last: Buffer = Buffer.alloc(0)
-  let lastNumber = 0
+
+  let [storedBytes, checksum] = [0, 0]
+  let lastPart: Buffer = Buffer.alloc(0)
+  let highestPartNumber = 0
   const unsent: Buffer[] = []
   const enqueue = createSerialQueue()
+
   // The body is sent as a stream. If it were a Buffer, the library would search it for secrets byte by byte after an
   // error.
   const put = (
@@ -89,39 +95,45 @@ const beginResumableUpload = async (
       ...headers,
       'content-length': `${body.length}`,
     })
+
   /** Sends one part. The service may keep only the beginning of it, so this sends the rest until all is stored. */
   const append = async (body: Buffer, signal: AbortSignal): Promise<void> => {
     const unfinished = {
       redirect: 'manual',
       validateStatus: (status: number) => status === PART_STORED_STATUS,
     } as const
-    for (const end = stored - (stored % UPLOAD_PART_BYTES) + body.length; stored < end; ) {
-      const range = { 'content-range': `bytes ${stored}-${end - 1}/*` }
-      const answer = await put(body.subarray(stored - end), range, signal, unfinished)
-      const kept = Number(getHeader(answer, 'range')?.split('-')[1]) + 1
-      if (!(kept > stored)) throw failed('did not keep a part')
-      stored = kept
+    // `end` is the position in the object at which this part ends. An earlier attempt may have stored some of it.
+    for (const end = storedBytes - (storedBytes % UPLOAD_PART_BYTES) + body.length; storedBytes < end; ) {
+      const range = { 'content-range': `bytes ${storedBytes}-${end - 1}/*` }
+      // The index is negative, and so selects the last bytes of the part: those that are still missing.
+      const answer = await put(body.subarray(storedBytes - end), range, signal, unfinished)
+      const keptBytes = Number(getHeader(answer, 'range')?.split('-')[1]) + 1
+      if (!(keptBytes > storedBytes)) throw failed('did not keep a part')
+      storedBytes = keptBytes
     }
   }
+
   return {
     sendPart: (number, body, signal) => {
-      if (number > lastNumber) {
-        lastNumber = number
+      // Take each part only once, although it is passed again after a failure. A short part is the last one, and waits
+      // for `complete`, because it would create the object.
+      if (number > highestPartNumber) {
+        highestPartNumber = number
         checksum = crc32c(body, checksum)
-        if (body.length < UPLOAD_PART_BYTES) last = body
+        if (body.length < UPLOAD_PART_BYTES) lastPart = body
         else unsent.push(body)
       }
       // Send all parts up to this one in order, including an earlier part whose upload has failed.
       return enqueue(async () => {
-        while (unsent[0] !== undefined && stored < number * UPLOAD_PART_BYTES) {
+        while (unsent[0] !== undefined && storedBytes < number * UPLOAD_PART_BYTES) {
           await append(unsent[0], signal)
           unsent.shift()
         }
       })
     },
     complete: async (bytes, signal) => {
-      const range = `bytes ${last.length === 0 ? '*' : `${stored}-${bytes - 1}`}/${bytes}`
-      await put(last, { 'content-range': range, 'x-goog-hash': `crc32c=${formatChecksum(checksum)}` }, signal)
+      const range = `bytes ${lastPart.length === 0 ? '*' : `${storedBytes}-${bytes - 1}`}/${bytes}`
+      await put(lastPart, { 'content-range': range, 'x-goog-hash': `crc32c=${formatChecksum(checksum)}` }, signal)
     },
     abandon: (signal) => request(() => ({ url, method: 'DELETE' }), signal),
   }
@@ -148,7 +160,7 @@ const openSoftDelete = (gcs: GcsConnection): StoreSoftDelete => ({
 const toBucket = (gcs: GcsConnection): Bucket => {
   const { options, location, now, close, objects, send } = gcs
   const { bucket } = options
-  const at = (name: string) => ({ bucket, object: `${gcs.root}${name}` })
+  const addressOf = (name: string) => ({ bucket, object: `${gcs.root}${name}` })
   return {
     ...{ location, now, close },
     softDelete: openSoftDelete(gcs),
@@ -165,12 +177,12 @@ const toBucket = (gcs: GcsConnection): Bucket => {
         }
     },
     head: (name, signal) =>
-      send(`look for ${name}`, signal, (settings) => objects.get(at(name), settings)).then(
+      send(`look for ${name}`, signal, (settings) => objects.get(addressOf(name), settings)).then(
         ({ data }) => ({ ...toStoredObject(gcs, data), mark: data.metadata?.[MARK_KEY] }),
         onCode(null, 'no-such-object'),
       ),
     download: ({ name, version }, { start, end }, signal) => {
-      const query = { ...at(name), alt: 'media', ...omitUndefined({ generation: version }) }
+      const query = { ...addressOf(name), alt: 'media', ...omitUndefined({ generation: version }) }
       const get = (settings: MethodOptions) => objects.get(query, { ...settings, responseType: 'stream' })
       return send(`read ${name}`, signal, get, { range: `bytes=${start}-${end - 1}` }).then(
         (answer) => ({
@@ -189,7 +201,7 @@ const toBucket = (gcs: GcsConnection): Bucket => {
     },
     beginUpload: (name, mark, signal) => beginResumableUpload(gcs, name, mark, signal),
     remove: async (name, _, signal) => {
-      const deleting = send(`remove ${name}`, signal, (settings) => objects.delete(at(name), settings))
+      const deleting = send(`remove ${name}`, signal, (settings) => objects.delete(addressOf(name), settings))
       await deleting.catch(onCode(null, 'no-such-object'))
     },
   }

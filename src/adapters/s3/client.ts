@@ -159,6 +159,7 @@ const toS3StoreError = (error: unknown, location: S3Location, action: string): u
   if (getErrorName(error) === 'NoSuchBucket') return noSuchBucketError(location, error)
   if (getS3Status(error) === 501 && action.startsWith('write')) return notImplementedError(error, location, action)
   const status = getS3Status(error)
+  // The message is the error's name and text, without the plain name "Error" and without a repetition.
   const message = [getErrorName(error), errorMessage(error)]
     .filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at)
     .join(': ')
@@ -272,14 +273,17 @@ const parseDateHeader = (response: unknown): number => {
 const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant) => void): Promise<S3Clients> => {
   // Set this before the first client is created. With any other value, the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
-  const first = await createClient(options, options.region, SOCKET_TIMEOUT_MS)
+  // This client only finds out which region is configured.
+  const regionClient = await createClient(options, options.region, SOCKET_TIMEOUT_MS)
   // If no region is configured, any will do: most other servers ignore it, and AWS redirects to the bucket's region.
-  const region = await first.config.region().catch(() => 'us-east-1')
-  first.destroy()
+  const region = await regionClient.config.region().catch(() => 'us-east-1')
+  regionClient.destroy()
+
   const clients = {
     normal: await createClient(options, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
     slow: await createClient(options, region, SLOW_SOCKET_TIMEOUT_MS),
   }
+
   for (const client of Object.values(clients)) {
     disablePayloadSigning(client)
     client.middlewareStack.add(
@@ -380,6 +384,7 @@ export class S3Connection {
       ({ Body, ContentRange, ETag }) => ({ body: Body as Readable, contentRange: ContentRange, tag: ETag }),
       (error: unknown) => {
         if (isS3KeyMissing(error)) throw noSuchObjectError(this.where, name)
+        // 416 means that the range begins after the end of the object.
         return getS3Status(error) === 416 ? null : this.onError(`read ${name}`, signal)(error)
       },
     )

@@ -31,29 +31,34 @@ export const openLegacyLock = (s3: S3Connection, key: string, owner: LeaseOwner)
   const leaseDuration = owner.lease && Math.max(owner.lease, LOCK_EXPIRY_MS)
   /** The ETag of the legacy object as kdr last saw it, or null if it saw none. */
   let etag: string | null = null
+  /** Returns the time since the last renewal. It is null until this kdr holds the legacy object. */
   let sinceRenewed: (() => Millis) | null = null
-  let renewed = 0
+  /** Counts the writes. The number goes into the object, so that each write gives it a new ETag. */
+  let writeCount = 0
 
   const onRefused = (signal: AbortSignal) => (error: unknown) =>
     REFUSED_STATUSES.includes(getS3Status(error)) ? null : s3.onError('write the lock', signal)(error)
 
+  /** Throws `store-locked` if an older kdr holds the legacy object. Otherwise it notes the object's ETag. */
   const requireFree = async (signal: AbortSignal): Promise<void> => {
     const onError = s3.onError('see the lock', signal)
     const found = await s3.send(new sdk.GetObjectCommand(object), signal).catch(onS3KeyMissing).catch(onError)
-    const other = parseLeaseOwner((await found?.Body?.transformToString().catch(onError)) ?? '')
+    const storedOwner = parseLeaseOwner((await found?.Body?.transformToString().catch(onError)) ?? '')
     const age = found?.LastModified === undefined ? 0 : s3.now() - found.LastModified.getTime()
     // An object with the field `state` was written by a current kdr beside its lease. It does not block, because the
     // lease decides.
-    if (found !== null && other?.state === undefined && !isLeaseFree(other, age)) throw leaseTakenError(s3.where, other)
+    if (found !== null && storedOwner?.state === undefined && !isLeaseFree(storedOwner, age))
+      throw leaseTakenError(s3.where, storedOwner)
     // If the object has changed while this kdr held the lock, an older kdr may have taken the lock and released it
     // again.
-    if (sinceRenewed !== null && found?.ETag !== etag && other?.id !== owner.id) throw leaseTakenError(s3.where, other)
+    if (sinceRenewed !== null && found?.ETag !== etag && storedOwner?.id !== owner.id)
+      throw leaseTakenError(s3.where, storedOwner)
     etag = found && (found.ETag ?? '')
   }
 
   /** Writes the legacy object on condition that it is unchanged. Returns false if the server refuses. */
   const write = async (lease: Millis | undefined, signal: AbortSignal): Promise<boolean> => {
-    const Body = JSON.stringify({ ...owner, lease, renewed: renewed++ })
+    const Body = JSON.stringify({ ...owner, lease, renewed: writeCount++ })
     // Ceph and DigitalOcean Spaces accept an ETag only without its quotes.
     const conditions =
       etag === null ? [{ IfNoneMatch: '*' }] : [{ IfMatch: etag }, { IfMatch: etag.replaceAll('"', '') }]
@@ -79,11 +84,12 @@ export const openLegacyLock = (s3: S3Connection, key: string, owner: LeaseOwner)
       // is gone.
       if (sinceRenewed !== null && sinceRenewed() > LOCK_EXPIRY_MS) await requireFree(signal)
       while (!(await write(leaseDuration, signal))) {
-        const refused = etag
+        const refusedEtag = etag
         await requireFree(signal)
         // The creation was refused although no object exists, so another kdr is creating it right now.
-        if (etag === null && refused === null) throw leaseTakenError(s3.where, null)
-        if (etag === refused) break
+        if (etag === null && refusedEtag === null) throw leaseTakenError(s3.where, null)
+        // The object is unchanged, so this server refuses to replace it. It is then enough that it exists.
+        if (etag === refusedEtag) break
       }
       sinceRenewed = sinceSent
     },

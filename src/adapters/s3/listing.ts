@@ -69,7 +69,8 @@ const mergeVersionPage = ({ Versions = [], DeleteMarkers = [] }: sdk.ListObjectV
   )
 
 export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVersions' | 'head'> => {
-  let known = { since: performance.now(), states: new Map<string, ArchiveState>() }
+  let archiveCache = { since: performance.now(), states: new Map<string, ArchiveState>() }
+  /** Converts an entry of a listing, and finds out whether it is archived. */
   const toStoredObject = async (
     {
       Key = '',
@@ -81,17 +82,20 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
     signal: AbortSignal,
   ): Promise<StoredObject> => {
     const object = { name: s3.nameOf(Key), bytes: Size, modified: toModifiedTime(LastModified) }
+    // Only two kinds of object can be archived. The others need no further request.
     const isOldTiered = StorageClass === 'INTELLIGENT_TIERING' && s3.now() - object.modified > MIN_TIERING_AGE_MS
     if (!isOldTiered && !ARCHIVE_CLASSES.includes(StorageClass)) return object
-    if (performance.now() - known.since > ARCHIVE_STATE_MAX_AGE_MS)
-      known = { since: performance.now(), states: new Map() }
+
+    if (performance.now() - archiveCache.since > ARCHIVE_STATE_MAX_AGE_MS)
+      archiveCache = { since: performance.now(), states: new Map() }
     const [id, reference] = [`${Key} ${object.modified}`, omitUndefined({ name: object.name, version: VersionId })]
     const state =
-      known.states.get(id) ??
+      archiveCache.states.get(id) ??
       (await readArchiveState(s3, reference, { ...(await s3.head(reference, signal)), StorageClass }, signal))
-    known.states.set(id, state)
+    archiveCache.states.set(id, state)
     return { ...object, ...state }
   }
+
   const selectFolder = (prefix: string) => ({
     Bucket: s3.options.bucket,
     Prefix: s3.object(prefix).Key,
@@ -99,34 +103,38 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
   })
   return {
     async *list(prefix, signal, MaxKeys) {
-      for (let from = {}; ; ) {
-        const command = new sdk.ListObjectsV2Command({ ...selectFolder(prefix), MaxKeys, ...from })
+      for (let nextPage = {}; ; ) {
+        const command = new sdk.ListObjectsV2Command({ ...selectFolder(prefix), MaxKeys, ...nextPage })
         const page = await s3.send(command, signal).catch(s3.onError('list', signal))
         yield* await mapConcurrently(page.Contents ?? [], HEAD_CONCURRENCY, (entry) => toStoredObject(entry, signal))
         if (page.IsTruncated !== true) return
         if (page.NextContinuationToken === undefined) throw partialListError(s3)
-        from = { ContinuationToken: page.NextContinuationToken }
+        nextPage = { ContinuationToken: page.NextContinuationToken }
       }
     },
     async *listVersions(prefix, signal) {
       /** For each key, when its next newer version or delete marker was written. */
-      let ends = new Map<string | undefined, Instant | undefined>()
+      let replacedAt = new Map<string | undefined, Instant | undefined>()
       const toVersion = async ({ entry, isMarker }: ReturnType<typeof mergeVersionPage>[number]) => {
-        const deleted: StoredVersion['deleted'] = ends.get(entry.Key) ?? (entry.IsLatest === false ? 'unknown' : null)
-        ends.set(entry.Key, toModifiedTime(entry.LastModified))
+        // A version's `deleted` is the time at which it stopped being current, and null if it still is.
+        const deleted: StoredVersion['deleted'] =
+          replacedAt.get(entry.Key) ?? (entry.IsLatest === false ? 'unknown' : null)
+        replacedAt.set(entry.Key, toModifiedTime(entry.LastModified))
         return isMarker
           ? null
           : { ...(await toStoredObject(entry, signal)), version: entry.VersionId ?? 'null', deleted }
       }
-      for (let from = {}; ; ) {
-        const command = new sdk.ListObjectVersionsCommand({ ...selectFolder(prefix), ...from })
+      for (let nextPage = {}; ; ) {
+        const command = new sdk.ListObjectVersionsCommand({ ...selectFolder(prefix), ...nextPage })
         const page = await s3.send(command, signal).catch(s3.onError('list versions (s3:ListBucketVersions)', signal))
         yield* compact(await mapConcurrently(mergeVersionPage(page), HEAD_CONCURRENCY, toVersion))
         if (page.IsTruncated !== true) return
         if (page.NextKeyMarker === undefined) throw partialListError(s3)
-        from = { KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker || undefined }
+        nextPage = { KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker || undefined }
         // Keep only the last key's entry, because no other key can continue on the next page.
-        ends = new Map([page.Versions?.at(-1)?.Key, page.DeleteMarkers?.at(-1)?.Key].map((key) => [key, ends.get(key)]))
+        replacedAt = new Map(
+          [page.Versions?.at(-1)?.Key, page.DeleteMarkers?.at(-1)?.Key].map((key) => [key, replacedAt.get(key)]),
+        )
       }
     },
     head: async (name, signal) => {

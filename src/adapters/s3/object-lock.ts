@@ -23,10 +23,10 @@ export const computeLockEnd = (s3: S3Connection, settings: ObjectLockSettings): 
 export const openS3Retention = (s3: S3Connection, settings: ObjectLockSettings): StoreRetention => {
   const extendOne = async (name: string, until: Instant, signal: AbortSignal): Promise<void> => {
     const head = await s3.head({ name }, signal)
-    const before = head?.ObjectLockRetainUntilDate?.getTime() ?? 0
-    if (head === null || before >= until) return
+    const lockedUntil = head?.ObjectLockRetainUntilDate?.getTime() ?? 0
+    if (head === null || lockedUntil >= until) return
     // While the old lock is in force, its mode cannot be changed.
-    const Mode = (before > s3.now() && head.ObjectLockMode) || settings.mode
+    const Mode = (lockedUntil > s3.now() && head.ObjectLockMode) || settings.mode
     const input = {
       ...s3.object(name),
       VersionId: head.VersionId,
@@ -100,6 +100,7 @@ export const removeS3Object = async (
   if (!hide) {
     const head = await s3.head({ name }, signal)
     if (head === null) return
+    // Object Lock needs versioning, so an object without a version id has no retention to ask for.
     const why =
       describeObjectLock(head) ??
       (head.VersionId === undefined || head.VersionId === 'null' ? null : await readRetention(s3, object, signal))

@@ -13,6 +13,10 @@ import { openLegacyLock } from './legacy-lock.ts'
 import { openS3Listing, UPLOAD_MARK_KEY } from './listing.ts'
 import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.ts'
 
+/**
+ * Returns the request parameters for a new object. `mark` is the random id by which kdr recognises its own upload. It
+ * is null for the objects of kdr's own locks, which get no storage class and no Object Lock.
+ */
 const describeNewObject = (s3: S3Connection, name: string, mark: string | null) => {
   const { storageClass, objectLock } = s3.options
   const plain = { ...s3.object(name), ContentType: 'application/octet-stream', ...buildSseParams(s3) }
@@ -33,13 +37,13 @@ const beginMultipartUpload = async (
   s3: S3Connection,
   name: string,
   mark: string,
-  beginning: AbortSignal,
+  beginSignal: AbortSignal,
 ): Promise<PartUpload> => {
   const begin = new sdk.CreateMultipartUploadCommand({
     ...describeNewObject(s3, name, mark),
     ChecksumAlgorithm: 'CRC32',
   })
-  const { UploadId } = await s3.send(begin, beginning).catch(s3.onError(`write ${name}`, beginning))
+  const { UploadId } = await s3.send(begin, beginSignal).catch(s3.onError(`write ${name}`, beginSignal))
   if (UploadId === undefined)
     throw new KdrError(`${s3.location.server} did not start the upload of ${name}`, { code: 'store-failed' })
   const upload = { ...s3.object(name), UploadId }
@@ -68,22 +72,23 @@ const removeBatch = (s3: S3Connection, names: readonly string[], signal: AbortSi
   const Delete = { Objects: names.map((name) => ({ Key: s3.object(name).Key })), Quiet: true }
   return s3.send(new sdk.DeleteObjectsCommand({ Bucket: s3.options.bucket, Delete }), signal, 'slow').then(
     ({ Errors = [] }) => Errors.length === 0,
+    // A refusal gives false. Only a server that does not answer causes an error.
     (error: unknown) => getS3Status(error) === 0 && s3.onError(`remove ${names[0]}`, signal)(error),
   )
 }
 
 /** All unfinished uploads under the prefix. */
 async function* listUnfinishedUploads(s3: S3Connection, signal: AbortSignal): AsyncGenerator<sdk.MultipartUpload> {
-  for (let from = {}; ; ) {
+  for (let nextPage = {}; ; ) {
     const command = new sdk.ListMultipartUploadsCommand({
       Bucket: s3.options.bucket,
       Prefix: s3.object('').Key,
-      ...from,
+      ...nextPage,
     })
     const page = await s3.send(command, signal, 'slow').catch(s3.onError('list unfinished uploads', signal))
     yield* page.Uploads ?? []
     if (page.IsTruncated !== true || page.NextKeyMarker === undefined) return
-    from = omitUndefined({ KeyMarker: page.NextKeyMarker, UploadIdMarker: page.NextUploadIdMarker || undefined })
+    nextPage = omitUndefined({ KeyMarker: page.NextKeyMarker, UploadIdMarker: page.NextUploadIdMarker || undefined })
   }
 }
 
@@ -94,15 +99,15 @@ const readLastPartTime = async (
   signal: AbortSignal,
 ): Promise<Instant> => {
   let newest = 0
-  let from: string | undefined
+  let partMarker: string | undefined
   do {
     const page = await s3.send(
-      new sdk.ListPartsCommand({ ...upload, ...omitUndefined({ PartNumberMarker: from }) }),
+      new sdk.ListPartsCommand({ ...upload, ...omitUndefined({ PartNumberMarker: partMarker }) }),
       signal,
     )
     for (const { LastModified } of page.Parts ?? []) newest = Math.max(newest, LastModified?.getTime() ?? 0)
-    from = page.IsTruncated === true ? page.NextPartNumberMarker : undefined
-  } while (from !== undefined)
+    partMarker = page.IsTruncated === true ? page.NextPartNumberMarker : undefined
+  } while (partMarker !== undefined)
   return newest
 }
 
@@ -113,6 +118,9 @@ const readLastPartTime = async (
 const isOwnUpload = (name: string, ours: RegExp): boolean =>
   isValidObjectName(name) && !name.includes('/') && ours.test(name)
 
+/**
+ * Aborts the uploads whose name matches `ours` and that have received nothing since `olderThan`. Returns their number.
+ */
 const abortStaleUploads = async (
   s3: S3Connection,
   { olderThan, ours }: UnfinishedWrites,

@@ -57,6 +57,7 @@ const answerDigestChallenge = (challenge: string, { username, password }: ZooKee
   const fields = parseDigestFields(challenge)
   const nonce = fields.get('nonce')
   if (nonce === undefined) throw new Error('its challenge is not that of DIGEST-MD5')
+
   const realm = fields.get('realm') ?? ''
   const secret = md5(
     md5(encodeCredential(username), ':', encodeCredential(realm), ':', encodeCredential(password)),
@@ -66,6 +67,7 @@ const answerDigestChallenge = (challenge: string, { username, password }: ZooKee
     const requestHash = md5(`${verb}:${DIGEST_URI}`).toString('hex')
     return md5(`${secret}:${nonce}:${NONCE_COUNT}:${cnonce}:auth:${requestHash}`).toString('hex')
   }
+
   const response = [
     'charset=utf-8',
     `username=${quote(username)}`,
@@ -126,6 +128,7 @@ const readToken = (reader: JuteReader): string => reader.buffer().toString('utf8
 const logInBySasl = async (server: string, pipeline: ZkPipeline, credentials: ZooKeeperCredentials): Promise<void> => {
   const exchange = (token: string) =>
     sendLoginRequest(server, pipeline, (xid) => encodeZkSaslRequest(xid, token), readToken)
+  // In DIGEST-MD5 the server speaks first, so an empty token asks for its challenge.
   const challenge = await exchange('')
   const { response, verifyServer } = await Promise.resolve()
     .then(() => answerDigestChallenge(challenge, credentials))

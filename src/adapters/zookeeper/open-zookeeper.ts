@@ -16,8 +16,8 @@ type ZkDial = (host: string, port: number) => Duplex
 
 /** Splits `host:port` at the last colon. An IPv6 address loses its brackets, because sockets take it without them. */
 export const parseZkServer = (server: string): { readonly host: string; readonly port: number } => {
-  const at = server.lastIndexOf(':')
-  return { host: server.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(server.slice(at + 1)) }
+  const colon = server.lastIndexOf(':')
+  return { host: server.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(server.slice(colon + 1)) }
 }
 
 const interpretWordAnswer = (word: string, answer: string, by: string): Known<string> => {
@@ -106,6 +106,7 @@ export interface ZooKeeperSettings {
 
 /** How long kdr waits for one server before it also tries the next. */
 const CONNECT_STAGGER_MS: Millis = 300
+/** kdr closes a session that it has not used for this long. */
 const IDLE_TIMEOUT_MS: Millis = 2000
 
 interface ZkServerSession {
@@ -124,14 +125,14 @@ const openFirstSession = (
   new Promise((resolve, reject) => {
     const cancel = new AbortController()
     const problems: string[] = []
-    let next = 0
+    let nextIndex = 0
     let timer: NodeJS.Timeout | undefined
     const attempt = () => {
       clearTimeout(timer)
-      const server = servers[next]
+      const server = servers[nextIndex]
       if (server === undefined || cancel.signal.aborted) return
-      next += 1
-      if (next < servers.length) timer = setTimeout(attempt, CONNECT_STAGGER_MS)
+      nextIndex += 1
+      if (nextIndex < servers.length) timer = setTimeout(attempt, CONNECT_STAGGER_MS)
       const { host, port } = parseZkServer(server)
       openZkSession(dial(host, port), server, timeout, login, cancel.signal).then(
         (session) => {
@@ -165,12 +166,12 @@ const openFirstSession = (
 const createSharedSession = (settings: ZooKeeperSettings) => {
   let opening: Promise<ZkServerSession> | null = null
   let current: ZkServerSession | null = null
-  let order = settings.servers
-  let idle: NodeJS.Timeout | undefined
+  let serverOrder = settings.servers
+  let idleTimer: NodeJS.Timeout | undefined
   const onAbort = createAbortDispatcher()
   const open = async (): Promise<ZkServerSession> => {
     try {
-      current = await openFirstSession(order, settings)
+      current = await openFirstSession(serverOrder, settings)
       return current
     } finally {
       opening = null
@@ -179,30 +180,33 @@ const createSharedSession = (settings: ZooKeeperSettings) => {
   /**
    * Waits for the session to open. It rejects at once after an abort, while the opening continues for other callers.
    */
-  const opened = (signal: AbortSignal): Promise<ZkServerSession> =>
+  const waitForSession = (signal: AbortSignal): Promise<ZkServerSession> =>
     new Promise((resolve, reject) => {
       const unsubscribe = onAbort(signal, reject)
       opening ??= open()
       opening.then(resolve, reject).finally(unsubscribe)
     })
   const resetIdleTimer = () => {
-    clearTimeout(idle)
-    idle = setTimeout(() => (current?.session.busy ? resetIdleTimer() : void current?.session.close()), IDLE_TIMEOUT_MS)
-    idle.unref()
+    clearTimeout(idleTimer)
+    idleTimer = setTimeout(
+      () => (current?.session.busy ? resetIdleTimer() : void current?.session.close()),
+      IDLE_TIMEOUT_MS,
+    )
+    idleTimer.unref()
   }
   return {
     get: async (signal: AbortSignal): Promise<ZkSession> => {
       signal.throwIfAborted()
       resetIdleTimer()
-      return current?.session.alive ? current.session : (await opened(signal)).session
+      return current?.session.alive ? current.session : (await waitForSession(signal)).session
     },
     /** Moves the server that failed to the end of the list. */
     demoteServer: () => {
       const failed = current?.server
-      if (failed !== undefined) order = [...order.filter((server) => server !== failed), failed]
+      if (failed !== undefined) serverOrder = [...serverOrder.filter((server) => server !== failed), failed]
     },
     close: async () => {
-      clearTimeout(idle)
+      clearTimeout(idleTimer)
       await current?.session.close()
     },
   }
@@ -213,17 +217,18 @@ const createSharedSession = (settings: ZooKeeperSettings) => {
  * chroot once kdr has found it.
  */
 export const applyChroot = (
-  all: ZNodeReader,
+  rootReader: ZNodeReader,
   configuredChroot: string | null,
 ): Pick<ZooKeeperReader, 'get' | 'children' | 'ensemble'> => {
   let chroot = configuredChroot
-  const full = (path: string): string =>
+  // With the chroot `/kafka`, the root is `/kafka`, because ZooKeeper refuses a path that ends with a slash.
+  const toFullPath = (path: string): string =>
     path === '/' && chroot !== null && chroot !== '' ? chroot : `${chroot ?? ''}${path}`
   return {
-    get: (path, signal) => all.get(full(path), signal),
-    children: (path, signal) => all.children(full(path), signal),
+    get: (path, signal) => rootReader.get(toFullPath(path), signal),
+    children: (path, signal) => rootReader.children(toFullPath(path), signal),
     ensemble: {
-      ...all,
+      ...rootReader,
       get chroot() {
         return chroot
       },
@@ -253,16 +258,16 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader & ZooKe
       return request(await shared.get(signal))
     }
   }
-  const all: ZNodeReader = {
+  const rootReader: ZNodeReader = {
     get: (path, signal) => read((session) => session.get(path, signal), signal),
     children: (path, signal) => read((session) => session.children(path, signal), signal),
   }
-  const own = applyChroot(all, chroot)
+  const chrootReader = applyChroot(rootReader, chroot)
   return {
-    ...own,
+    ...chrootReader,
     // The deletion is never retried: a second one could remove the new controller that was elected after the first.
     deleteController: async (signal) => {
-      await (await shared.get(signal)).delete(`${own.ensemble?.chroot ?? ''}${CONTROLLER_ZNODE}`, signal)
+      await (await shared.get(signal)).delete(`${chrootReader.ensemble?.chroot ?? ''}${CONTROLLER_ZNODE}`, signal)
     },
     fourLetterWord: async (word, servers, signal) => {
       const answers = servers.map(

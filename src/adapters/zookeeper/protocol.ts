@@ -52,14 +52,15 @@ const FALSE = Buffer.from([0])
  */
 export const encodeConnectRequest = (timeout: number): Buffer =>
   encodeFrame(
-    encodeJuteInt(0),
-    Buffer.alloc(8),
+    encodeJuteInt(0), // protocol version
+    Buffer.alloc(8), // last seen zxid
     encodeJuteInt(timeout),
-    Buffer.alloc(8),
-    encodeJuteBytes(Buffer.alloc(16)),
-    FALSE,
+    Buffer.alloc(8), // session id
+    encodeJuteBytes(Buffer.alloc(16)), // password
+    FALSE, // read-only
   )
 
+/** Encodes a request. `xid` is its number within the session, which the response repeats. */
 const encodeRequest = (xid: number, operation: keyof typeof OP_CODES, ...body: readonly Buffer[]): Buffer =>
   encodeFrame(encodeJuteInt(xid), encodeJuteInt(OP_CODES[operation]), ...body)
 
@@ -124,7 +125,7 @@ export class JuteReader {
 /** Parses a ConnectResponse. Session 0 means that the server has refused. */
 export const readConnectResponse = (body: Buffer): { readonly timeout: number; readonly session: bigint } => {
   const reader = new JuteReader(body)
-  reader.int32()
+  reader.int32() // protocol version
   return { timeout: reader.int32(), session: reader.int64() }
 }
 
@@ -141,7 +142,7 @@ export const readGetDataResponse = (reader: JuteReader): ZNode => {
   const data = reader.buffer()
   const czxid = reader.int64()
   const zxid = reader.int64()
-  reader.int64()
+  reader.int64() // ctime
   const at = Number(reader.int64())
   return { data, czxid, version: reader.int32(), modified: { zxid, at } }
 }
@@ -187,6 +188,7 @@ const createRequestQueue = () => {
     shift: (): PendingZkRequest | undefined => {
       const item = items[head]
       head += 1
+      // Drop the items that were taken, once they are many and fill more than half of the array.
       if (head > 1024 && head * 2 > items.length) {
         items = items.slice(head)
         head = 0
@@ -209,18 +211,21 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
   let ended: KdrError | null = null
   let timer: NodeJS.Timeout | undefined
   let corked = false
+
   const end = (error: KdrError) => {
     ended ??= error
     clearTimeout(timer)
     socket.destroy()
     for (let next = pending.shift(); next !== undefined; next = pending.shift()) next.fail(ended)
   }
+
   // One timer for all requests: it fires when no answer at all has arrived for that long.
-  const rearm = () => {
+  const restartTimeout = () => {
     clearTimeout(timer)
     if (pending.size > 0)
       timer = setTimeout(() => end(zkUnreachableError(server, `no answer within ${formatDuration(timeout)}`)), timeout)
   }
+
   /** Sends all requests of one turn of the event loop together. */
   const write = (bytes: Buffer) => {
     if (!corked) {
@@ -233,6 +238,7 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
     }
     socket.write(bytes)
   }
+
   const send = (
     build: (xid: number) => Buffer,
     settle: PendingZkRequest['settle'],
@@ -240,9 +246,11 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
   ) => {
     xid += 1
     pending.push({ xid, settle, fail })
-    if (pending.size === 1) rearm()
+    if (pending.size === 1) restartTimeout()
     write(build(xid))
   }
+
+  /** Passes a frame from the server to the oldest open request. */
   const answer = (body: Buffer) => {
     const reader = new JuteReader(body)
     const header = readReplyHeader(reader)
@@ -255,8 +263,9 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
       return end(failure)
     }
     next.settle(header.error, reader)
-    rearm()
+    restartTimeout()
   }
+
   return { send, answer, end, ended: () => ended, size: () => pending.size }
 }
 

@@ -1,4 +1,5 @@
-// One ZooKeeper session over one connection.
+// One ZooKeeper session over one connection: it opens the session, logs in, and then reads and deletes znodes. The
+// requests go through a pipeline (protocol.ts), which sends them without waiting for earlier answers.
 import type { Duplex } from 'node:stream'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { ZNode } from '../../ports/services.ts'
@@ -113,9 +114,10 @@ const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
     signal: AbortSignal,
   ): Promise<T | null> =>
     new Promise((resolve, reject) => {
-      const ended = pipeline.ended()
+      const endReason = pipeline.ended()
       if (signal.aborted) return reject(signal.reason)
-      if (ended !== null) return reject(ended)
+      if (endReason !== null) return reject(endReason)
+      // The read need not wait for the sync's answer, because the server handles a session's requests in order.
       sync()
       const unsubscribe = onAbort(signal, reject)
       const settle = (error: number, reader: JuteReader) => {
@@ -179,7 +181,7 @@ export const openZkSession = (
   new Promise((resolve, reject) => {
     const pipeline = createZkPipeline(socket, server, timeout)
     const splitFrames = createJuteFrameSplitter()
-    let open = false
+    let isOpen = false
     const fail = (error: unknown) => {
       clearTimeout(timer)
       signal.removeEventListener('abort', aborted)
@@ -193,20 +195,23 @@ export const openZkSession = (
       () => fail(zkUnreachableError(server, `no session within ${formatDuration(timeout)}`)),
       timeout,
     )
-    const accept = (body: Buffer) => {
+
+    const onConnectResponse = (body: Buffer) => {
       const answer = readConnectResponse(body)
       if (answer.session === 0n || answer.timeout <= 0)
         return fail(zkUnreachableError(server, 'it refused the session'))
-      open = true
+      isOpen = true
       logInToZooKeeper(server, pipeline, login).then(() => {
         clearTimeout(timer)
         signal.removeEventListener('abort', aborted)
         resolve(createSession(socket, server, pipeline))
       }, fail)
     }
+
     socket.on('data', (chunk: Buffer) => {
       try {
-        for (const body of splitFrames(chunk)) open ? pipeline.answer(body) : accept(body)
+        // The first frame is the answer to the connect request. All later ones belong to the pipeline.
+        for (const body of splitFrames(chunk)) isOpen ? pipeline.answer(body) : onConnectResponse(body)
       } catch (error) {
         fail(zkUnreachableError(server, errorMessage(error), error))
       }
@@ -216,7 +221,7 @@ export const openZkSession = (
       fail(
         zkUnreachableError(
           server,
-          open ? 'the connection was lost' : 'it closed the connection: it may have no quorum, or require TLS',
+          isOpen ? 'the connection was lost' : 'it closed the connection: it may have no quorum, or require TLS',
         ),
       ),
     )

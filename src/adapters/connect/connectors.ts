@@ -35,6 +35,7 @@ export const openConnectors = (connection: HttpConnection): ConnectorReader & Co
       code: 'connect-refused',
     })
   }
+  /** Returns the answer if it has the expected shape, and throws otherwise. A null answer (HTTP 404) also throws. */
   const parse = <Schema extends v.GenericSchema>(url: string, schema: Schema, answer: unknown) => {
     const parsed = v.safeParse(schema, answer)
     if (!parsed.success)
@@ -48,7 +49,9 @@ export const openConnectors = (connection: HttpConnection): ConnectorReader & Co
       return v.is(v.object({ kafka_cluster_id: v.string() }), answer) ? answer.kafka_cluster_id : null
     },
     describe: async (url, name, signal) => {
-      const [status, config] = await Promise.all(['status', 'config'].map((at) => send(url, 'GET', [name, at], signal)))
+      const [status, config] = await Promise.all(
+        ['status', 'config'].map((path) => send(url, 'GET', [name, path], signal)),
+      )
       if (config === null) return null
       // A connector that was created a moment ago has no status yet.
       const { connector, tasks } =
@@ -57,6 +60,7 @@ export const openConnectors = (connection: HttpConnection): ConnectorReader & Co
       return { name, state: connector.state, tasks, config: Object.fromEntries(entries) }
     },
     stop: async (url, name, signal) => {
+      // Workers before Kafka 3.5 cannot stop a connector and answer 404. kdr then pauses it.
       const stopped = await send(url, 'PUT', [name, 'stop'], signal)
       parse(url, ObjectSchema, stopped ?? (await send(url, 'PUT', [name, 'pause'], signal)))
     },

@@ -51,7 +51,7 @@ const MAX_RESPONSE_BYTES = 64 * MIB
 
 const getPort = ({ port, protocol }: URL): number => Number(port || (protocol === 'https:' ? 443 : 80))
 
-/** Verifies TLS against the requested name, also if the connection goes through a tunnel. */
+/** Opens the connection. TLS is verified against the requested name, also if the connection goes through a tunnel. */
 const openStream = (url: URL, { dial, ca }: HttpConnection): Duplex => {
   const host = url.hostname.replace(/^\[|\]$/g, '')
   const stream = dial(host, getPort(url))
@@ -146,6 +146,7 @@ export const sendHttpRequest = (
         return stream as Socket
       },
     }
+
     const request = httpRequest(options)
     const timeoutError = new KdrError(`${url.origin} did not answer within ${formatDuration(connection.timeout)}`, {
       code: `${name}-silent`,
@@ -161,6 +162,7 @@ export const sendHttpRequest = (
     const abort = () => fail(signal.reason)
     const timer = setTimeout(() => fail(timeoutError), connection.timeout)
     const resetTimeout = () => timer.refresh()
+
     signal.addEventListener('abort', abort, { once: true })
     request.on('error', (cause) => fail(toConnectionError(url, name, cause)))
     request.on('response', (response) => {

@@ -5,9 +5,9 @@ import {
   type ClientRequestArgs,
   Agent as HttpAgent,
   type IncomingHttpHeaders,
-  request as plain,
+  request as requestPlain,
 } from 'node:http'
-import { Agent as HttpsAgent, type RequestOptions, request as secure } from 'node:https'
+import { Agent as HttpsAgent, type RequestOptions, request as requestSecure } from 'node:https'
 import { BlockList, isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
@@ -29,9 +29,11 @@ const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|\[?::1\]?)$/i
  */
 const matchesNoProxyEntry = (entry: string, host: string, port: string): boolean => {
   const [, name = entry, entryPort] = /^(.*):(\d+)$/.exec(entry) ?? []
+  // An IPv6 address such as `::1` only seems to end with a port, which `isIP` tells apart.
   if (entryPort !== undefined && isIP(entry) === 0 && entryPort !== port) return false
   const pattern = (isIP(entry) === 0 ? name : entry).replace(/^\[|\]$/g, '').replace(/^\*\./, '.')
   if (pattern === '*' || pattern === host) return true
+
   const [network = '', bits] = pattern.split('/')
   const [family, hostFamily] = [isIP(network), isIP(host)]
   if (family !== 0) {
@@ -49,12 +51,12 @@ export const resolveProxyUrl = (server: string, env: ProgramEnv): string | null 
   const host = hostname.replace(/^\[|\]$/g, '').toLowerCase()
   const proxy = getVariable(env, protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY')
   if (proxy === undefined || LOOPBACK_PATTERN.test(host)) return null
-  const except =
+  const noProxyEntries =
     getVariable(env, 'NO_PROXY')
       ?.toLowerCase()
       .match(/[^\s,]+/g) ?? []
-  const at = port || (protocol === 'https:' ? '443' : '80')
-  if (except.some((entry) => matchesNoProxyEntry(entry, host, at))) return null
+  const serverPort = port || (protocol === 'https:' ? '443' : '80')
+  if (noProxyEntries.some((entry) => matchesNoProxyEntry(entry, host, serverPort))) return null
   return /^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`
 }
 
@@ -73,6 +75,7 @@ const toProxyError = (proxy: URL, cause: Error): Error => {
   const [, status] = /^Bad response: (\d+)/.exec(cause.message) ?? []
   const why = status === undefined ? `cannot be reached: ${cause.message}` : `answered ${status}`
   const isTransient = status === undefined || isTransientStatus(Number(status))
+  // A proxy that is only busy gets the code of a timeout, so that clients retry the request.
   const code = errorCode(cause) ?? (isTransient ? 'ETIMEDOUT' : PROXY_ERROR_CODE)
   return Object.assign(new ProxyError(`the proxy ${proxy.host} ${why}`), { code })
 }
@@ -120,7 +123,7 @@ export const openProxyAgents = async (
 ): Promise<{ readonly httpAgent?: HttpAgent; readonly httpsAgent?: HttpsAgent }> => {
   if ((getVariable(env, 'HTTPS_PROXY') ?? getVariable(env, 'HTTP_PROXY')) === undefined) return {}
   const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
-  const route = <Agent extends HttpAgent>(agent: Agent, scheme: 'http' | 'https'): Agent => {
+  const addProxyChoice = <Agent extends HttpAgent>(agent: Agent, scheme: 'http' | 'https'): Agent => {
     const connectDirectly: AgentConnect = agent.createConnection.bind(agent)
     const createConnection: AgentConnect = (target, done) => {
       const url = resolveProxyUrl(`${scheme}://${formatHostPort(target.host ?? '', Number(target.port))}`, env)
@@ -138,7 +141,10 @@ export const openProxyAgents = async (
     }
     return Object.assign(agent, { createConnection })
   }
-  return { httpAgent: route(new HttpAgent(options), 'http'), httpsAgent: route(new HttpsAgent(options), 'https') }
+  return {
+    httpAgent: addProxyChoice(new HttpAgent(options), 'http'),
+    httpsAgent: addProxyChoice(new HttpsAgent(options), 'https'),
+  }
 }
 
 // Sends one request to a service on the internet, through the proxy of the environment if there is one.
@@ -172,10 +178,10 @@ export const isTransientStatus = (status: number): boolean => status === 408 || 
  * 10.2.3). A date is compared with the server's own `Date` header, if there is one.
  */
 const parseRetryAfter = ({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders): Millis | null => {
-  const length = /^\d+(\.\d+)?$/.test(value)
+  const waitMs = /^\d+(\.\d+)?$/.test(value)
     ? Number(value) * 1000
     : Date.parse(value) - (Date.parse(date) || Date.now())
-  return length > 0 ? length : null
+  return waitMs > 0 ? waitMs : null
 }
 
 interface ProxiedResponse {
@@ -189,10 +195,10 @@ interface ProxiedResponse {
  * name only the host, because the rest of a webhook's URL is often a secret.
  */
 export const requestViaProxy = async (
-  { method, url: at, headers, body, ...tls }: HttpPostRequest & { readonly method: string },
+  { method, url: address, headers, body, ...tls }: HttpPostRequest & { readonly method: string },
   { env, signal, code }: HttpPostOptions,
 ): Promise<ProxiedResponse> => {
-  const url = new URL(at)
+  const url = new URL(address)
   const failed = (why: string, cause: unknown): KdrError => new TransientError(`${url.host} ${why}`, { code, cause })
   const options: RequestOptions = {
     method,
@@ -204,7 +210,7 @@ export const requestViaProxy = async (
     ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
   }
   return new Promise<ProxiedResponse>((resolve, reject) => {
-    const request = (url.protocol === 'https:' ? secure : plain)(url, options, (response) => {
+    const request = (url.protocol === 'https:' ? requestSecure : requestPlain)(url, options, (response) => {
       const { statusCode = 0 } = response
       let responseText = ''
       response.setEncoding('utf8')

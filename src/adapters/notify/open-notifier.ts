@@ -11,7 +11,7 @@ import { type Millis, seconds } from '../../units.ts'
 import { postViaProxy } from '../http/proxy.ts'
 import { type ProgramEnv, runProgram } from '../system/programs.ts'
 
-/** The request that each service expects. A message to a pager opens one alert, or resolves one. */
+/** The HTTP request that delivers a page to one service. */
 interface PageRequest {
   readonly url: string
   readonly headers?: Readonly<Record<string, string>>
@@ -31,21 +31,26 @@ const SUBJECT_BY_CAUSE: Readonly<Record<PageMessage['cause'], string>> = {
 const formatSubject = ({ cause, cluster }: PageMessage): string => `${SUBJECT_BY_CAUSE[cause]}: ${cluster}`
 
 /** A page together with the command that shows its run. `showRun` is null if the page is not about a run. */
-type SpeltPage = PageMessage & { readonly showRun: string | null }
+type PageWithCommand = PageMessage & { readonly showRun: string | null }
 
-const formatBody = (page: SpeltPage): string =>
+const formatBody = (page: PageWithCommand): string =>
   compact([
     page.cause === 'test' ? `TEST: ${page.text}` : page.text,
     page.run !== null && `Run ${page.run}, started by ${page.by}. Its timeline: ${page.showRun}`,
     page.run === null && `Sent by ${page.by}.`,
   ]).join('\n')
 
+/** Returns a page's severity. `percent` is how much of the recovery's time target is used: 50, 80 or 100. */
 const getSeverity = ({ cause, percent, outcome }: PageMessage): 'info' | 'warning' | 'error' | 'critical' => {
   if (cause === 'test') return 'info'
   if (cause === 'unknown' || cause === 'asked' || percent === 100 || outcome === 'failed') return 'critical'
   return percent === 80 || cause === 'waiting' || cause === 'unresolved' ? 'error' : 'warning'
 }
 
+/**
+ * Returns the id of the alert that a page opens (`alert`) or closes (`resolves`). A message to a paging service does
+ * exactly one of these.
+ */
 const getAlertKey = ({ alert, resolves }: PageMessage): string => {
   const [key, ...more] = alert === null ? resolves : [alert]
   if (key === undefined || more.length > 0) throw new RangeError('a message to a pager is about exactly one alert')
@@ -56,7 +61,7 @@ const getAlertKey = ({ alert, resolves }: PageMessage): string => {
 const escapeSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
 
-const buildSlackRequest = (url: string, page: SpeltPage): PageRequest => ({
+const buildSlackRequest = (url: string, page: PageWithCommand): PageRequest => ({
   url,
   json: { text: escapeSlack(`*${formatSubject(page)}*\n${formatBody(page)}`) },
 })
@@ -68,7 +73,7 @@ const MAX_TEAMS_CHARS = 4000
  * Builds an Adaptive Card for the webhook of a Teams workflow. The text goes into TextRuns, because Teams would read a
  * TextBlock as Markdown.
  */
-const buildTeamsRequest = (url: string, page: SpeltPage): PageRequest => {
+const buildTeamsRequest = (url: string, page: PageWithCommand): PageRequest => {
   const toBlock = (text: string, style: object = {}) => ({
     type: 'RichTextBlock',
     inlines: [{ type: 'TextRun', text, ...style }],
@@ -85,7 +90,7 @@ const buildTeamsRequest = (url: string, page: SpeltPage): PageRequest => {
 }
 
 /** Builds the request that triggers or resolves an alert in PagerDuty's Events API v2. */
-const buildPagerDutyRequest = (url: string, key: string, page: SpeltPage): PageRequest => {
+const buildPagerDutyRequest = (url: string, key: string, page: PageWithCommand): PageRequest => {
   const { showRun: _, ...details } = page
   const event = { routing_key: key, dedup_key: getAlertKey(page) }
   const payload = {
@@ -107,7 +112,7 @@ const OPSGENIE_PRIORITIES = { info: 'P5', warning: 'P3', error: 'P2', critical: 
 /**
  * Builds the request that opens or closes an alert in Opsgenie, or in Jira Service Management, which has the same API.
  */
-const buildOpsgenieRequest = (url: string, key: string, page: SpeltPage): PageRequest => {
+const buildOpsgenieRequest = (url: string, key: string, page: PageWithCommand): PageRequest => {
   const alias = getAlertKey(page)
   const headers = { authorization: `GenieKey ${key}` }
   if (page.alert === null)
@@ -158,6 +163,7 @@ const pipeToProgram = async (
 const encodeMailHeader = (text: string): string => {
   const line = text.replaceAll(/[\r\n\t]+/g, ' ')
   if (/^[ -~]*$/.test(line)) return line
+  // An encoded word may have at most 75 characters, and 12 characters of UTF-8 always fit into one.
   const words = line.match(/.{1,12}/gu) ?? []
   return words.map((word) => `=?UTF-8?B?${Buffer.from(word).toString('base64')}?=`).join('\r\n ')
 }
@@ -188,6 +194,7 @@ export type NotifierChannel =
   | { readonly kind: 'command'; readonly command: readonly string[] }
 
 interface NotifierSettings {
+  /** How long a question to the operator may go unanswered before kdr sends a page. */
   readonly patience: Millis
   readonly levels: readonly (Omit<EscalationLevel, 'channels'> & { readonly channels: readonly NotifierChannel[] })[]
 }
@@ -208,7 +215,8 @@ const describeChannel = (channel: NotifierChannel): string => {
 
 type HttpChannel = Exclude<NotifierChannel, { readonly kind: 'email' | 'command' }>
 
-const buildRequest = (channel: HttpChannel, page: SpeltPage): PageRequest => {
+const buildRequest = (channel: HttpChannel, page: PageWithCommand): PageRequest => {
+  // Only the paging services have a key.
   if ('key' in channel)
     return (channel.kind === 'pagerduty' ? buildPagerDutyRequest : buildOpsgenieRequest)(
       channel.url,

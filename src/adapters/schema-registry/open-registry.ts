@@ -136,8 +136,8 @@ const readSetting = async (
 ): Promise<SubjectConfig | null> => {
   const path = getSettingPath(kind, subject)
   // Older versions of Karapace have no modes.
-  const absent = [40401, 40408, 40409, ...(kind === 'mode' ? [404] : [])]
-  const response = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, ...absent))
+  const notSetCodes = [40401, 40408, 40409, ...(kind === 'mode' ? [404] : [])]
+  const response = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, ...notSetCodes))
   return response === null ? null : validateResponse(path, v.record(v.string(), v.unknown()), response)
 }
 
@@ -166,15 +166,15 @@ const listAllVersions = async (
   query: string,
   signal: AbortSignal,
 ): Promise<readonly ListedSchemaVersion[] | null> => {
-  const all = new Map<string, ListedSchemaVersion>()
+  const versions = new Map<string, ListedSchemaVersion>()
   for (;;) {
-    const path = `/schemas?${query}&latestOnly=false&offset=${all.size}&limit=${PAGE_SIZE}`
+    const path = `/schemas?${query}&latestOnly=false&offset=${versions.size}&limit=${PAGE_SIZE}`
     const page = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, 404, 405))
     if (page === null) return null
-    const before = all.size
+    const previousCount = versions.size
     for (const found of validateResponse('/schemas', v.array(RegisteredVersionSchema), page))
-      all.set(toVersionKey(found), toListedVersion(found))
-    if (all.size === before) return [...all.values()]
+      versions.set(toVersionKey(found), toListedVersion(found))
+    if (versions.size === previousCount) return [...versions.values()]
   }
 }
 
@@ -224,6 +224,7 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
     await send(baseUrl, { method: 'PUT', path: getSettingPath('mode', subject), body: { mode } }, signal)
   },
   setConfig: async (baseUrl, subject, { compatibilityLevel: compatibility, ...fields }, signal) => {
+    // The registry reports this field as `compatibilityLevel`, but accepts it only as `compatibility`.
     const body = { compatibility, ...fields }
     await send(baseUrl, { method: 'PUT', path: getSettingPath('config', subject), body }, signal)
   },
@@ -234,9 +235,9 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
       { method: 'POST', path, body: { ...toRequestBody(schema), ...pickSchemaExtras({ ...schema }), version, id } },
       signal,
     )
-    const given = validateResponse(path, IdSchema, response).id
-    if (given !== id)
-      throw new KdrError(`${baseUrl} gave ${subject} ${version} the id ${given} instead of ${id}`, {
+    const assignedId = validateResponse(path, IdSchema, response).id
+    if (assignedId !== id)
+      throw new KdrError(`${baseUrl} gave ${subject} ${version} the id ${assignedId} instead of ${id}`, {
         code: 'registry-other-id',
         hint: 'this registry does not keep ids on import. Stop here: consumers would decode records with wrong schemas',
       })
@@ -246,6 +247,7 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
   },
 })
 
+/** Throws unless the subject is a canary: a temporary subject with which kdr tests that the registry works. */
 const requireCanarySubject = (subject: string): void => {
   if (subject.startsWith(CANARY_SUBJECT_PREFIX)) return
   throw new KdrError(
@@ -270,6 +272,7 @@ const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   },
   remove: async (baseUrl, subject, signal) => {
     requireCanarySubject(subject)
+    // A subject must be soft-deleted before it can be deleted permanently. 40404 means that it already is.
     for (const path of [
       getSettingPath('config', subject),
       getSubjectPath(subject),

@@ -153,7 +153,7 @@ describe('the health check after a recovery', () => {
     expect(judged(before, now)).toBe('FAIL'),
   )
 
-  it('is unknown if a value that was bad before the run cannot be read now', () => {
+  it('is unknown if something that was already broken before the run cannot be read now', () => {
     const before = nowhere(offline(withDeadBroker(makeHealthySurvey(), 2), 3), 3)
     expect(judged(before, changeBroker(makeHealthySurvey(), 3, { logDirs: UNKNOWN_VALUE }))).toBe('UNKNOWN')
     expect(judged(before, changeBroker(makeHealthySurvey(), 3, { advertised: UNKNOWN_VALUE }))).toBe('UNKNOWN')
@@ -234,7 +234,7 @@ describe('the final verification of a run', () => {
     expect(await step.resolve({ survey: async () => hidden, clock } as unknown as ReadWorld)).toHaveProperty('unknown')
   })
 
-  it('accepts a topic with fewer replicas than min ISR in a run that an older kdr began', () => {
+  it('accepts a topic with fewer replicas than min ISR if an older kdr began the run and recorded no pre-existing problems', () => {
     expect(verify(verifyRecovery({ ...proof, before: () => null }), oneReplica(makeHealthySurvey())).state).toBe('done')
   })
 })

@@ -44,7 +44,7 @@ describe('warnings about Kubernetes operators that manage topics', () => {
     expect(listTopicOperatorWarnings(onKubernetes(argo), ['orders'])).toEqual([])
   })
 
-  it('name an operator that runs the brokers once, with the command that stops it from managing topics', () => {
+  it('name the operator that runs the brokers in a single warning, with the command that stops it from managing topics', () => {
     const notes = listTopicOperatorWarnings(onKubernetes(confluent), [])
     expect(notes).toEqual([
       expect.stringMatching(
@@ -69,7 +69,7 @@ describe('warnings about Kubernetes operators that manage topics', () => {
     expect(listTopicOperatorWarnings({ ...makeHealthySurvey(), members: UNKNOWN_VALUE }, [])).toEqual([])
   })
 
-  it('are raised if the cluster or the backup has the store topic of Strimzi', () => {
+  it('are raised if the cluster or the backup has the topic __strimzi_store_topic', () => {
     expect(listTopicOperatorWarnings(holding(makeHealthySurvey(), 'orders', STORE), [STORE])).toEqual([
       expect.stringMatching(
         /^this cluster has __strimzi_store_topic: .*deletes topics .*stop Strimzi's Topic Operator/,

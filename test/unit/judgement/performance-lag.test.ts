@@ -101,7 +101,7 @@ describe('the consumer lag check', () => {
       trend: 'still',
       result: 'UNKNOWN',
     },
-  ] as const)('gives $is the trend $trend and the result $result', ({ points, trend, result }) => {
+  ] as const)('rates $is with the trend $trend and the result $result', ({ points, trend, result }) => {
     const samples = sampled(points)
     expect(computeGroupLags(samples)[0]?.trend).toBe(trend)
     expect(resultOf(samples, 'lag')?.result).toBe(result)

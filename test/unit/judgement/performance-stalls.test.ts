@@ -22,7 +22,7 @@ it.each([
   ['FAIL', 'has a backlog and commits nothing', () => [10, 100]],
   ['INCONCLUSIVE', 'is only a few offsets behind', () => [98, 100]],
   ['INCONCLUSIVE', 'advances in another partition', (sample: number) => [10, 50 + sample]],
-])('names a stalled consumer group, with the result %s, if it %s', (result, _, listOffsets) => {
+])('the check for stalled consumer groups gives the result %s for a group that %s', (result, _, listOffsets) => {
   const samples = takeSamples(listOffsets)
   expect(checkConsumerLag(samples, { positions: watch(samples) }).at(-1)).toMatchObject({
     result,
@@ -42,7 +42,7 @@ it.each([
   ['is unknown', false, { topics: null }],
   ['is a pattern', false, { topics: [], patterns: ['events.*'] }],
 ])(
-  'decides whether to report an expired offset of a rebalancing group if its subscription %s: %s',
+  "the check reports a rebalancing group's offset outside the log only if the group is known to read that topic: its subscription %s (reported: %s)",
   (_, counts, subscription) => {
     const samples = takeSamples(() => [1], 'PreparingRebalance')
     expect(watch(samples, { ...BILLING, ...subscription }).map(staysOutsideLog)).toEqual([counts])

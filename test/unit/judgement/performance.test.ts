@@ -23,9 +23,12 @@ it.each([
   ['group-lag', 900, 0, 'PASS'],
   ['bytes-in', null, null, 'INCONCLUSIVE'],
   ['bytes-in', 5, null, 'INCONCLUSIVE'],
-] as const)('grades the metric %s with the value %s, against %s last week, as %s', (metric, now, lastWeek, result) => {
-  expect(judged(metric, now, lastWeek)).toBe(result)
-})
+] as const)(
+  'the comparison with last week grades the metric %s, with the value %s now and %s last week, as %s',
+  (metric, now, lastWeek, result) => {
+    expect(judged(metric, now, lastWeek)).toBe(result)
+  },
+)
 
 it('reports the comparison with last week as unknown if Prometheus does not answer', () => {
   const checks = checkMetricTrends(unknown('it does not answer', 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })

@@ -280,7 +280,7 @@ const keys = fc.uniqueArray(
 )
 
 describe('a Schema Registry with random state', () => {
-  it('needs no restart of an instance that serves, unless there is no leader or another instance fails', () => {
+  it('has a serving instance restarted only if every instance serves but none leads', () => {
     fc.assert(
       fc.property(reads, reads, fc.boolean(), (first, second, leads) => {
         const survey = makeRegistrySurvey({

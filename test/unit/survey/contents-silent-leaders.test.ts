@@ -74,7 +74,7 @@ describe('reading the offsets of all partitions', () => {
 })
 
 describe('planning the partition reads of a backup', () => {
-  it('asks a broker that does not answer once, and three more times at the end', async () => {
+  it('asks an unresponsive broker once, and retries it three times after all other brokers have answered', async () => {
     const { ports, asked } = stage(() => SILENT)
     const plans = await planPartitionReads(ports, TOPICS, NO_ABORT)
     expect(asked).toEqual({ 'last-stable': 4, 'high-watermark': 4 })

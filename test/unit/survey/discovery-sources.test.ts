@@ -124,7 +124,7 @@ describe('the brokers that kdr discovers in a cluster', () => {
       return name === 'kafka-1' ? { ...one, name: left, id: UNKNOWN_VALUE, addresses: [] } : { ...one, name }
     })
 
-  it('are matched to the only node that remains unmatched', () => {
+  it('are matched by elimination if exactly one broker and one node remain unmatched', () => {
     expect(second({ members: only2({ id: UNKNOWN_VALUE, addresses: [] }) }).member).toMatchObject({
       known: true,
       value: 'kafka2',
@@ -152,25 +152,25 @@ describe('the brokers that kdr discovers in a cluster', () => {
     })
   })
 
-  it('are not matched to the remaining node if its ordinal does not fit the pattern of the others', () => {
+  it("are not matched by elimination if the remaining pod's ordinal does not fit the pattern of the other brokers", () => {
     expect(second({ members: pods('kafka-7') }).member.known).toBe(false)
   })
 
   it.each([
-    ['it is answered', [ping(2, 'ready')], true],
-    ['it is answered without an id', [ping(2, 'ready', null)], true],
-    ['it is refused', [ping(2, 'refused')], false],
-    ['it gets no answer', [ping(2, 'silent')], null],
+    ['the ping is answered', [ping(2, 'ready')], true],
+    ['the ping is answered without a broker id', [ping(2, 'ready', null)], true],
+    ['the ping is refused', [ping(2, 'refused')], false],
+    ['the ping gets no answer', [ping(2, 'silent')], null],
     [
-      'it is refused on one listener and gets no answer on another',
+      'the ping is refused on one listener and gets no answer on another',
       [ping(2, 'refused'), { ...ping(2, 'silent'), endpoint: '127.0.0.1:19102' }],
       null,
     ],
-    ['another broker answers it', [ping(2, 'ready', 9)], null],
-    ['it is answered at another address with the right id', [{ ...ping(9, 'ready', 2) }], true],
-    ['it was not sent', [], null],
+    ['another broker answers the ping', [ping(2, 'ready', 9)], null],
+    ['the ping is answered at another address with the right id', [{ ...ping(9, 'ready', 2) }], true],
+    ['no ping was sent', [], null],
   ] as const)(
-    'are rated as reachable, unreachable or unknown by a ping, in the case that %s',
+    "count as reachable, unreachable or unknown depending on kdr's ping, tested here if %s",
     (_, pings, reachable) => {
       const seenAs = second({ pings, members: only2({ addresses: ['127.0.0.1:19002', '127.0.0.1:19102'] }) }).reachable
       expect(seenAs.known ? seenAs.value : null).toBe(reachable)
@@ -201,28 +201,28 @@ describe('the brokers that kdr discovers in a cluster', () => {
   })
 
   it.each([
-    ['it answers', [ping(2, 'ready')], true],
+    ['the address answers', [ping(2, 'ready')], true],
     [
-      'it refuses, although the node answers elsewhere',
+      'the address refuses the connection, although the node answers elsewhere',
       [ping(2, 'refused'), { ...ping(2, 'ready'), endpoint: '127.0.0.1:19102' }],
       false,
     ],
     [
-      'it is silent, although the node answers elsewhere',
+      'the address is silent, although the node answers elsewhere',
       [ping(2, 'silent'), { ...ping(2, 'ready'), endpoint: '127.0.0.1:19102' }],
       null,
     ],
     ['the broker answers at no address', [ping(2, 'refused')], undefined],
-    ['it was not pinged', [], undefined],
+    ['the address was not pinged', [], undefined],
   ] as const)(
-    'have their advertised address rated by a ping to that address, in the case that %s',
+    'have a working, broken or unknown advertised address depending on a ping to it, tested here if %s',
     (_, pings, found) => {
       const { advertised } = second({ pings, members: only2({ addresses: ['127.0.0.1:19102'] }) })
       expect(advertised === undefined ? undefined : valueOr(advertised, null)).toBe(found)
     },
   )
 
-  it('are marked as lacking cluster metadata only if they answer so at every address', () => {
+  it('count as having no cluster metadata only if their answers at every address lack it', () => {
     const uninformed = { ...ping(2, 'ready', null), uninformed: true } as const
     expect(second({ pings: [uninformed] }).uninformed).toBe(true)
     expect(second({ pings: [uninformed, ping(2, 'ready')] })).not.toHaveProperty('uninformed')
@@ -234,7 +234,7 @@ describe('the brokers that kdr discovers in a cluster', () => {
     expect(second({ metadata: metadata({ brokers: shared }) }).advertised).toMatchObject({ known: true, value: false })
   })
 
-  it("have an id for their current process only while registered, taken from the czxid or the process's start time", () => {
+  it("get an id that identifies their current process, from the czxid or the process's start time, only while they are registered", () => {
     expect(second({}).incarnation).toMatchObject({ known: true, value: 102n })
     expect(second({ registrations: null, members: only2({ startedAt: asKnown(1234.5) }) }).incarnation).toMatchObject({
       known: true,

@@ -64,7 +64,7 @@ describe('a broker log in JSON', () => {
   })
 })
 
-it('reports damaged files separately even if their log lines differ only in the part that is cut off for display', () => {
+it('two log lines about damaged files are both reported even if they differ only in the part that is cut off for display', () => {
   const lines = ['a-0', 'b-0'].map(
     (name) => `ERROR ${'context '.repeat(60)}CorruptRecordException: in /data/${name}/0.log`,
   )

@@ -69,7 +69,7 @@ describe('the final error of a log', () => {
     [['\u001b[31mERROR\u001b[0m ==> Set a node id', 'Bye'], 'ERROR ==> Set a node id'],
     [['===> Configuring', 'port is deprecated.', ''], 'port is deprecated.'],
     [['===> Configuring', START, `${TIME} INFO no error so far`], undefined],
-  ])('is found in the lines %j to be %j', (lines, error) => expect(findFinalError(lines)).toBe(error))
+  ])('is extracted from the lines %j as %j', (lines, error) => expect(findFinalError(lines)).toBe(error))
 })
 
 it.each([

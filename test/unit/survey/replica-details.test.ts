@@ -105,7 +105,7 @@ describe('an open transaction', () => {
     expect((await look({})).asked[0]).toEqual([expect.objectContaining({ topic: 'orders', partition: 3 })])
   })
 
-  it('is unclear if an authorizer may hide its coordinator, however old its records are', async () => {
+  it('cannot be judged as hanging or not if ACLs may hide its coordinator from kdr, however old its records are', async () => {
     const secured = { authorizer: 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
     expect((await look(secured)).found).toMatchObject([{ hangs: 'unclear' }])
     const old = { lastTimestamp: SURVEY_TIME - 16 * 60_000 }

@@ -89,7 +89,7 @@ describe("a complete reading of the cluster's state", () => {
     expect((await observe(STANDARD_ASPECTS, null, NO_ABORT)).reassigning.known).toBe(known)
   })
 
-  it('has a shorter deadline only the first time', async () => {
+  it('uses the shorter deadline for a first reading only once', async () => {
     const { observe } = stage(3, { reassigning: 300 }, { firstDeadline: 400 })
     expect((await observe(STANDARD_ASPECTS, null, NO_ABORT)).reassigning.known).toBe(false)
     expect((await observe(STANDARD_ASPECTS, null, NO_ABORT)).reassigning.known).toBe(true)

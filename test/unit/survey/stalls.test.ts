@@ -55,21 +55,21 @@ describe('the parser of replica events in a broker log', () => {
 
   it.each([
     [
-      'a new fetcher for that partition (it does)',
+      'a new fetcher for that partition (ended)',
       'INFO Added fetcher to broker 2 for partitions HashMap(a-1 -> State(1), my-pay-0 -> State(2))',
       0,
     ],
     [
-      'a new log folder for that partition (it does)',
+      'a new log folder for that partition (ended)',
       'INFO Created log for partition my-pay-0 in /data/my-pay-0 with properties {}',
       0,
     ],
     [
-      'a fetcher for another partition (it does not)',
+      'a fetcher for another partition (not ended)',
       'INFO Added fetcher to broker 2 for partitions Map(pay-0 -> State(2))',
       1,
     ],
-  ])('decides whether the failure of a partition ends after %s', (_, line, left) =>
+  ])("decides whether a replica's failure has ended when the log then shows %s", (_, line, left) =>
     expect(parseReplicaEvents([...FAILED, line])).toHaveLength(left),
   )
 
@@ -115,7 +115,7 @@ describe('the errors in log-cleaner.log', () => {
     expect(listKinds(other, [...givenUp, ...started(6)], true)).toEqual([])
   })
 
-  it("can be resolved by a later entry in the broker's main log, and the reverse", () => {
+  it("count as resolved by a later entry in the broker's main log, and errors in the main log by a later entry in log-cleaner.log", () => {
     expect(listKinds(at(5, DIED), started(4))).toEqual(['cleaner-died'])
     expect(listKinds(at(5, DIED), started(6))).toEqual([])
     expect(listKinds([...DIED, 'INFO [kafka-log-cleaner-thread-0]: Starting'], [])).toEqual([])
@@ -136,7 +136,7 @@ it.each([
   [[0n, 1n], { next: 1n }],
   [[0n, 0n], { damage: expect.stringContaining('impossible') }],
 ])(
-  'reports a batch above the high watermark as damage only if a second fetch confirms it: %s',
+  'kdr treats a fetched batch above the high watermark as log damage only if a second fetch confirms it (high watermarks: %s)',
   async (marks, result) => {
     const batches = encodePlainBatch([{ key: null, value: Buffer.from('kdr') }], 0)
     const answer = { error: null, logStart: 0n, lastStable: 0n, aborted: [], batches, release: () => {} }

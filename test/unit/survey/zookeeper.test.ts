@@ -148,7 +148,7 @@ describe('a Kafka cluster in a ZooKeeper chroot', () => {
     })
   })
 
-  it('is lost if its own ensemble was searched completely and does not have it', async () => {
+  it('counts as lost if kdr has searched its whole ZooKeeper ensemble and has not found it', async () => {
     expect((await look(zooKeeper({}), 'mine')).clusterId).toMatchObject({ known: true, value: null })
     expect((await look(zooKeeper(cluster('', 'new')), 'mine')).clusterId).toMatchObject({ value: 'new' })
   })
@@ -251,7 +251,7 @@ describe('the ZooKeeper servers that kdr discovers', () => {
     expect(buildZooKeeperView(lost, one, asKnown([broker()])).quorum).toMatchObject({ known: true, value: false })
   })
 
-  it('take the number of voters from their configuration before 3.5, whatever volume claims were left behind', async () => {
+  it('are counted from their own configuration on ZooKeeper before 3.5, regardless of leftover volume claims', async () => {
     const servers = SERVERS.map((_, at) => `zk${at + 1}:2888:3888`).join(';')
     const told = zookeepers.map((each) => ({ ...each, configured: asKnown({ servers }) }))
     const claims = ['old-3', 'old-4'].map((name) => ({
@@ -279,10 +279,10 @@ describe('the ZooKeeper servers that kdr discovers', () => {
   })
 })
 
-describe('the state of the partitions from a ZooKeeper with zookeeper.set.acl', () => {
+describe('the partition state that kdr reads from a ZooKeeper with zookeeper.set.acl', () => {
   const secured = zooKeeper(cluster('', 'mine'), { hidden: /^\/config\/(?:brokers|users)/ })
 
-  it('has the partitions, and lacks only the dynamic defaults of the brokers', async () => {
+  it("includes every partition, and lacks only the brokers' dynamic default settings, which ACLs hide", async () => {
     const members = asKnown([...zookeepers, broker({ configured: asKnown({}) })])
     const read = await readZooKeeper(stage, secured, SERVERS, 1000, { members, clusterId: Promise.resolve('mine') })
     const table = await readZnodePartitionTable({ ...stage, timeLeft: () => 1000 }, secured, read, members)

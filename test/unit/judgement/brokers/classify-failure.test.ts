@@ -380,7 +380,7 @@ const REPAIRS: readonly (readonly [string, Survey, 'yes' | 'no' | 'ask'])[] = [
 
 describe('the start of a broker whose log names a fatal error', () => {
   it.each(REPAIRS.map(([name, survey, start]) => ({ name, survey, start })))(
-    'is allowed, refused or put to the operator depending on whether the cause still exists, given $name: $start',
+    'is allowed (yes), refused (no) or left to the operator (ask), depending on whether the cause still exists: $name: $start',
     ({ survey, start }) => {
       const found = classifyFailure(survey, 2)
       expect(found, found.because).toMatchObject({ restart: start === 'no' ? 'no' : 'yes' })

@@ -37,16 +37,13 @@ it.each([
   ['a bad setting', [FATAL, BAD_SETTING, '\tat kafka.Kafka.main(Kafka.scala)']],
   ['a fatal exception that kdr does not know', [FATAL, UNKNOWN_ERROR]],
   ['an error of the start script', ['KAFKA_PROCESS_ROLES is required.']],
-])(
-  'names %s as the cause of a crash in the same words in the diagnosis and in a run, and advises the recovery',
-  (_, lines) => {
-    const survey = crash(makeHealthySurvey(), [2], exitWith(lines))
-    const { because, next } = diagnoseCluster(survey)
-    expect(because).toContain(`cause on kafka2: ${classifyFailure(survey, 2).because}`)
-    expect(because).toContain(lines[1] ?? lines[0])
-    expect(next.slice(0, 2)).toEqual(['recover', 'single-broker'])
-  },
-)
+])("the diagnosis and the recovery name %s as the cause of a broker's crash in the same words", (_, lines) => {
+  const survey = crash(makeHealthySurvey(), [2], exitWith(lines))
+  const { because, next } = diagnoseCluster(survey)
+  expect(because).toContain(`cause on kafka2: ${classifyFailure(survey, 2).because}`)
+  expect(because).toContain(lines[1] ?? lines[0])
+  expect(next.slice(0, 2)).toEqual(['recover', 'single-broker'])
+})
 
 it('names the cause of a crash only once if several brokers share it', () => {
   const { because } = diagnoseCluster(crash(makeHealthySurvey(), [2, 3], exitWith([NO_MEMORY])))
@@ -69,7 +66,7 @@ it("names the cause of a ZooKeeper server's crash, and quotes the same log line 
   expect(diagnoseCluster(survey).because).toContain(`cause on zk1: ${line}`)
 })
 
-it('names the crash loop of containers that were recreated without their data', () => {
+it('the diagnosis of a complete loss names the crash loop of containers that were recreated without their data', () => {
   const looping = {
     ...exitWith([FATAL, UNKNOWN_ERROR]),
     state: asKnown('pending' as const),
@@ -86,7 +83,7 @@ it('names the crash loop of containers that were recreated without their data', 
   expect(because).toContain(UNKNOWN_ERROR)
 })
 
-it('ignores a configuration error that a client provoked in the log of a broker that was killed later', () => {
+it("the diagnosis does not blame a killed broker's exit on a configuration error that a client had earlier caused in its log", () => {
   const survey = crash(makeHealthySurvey(), [2], exitWith([BAD_SETTING], 137))
   expect(diagnoseCluster(survey).because).toBe('broker 2 (kafka2) is stopped')
 })

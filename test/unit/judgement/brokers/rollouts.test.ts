@@ -51,7 +51,7 @@ const crash = (brokers: readonly number[], rollout: NodeRollout | null, line = L
   )
 
 it.each([[[3]], [[2, 3]], [[1, 2, 3]]])(
-  'names the rollout that crashed the brokers %j, and advises a rollback after their first exit',
+  'the diagnosis names the Kubernetes rollout that crashed the brokers %j, and advises a rollback after their first exit',
   (brokers) => {
     const survey = crash(brokers, readRollout('bad', { state: EXITED }))
     const rollback = expect.stringMatching(/kubectl rollout undo statefulset\/kafka$/)
@@ -67,14 +67,17 @@ it.each([[[3]], [[2, 3]], [[1, 2, 3]]])(
 it.each([
   ['single-broker', [3]],
   ['multi-broker', [1, 2, 3]],
-])('advises the %s recovery after a rollback, without asking whether the cause was repaired', (scenario, brokers) => {
-  const survey = crash(brokers, readRollout('good', CRASHING))
-  expect(diagnoseCluster(survey).next.slice(0, 2)).toEqual(['recover', scenario])
-  expect(classifyFailure(survey, 3)).toMatchObject({ restart: 'yes', instead: 'kdr replaces the pod' })
-  expect(classifyFailure(survey, 3).confirm).toBeUndefined()
-})
+])(
+  'the diagnosis advises the %s recovery once a bad rollout was rolled back, and kdr does not ask whether the cause of the crash was repaired',
+  (scenario, brokers) => {
+    const survey = crash(brokers, readRollout('good', CRASHING))
+    expect(diagnoseCluster(survey).next.slice(0, 2)).toEqual(['recover', scenario])
+    expect(classifyFailure(survey, 3)).toMatchObject({ restart: 'yes', instead: 'kdr replaces the pod' })
+    expect(classifyFailure(survey, 3).confirm).toBeUndefined()
+  },
+)
 
-it('quotes the fatal line of a crash loop without a rollout', () => {
+it('the diagnosis quotes the fatal log line of a pod in a crash loop if no rollout is under way', () => {
   expect(diagnoseCluster(crash([3], null)).because).toContain(`kafka3 exits at its start: ${LINE}`)
 })
 
@@ -86,7 +89,7 @@ it.each([
   expect(diagnoseCluster(crash([3], readRollout('bad', CRASHING), line)).because).not.toContain('rollout'),
 )
 
-it('does not blame a rollout for an outdated pod that exited only once, runs again, or is below the update partition', () => {
+it("kdr does not blame a rollout for a pod of the old revision that exited only once, runs again, or is below the rolling update's partition", () => {
   expect(readRollout('good', { state: EXITED })).toBeNull()
   expect(readRollout('good', { ...CRASHING, state: { running: { startedAt: STARTED_AT } } })).toBeNull()
   expect(readRollout('good', CRASHING, { updateStrategy: { rollingUpdate: { partition: 3 } } })).toBeNull()
@@ -104,7 +107,7 @@ const diagnoseFinished = (brokers: readonly number[], { line = LINE, generation 
   return diagnoseCluster(brokers.reduce((now, id) => changeNode(now, `kafka${id}`, change), crash(brokers, null, line)))
 }
 
-it('suggests a rollback of a finished rollout, and still advises a recovery that may help', () => {
+it('the diagnosis suggests a rollback if brokers crash after a finished rollout, and still advises the single-broker recovery if only one crashes', () => {
   const rollback = expect.stringMatching(
     /if this began with the last rollout: kubectl rollout undo statefulset\/kafka$/,
   )

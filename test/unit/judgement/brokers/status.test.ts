@@ -135,7 +135,7 @@ describe('getBrokerStatus', () => {
   })
 })
 
-it('points to the network if no controller reaches a broker', () => {
+it('advises checking the network if no controller has reached a running broker', () => {
   expect(getBrokerStatus(running(uninformed(), LONG), 2).because).toContain(
     'If that does not help, check the network between the controller and this broker',
   )

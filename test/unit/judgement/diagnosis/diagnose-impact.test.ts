@@ -74,7 +74,7 @@ describe('the diagnosed impact on clients', () => {
     )
   })
 
-  it('is not reported as "no impact" if the cluster shows no partition', () => {
+  it('is "not checked" or unknown, not "no impact", if the cluster shows no partition', () => {
     const empty = { ...makeHealthySurvey(), partitions: makeTable([], []) }
     expect(impactOf(empty)).toMatchObject({ level: 'not checked', text: 'not checked: the cluster has no partitions' })
     const starting = [1, 2, 3].reduce((now, id) => changeBroker(now, id, { reachable: UNKNOWN_VALUE }), empty)

@@ -100,7 +100,7 @@ describe('the diagnosis of a cluster that was scaled to 0', () => {
     },
   )
 
-  it('is multi-broker even if only one broker is known, unless the replica lists name no other broker', () => {
+  it('is multi-broker even if kdr finds only one broker, but single-broker if no partition has a replica on another broker', () => {
     const all = scaled('zookeeper')
     const last = { ...all, brokers: asKnown((all.brokers.known ? all.brokers.value : []).filter(({ id }) => id === 3)) }
     expect(diagnoseCluster({ ...last, partitions: UNKNOWN_VALUE })).toMatchObject({ verdict: 'multi-broker' })
@@ -120,8 +120,8 @@ describe('the diagnosis of a cluster that was scaled to 0', () => {
   })
 })
 
-describe('the other pods that a StatefulSet starts together with a pod', () => {
-  it('are none for a broker of a StatefulSet at 0 replicas, but all lower ordinals for a quorum node', () => {
+describe('the other pods that start when kdr scales a StatefulSet up for one pod', () => {
+  it('are none if the wanted pod is a broker and the StatefulSet has 0 replicas, but all lower ordinals if it is a ZooKeeper server', () => {
     expect(extendOrdinalRange(SET, { name: 'kafka-2', roles: ['broker'] })).toEqual({ first: 2, replicas: 1 })
     expect(extendOrdinalRange(SET, { name: 'zookeeper-2', roles: ['zookeeper'] })).toEqual({ first: 0, replicas: 3 })
     expect(extendOrdinalRange({ first: 2, replicas: 1 }, { name: 'kafka-0', roles: ['broker'] })).toEqual({
@@ -130,7 +130,7 @@ describe('the other pods that a StatefulSet starts together with a pod', () => {
     })
   })
 
-  it('are exactly the pods that are added when its range of ordinals is widened', () => {
+  it('are exactly the pods that the wider range of ordinals adds', () => {
     const ordinals = fc.nat({ max: 9 })
     fc.assert(
       fc.property(ordinals, fc.integer({ min: 0, max: 5 }), ordinals, (first, replicas, wanted) => {
@@ -177,7 +177,7 @@ describe('the other pods that a StatefulSet starts together with a pod', () => {
   const refusals = (survey: Survey) =>
     outageStartGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }) ?? [])
 
-  it('block the start of that pod if one of them could win an unclean election', () => {
+  it('keep kdr from starting the wanted pod if one of them could win an unclean election', () => {
     expect(refusals(two(known(1), false))).toEqual([])
     expect(refusals(two(known(1), null))).toMatchObject([
       {

@@ -124,16 +124,19 @@ const CASES: readonly (readonly [
   ['RUNNING', 'whether the broker runs', clear, with2({ state: UNKNOWN_VALUE })],
 ]
 
-describe('the safety check', () => {
-  it.each(CASES)('%s refuses, and says how to get the missing data, if kdr cannot read %s', (name, _, check, now) => {
-    const [refusal] = check(name, now)
-    expect(refusal).toMatchObject({ guard: name })
-    expect(refusal === undefined ? null : formatRefusalHint(refusal)).toMatch(/kdr doctor|attach and mount/)
-  })
+describe('the safety checks when data cannot be read', () => {
+  it.each(CASES)(
+    'the check %s refuses, and says how to get the missing data, if kdr cannot read %s',
+    (name, _, check, now) => {
+      const [refusal] = check(name, now)
+      expect(refusal).toMatchObject({ guard: name })
+      expect(refusal === undefined ? null : formatRefusalHint(refusal)).toMatch(/kdr doctor|attach and mount/)
+    },
+  )
 
   // only-ours, SAVED and still-stopped need the state of a restore. test/simulated/failover-guards.test.ts
   // tries those of a pair.
-  it('is tested in this file with unreadable data, unless it belongs to restores or failovers', () => {
+  it('all have a test case in this file, except the checks of restores and failovers', () => {
     const ofPairs = Object.keys(GUARDS).slice(Object.keys(GUARDS).indexOf('right-pair'))
     expect(new Set([...CASES.map(([name]) => name), 'only-ours', 'SAVED', 'still-stopped', ...ofPairs])).toEqual(
       new Set(Object.keys(GUARDS)),

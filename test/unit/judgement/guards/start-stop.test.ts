@@ -78,7 +78,7 @@ describe('the advice of the min ISR safety check if a missing replica is on a br
     expect(advice).not.toContain('wait until')
   })
 
-  it('is to recover the other broker first if it may restart', () => {
+  it('is to recover the broker with the full disk first if that broker can safely be restarted', () => {
     expect(adviseOnStop({ b: [1, 3] })).toContain('kdr recover disk-full --broker 2')
   })
 
@@ -219,7 +219,7 @@ describe('the min ISR safety check (G1) before a broker is stopped', () => {
     expect(refused(G1.check(survey, { broker: 1 })).protects).toEqual(['orders-0', 'orders-2'])
   })
 
-  it("names the broker's own partitions, or else the other broker that is down, if the two share no partition", () => {
+  it("names the broker's own partitions as at risk if it shares none with the broker that is down, or that other broker if there are no partitions", () => {
     const survey = withDeadBroker(
       {
         ...makeHealthySurvey(),
@@ -457,7 +457,7 @@ describe('the safety check against unclean elections (UNCLEAN)', () => {
     }
     expect([1, 2, 3].map((broker) => UNCLEAN.check(both, { broker })?.guard ?? null)).toEqual([null, null, 'UNCLEAN'])
   })
-  it('leaves the refusal to the blank-disk check G2, which cannot be forced, if unclean election is known to be on', () => {
+  it('leaves the refusal to a stricter check (G2), which --force cannot override, if unclean election is known to be on', () => {
     expect(UNCLEAN.check(apart(asKnown(true)), { broker: 1 })).toBeNull()
     expect(refused(of(outageStartGuards(), 'G2').check(apart(asKnown(true)), { broker: 1 }))).toMatchObject({
       force: null,

@@ -196,7 +196,7 @@ describe('an assessment of data loss with values that could not be read', () => 
     expect(records).toEqual({ lost: 10, sure: false })
   })
 
-  it('still counts a known loss beside an unknown one, as an inexact number', () => {
+  it('reports the records that are known to be lost, as an inexact number, if the loss in another topic is unknown', () => {
     const { records } = assessLoss({
       against: { kind: 'survey', name: 'a', survey: survey(THEN, { orders: {}, people: {} }) },
       now: survey(NOW, { orders: { end: null } }),
@@ -253,7 +253,7 @@ describe('the data loss in a topic that was deleted or recreated', () => {
   })
 })
 
-it('reports the loss of records written after a backup as unknown if the leader has changed since', () => {
+it("an assessment against a backup cannot tell whether records written after the backup were lost if the partition's leader has changed since", () => {
   expect(judged({}, { end: 500n }, { kind: 'backup' })).toMatchObject({
     state: 'intact',
     lost: 0,
@@ -283,7 +283,7 @@ describe('an assessment of data loss against another cluster, which may be a mir
       })
   })
 
-  it('reports an unknown loss for a cluster of the same name that has topics of MirrorMaker', () => {
+  it('reports an unknown loss if that cluster has the same name but another cluster id, and has topics of MirrorMaker', () => {
     const now = survey(NOW, { 'a.orders': {}, 'a.checkpoints.internal': {} }, { clusterId: 'c2' })
     const { verdict } = assessLoss({
       against: { kind: 'backup', name: 'a', survey: survey(THEN, { orders: {} }) },
@@ -357,7 +357,7 @@ it.each([
   ['is still in the log', 3, 105n, 105n],
   ['is gone, and a stale replica has more records of the previous epoch', 2, 105n, null],
 ])(
-  'reports the truncation point of a log only if it is certain, when the old leader epoch %s',
+  'an assessment reports the offset at which a log was truncated only if it is certain, in the case that the old leader epoch %s',
   async (_, epoch, answered, end) => {
     const endOfEpoch: KafkaReader['endOfEpoch'] = async (asked) =>
       asked.map((at) => ({ ...at, epoch, endOffset: known(answered, 'leader') }))
@@ -406,25 +406,25 @@ describe('an assessment of data loss against several saved cluster states', () =
   const losing = { lost: null, mayHaveLost: true }
 
   it.each([
-    ['it is recent (no doubt)', [run('r', 2, losing)], null],
+    ['the state is recent (trusted)', [run('r', 2, losing)], null],
     [
-      'a second run has finished the work of a first one (no doubt)',
+      'a second run has finished the work of a first one (trusted)',
       [run('q', 2, { verified: false }), run('r', 90, losing)],
       null,
     ],
-    ['it is much older than the run', [run('r', 60)], 'is 1 h older than run r'],
+    ['the state is much older than the recovery run (doubted)', [run('r', 60)], 'is 1 h older than run r'],
     [
-      'the cluster has served after an earlier recovery',
+      'the cluster has served clients after an earlier recovery (doubted)',
       [run('q', 2), run('r', 5, losing)],
       'from before the earlier run q',
     ],
     [
-      'the run has restored a newer backup',
+      'the recovery run has restored a newer backup (doubted)',
       [run('r', 5, { ...losing, backedUpAt: THEN + 1000 })],
       'older than the backup',
     ],
-    ['the run has counted a loss', [run('r', 1, { lost: 4 })], 'the loss of 4 records'],
-  ])('decides whether to doubt a saved state that shows no loss if %s', (_, runs, doubt) => {
+    ['the recovery run has counted a loss (doubted)', [run('r', 1, { lost: 4 })], 'the loss of 4 records'],
+  ])('trusts or doubts a saved cluster state that shows no loss if %s', (_, runs, doubt) => {
     const doubts = runs.slice(-1).flatMap((last) => listBaselineDoubts(old, last, runs))
     expect(doubts).toEqual(doubt === null ? [] : [expect.stringContaining(doubt)])
     expect(mergeAssessments(old, [], doubts).verdict).toBe(doubt === null ? 'nothing lost' : 'unknown')
@@ -460,7 +460,7 @@ describe('the consumer groups in an assessment of data loss', () => {
     ])
   })
 
-  it('are not listed if they have committed since, and are listed as missing if their offset is gone', () => {
+  it('are not listed as skipping records if they have committed again since the loss, and are listed as missing if their committed offset is gone', () => {
     const found = judged(
       {},
       { end: 500n, epoch: 5 },

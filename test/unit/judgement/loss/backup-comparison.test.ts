@@ -29,15 +29,15 @@ it.each([
   ['a record from after the backup', [{ end: 300, writtenAt: 1001 }], 600, 'orders'],
   ['other topics', [{ topic: 'new' }, { topic: 'empty', end: 0 }, { topic: '__consumer_offsets' }], 900, 'new'],
 ])(
-  'finds the records that only the backup has, and the topics that only the disks have, if the disks have %s',
+  'the comparison of disks and backup counts the records that only the backup has, and names the topics with data that only the disks have, if the disks have %s',
   (_, logs, lacking, unsaved) => expect(compare(logs)).toEqual([lacking, unsaved]),
 )
 
-it('treats a topic that is missing on the disks as deleted only if the disks have records newer than the backup', () => {
+it('a backed-up topic that is missing on the disks counts as deleted on purpose only if the disks have records newer than the backup', () => {
   const saved = [SAVED, { ...SAVED, topic: 'gone', start: 850 }]
   expect(compare([{}], saved)).toEqual([50, ''])
   expect(compare([{ end: 901 }], saved)).toEqual([0, 'orders'])
 })
 
-it('reports a topic as not fully backed up if the backup of its partition has gaps', () =>
+it('the disks may have records of a topic that the backup lacks if the backup of its partition has gaps', () =>
   expect(compare([{ end: 300 }], [{ ...SAVED, isWhole: false }])).toEqual([600, 'orders']))

@@ -48,7 +48,7 @@ const orderOf = (now: Survey, disks: Disks): readonly number[] => planOf(now, di
 describe('the last in-sync broker of an offline partition', () => {
   const whole = makeReplicaLog(1000, { highWatermark: 1000 })
 
-  it('starts first, without a loss prompt, if its disk has every record', () => {
+  it('starts first, and the operator is not asked to accept a loss, if its disk has every record', () => {
     expect(refused(LAST_IN_SYNC, [whole, makeReplicaLog(900), makeReplicaLog(0)])).toEqual([])
     expect(orderOf(LAST_IN_SYNC, [whole, makeReplicaLog(900), makeReplicaLog(0)])[0]).toBe(1)
   })
@@ -97,13 +97,13 @@ describe('the last in-sync broker of an offline partition', () => {
     expect(refused(LAST_IN_SYNC, [makeReplicaLog(100, { highWatermark: 90 }), later, makeReplicaLog(90)])).toEqual([1])
   })
 
-  it('may not start if it has led with an empty log and taken new records, unless the topic allows unclean election', () => {
+  it('may not start if it has once led with an empty log and accepted new records, unless the topic allows unclean election', () => {
     const disks = [makeReplicaLog(5, { written: 6, epoch: 6, epochStart: 0, highWatermark: 5 }), whole, whole]
     expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts(disks), 1)?.instead).toContain('no replica has every record')
     expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts(disks, { uncleanTopics: new Set(['orders']) }), 1)).toBeNull()
   })
 
-  it('may not start if its disk is unreadable, or is damaged while the other disks are unreadable, unless it is the only replica', () => {
+  it('may not start if its disk is unreadable (unless it is the only replica), or if its log is damaged and the other disks are unreadable', () => {
     expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([null, whole, whole]), 1)).toMatchObject({
       lacksData: true,
       force: { partitions: ['orders-0'] },
@@ -127,10 +127,10 @@ describe('the last in-sync broker of an offline partition', () => {
   })
 })
 
-describe('several in-sync brokers of an offline partition', () => {
+describe('the start of several stopped in-sync brokers of an offline partition', () => {
   const now = allDown('zookeeper', waitingFor([1, 2, 3]))
 
-  it('start with the broker that has the longest log, without a loss prompt for records that may not have been replicated yet', () => {
+  it("begins with the broker that has the longest log, and does not treat the others' shorter logs as a loss", () => {
     const disks = [
       makeReplicaLog(100, { highWatermark: 90 }),
       makeReplicaLog(100, { highWatermark: 90 }),
@@ -143,14 +143,14 @@ describe('several in-sync brokers of an offline partition', () => {
   it.each<[string, Partial<ReplicaOnDisk>]>([
     ['its segment was modified after its last record', { modifiedAt: hours(2) + seconds(3), machineSince: 0 }],
     ['its machine has rebooted', { machineSince: hours(3) }],
-  ])('do not start with a shorter log if %s', (_, sign) => {
+  ])('is refused for a broker with a shorter log if %s, because that log may have been truncated', (_, sign) => {
     const longer = makeReplicaLog(100, { highWatermark: 0, writtenAt: hours(2), modifiedAt: hours(2), machineSince: 0 })
     expect(
       refused(now, [makeReplicaLog(50, { highWatermark: 0, writtenAt: hours(2), ...sign }), longer, longer]),
     ).toEqual([1])
   })
 
-  it('need one replica copied if each has lost a partition that the other has, and stay stopped if the copy fails', () => {
+  it('needs a replica to be copied first if each broker has lost a partition that the other has, and is refused if the copy fails', () => {
     const crossed = allDown('zookeeper', waitingFor([1], 0, [1, 2]), waitingFor([2], 1, [1, 2]))
     const disks = [
       [...makeRemovedReplica(10), ...makeReplicaLog(10, { partition: 1 })],
@@ -222,7 +222,7 @@ describe('the last leader of a partition whose replicas all crashed', () => {
       expect(lacks(of({ end: 12, ...other }), of({}), of(last)), why).toBe(true)
   })
 
-  it('may lack acknowledged records if another log on its disk ends before its checkpoint', () => {
+  it('is suspected of having lost acknowledged records if another log on its disk ends before its high watermark checkpoint', () => {
     const at = hours(2)
     const of = (change: Partial<ReplicaOnDisk>) =>
       makeReplicaLog(9, { highWatermark: 9, writtenAt: at, modifiedAt: at, machineSince: 0, ...change })
@@ -255,7 +255,7 @@ describe('a stopped broker whose partition has a running replica', () => {
       2,
     )
 
-  it('is not started while a running broker that lacks its records is about to be elected', () => {
+  it('is not started while the running broker is about to be elected leader and lacks records that the stopped broker has', () => {
     const electing = {
       ...now,
       partitions: makeTable([makeTopic('orders')], [makeRow('orders', 0, [1, 2], { leader: -1, isr: [1] })]),
@@ -293,7 +293,7 @@ describe('the safety check against record loss while the partition metadata is u
   })
 })
 
-it('prefers the last leader epoch on the disk to the epoch that a broker reports for its latest timestamp', () => {
+it("kdr takes a replica's last leader epoch from its disk, in preference to the epoch that its broker reports", () => {
   const local = [1, 2, 3].map((broker) => ({ broker, end: 9, epoch: 2 }))
   const now = {
     ...LAST_IN_SYNC,

@@ -92,7 +92,7 @@ describe("the complete loss of a cluster's data", () => {
     expect(classifyCompleteLoss(loose(asKnown('blank')), NOBODY)).toMatchObject({ state: 'lost' })
   })
 
-  it('is diagnosed if only an unused volume of the cluster is left, with the advice to add --store', () => {
+  it('is diagnosed, with the advice to name the backup store, if nothing is left of the cluster but an unused volume', () => {
     const [volume] = valueOr(loose(UNKNOWN_VALUE).volumes, [])
     const volumes = asKnown([{ ...(volume as UnusedVolume), outlivedCluster: true as const }])
     const gone = { ...lostCluster(), members: asKnown([]), brokers: asKnown([]), volumes }

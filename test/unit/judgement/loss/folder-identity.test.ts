@@ -5,7 +5,7 @@ import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import { hours, seconds } from '../../../../src/units.ts'
 import { makeReplicaFacts, makeReplicaLog } from '../../../helpers/replicas.ts'
 
-describe('the inferred topic id of a partition folder', () => {
+describe("the topic id that kdr infers to be the right one for a partition's folders", () => {
   /** For each broker, the ids of its partitions 0, 1, …; null: the disk was not read. */
   const infer = (...disks: readonly (readonly (string | null)[] | null)[]) => {
     const toReplicas = (ids: readonly (string | null)[]) =>
@@ -14,7 +14,7 @@ describe('the inferred topic id of a partition folder', () => {
     return buildTopicIdInference(facts.disks)({ topic: 'orders', partition: 0 })
   }
 
-  it("comes from the topic's other partitions if the replicas disagree, or if one may be on an unreadable disk", () => {
+  it("comes from the topic's other partitions if the replicas disagree, or if a replica may be on an unreadable disk", () => {
     expect(infer(['old', 'new'], ['new'], [null, 'new'])).toBe('new')
     expect(infer(['old', 'new'], null, [null, 'new'])).toBe('new')
   })
@@ -34,12 +34,12 @@ describe('an empty partition folder', () => {
     return listRecreatedCopies({ topicId: null, copies }).length
   }
 
-  it('counts as possibly recreated if it is as new as the last record on its disk', () => {
+  it('counts as possibly lost and recreated if it was modified about as late as the last record on its disk', () => {
     expect(countRecreated({ modifiedAt: hours(6) })).toBe(1)
     expect(countRecreated({ modifiedAt: lastWriteAt - seconds(3) }, { modifiedAt: hours(1) })).toBe(1)
   })
 
-  it('counts as an unused partition if it is older, has had a leader, or was created with the other replicas', () => {
+  it('counts as a partition that never had records if it is older than the last record on its disk, has had a leader, or is as old as the other replicas', () => {
     expect(countRecreated({ modifiedAt: hours(1) })).toBe(0)
     expect(countRecreated({ modifiedAt: hours(6), epoch: 0, epochStart: 0 })).toBe(0)
     expect(countRecreated({ modifiedAt: hours(6) }, { modifiedAt: hours(6) + seconds(1) })).toBe(0)

@@ -114,7 +114,7 @@ describe('the data loss of a partition that had a running in-sync replica before
       'unclean',
     ],
   ]
-  it.each(doubtful)('is unknown if %s, and stays unknown when more data is missing', (_, then, now, words) => {
+  it.each(doubtful)('is unknown if %s, and stays unknown if further values cannot be read', (_, then, now, words) => {
     expect(lossOf(then, now)).toMatchObject(unknownFor(words))
     for (const dim of listUnknownVariants(now)) expect(lossOf(then, dim.survey).kind, dim.path).toBe('unknown')
   })
@@ -137,7 +137,7 @@ describe('the data loss of a partition that had no running in-sync replica', () 
   const whole = makeReplicaLog(1000, { highWatermark: 1000 })
   const before = baselineOf(down([1]), [whole, whole, makeReplicaLog(900)])
 
-  it('is the number of offsets by which its last leader epoch now ends earlier, however far the log has grown', () => {
+  it('is the number of offsets by which its last leader epoch now ends earlier than before, however far the log has grown since', () => {
     expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toMatchObject({
       kind: 'none',
       by: '1 partition: 0 served throughout, 1 compared with the disks',
@@ -146,7 +146,7 @@ describe('the data loss of a partition that had no running in-sync replica', () 
     expect(lossOf(before, AFTER, { epoch: 4, end: 0 })).toMatchObject({ kind: 'exact', records: 1000 })
   })
 
-  it('is the whole last epoch if the new leader has records of an earlier epoch at those offsets', () => {
+  it('is every record of its last leader epoch if the new leader has records of an earlier epoch at those offsets', () => {
     const late = makeReplicaLog(1000, { highWatermark: 1000, epochStart: 990 })
     expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({
       kind: 'exact',
@@ -154,7 +154,7 @@ describe('the data loss of a partition that had no running in-sync replica', () 
     })
   })
 
-  it('is none if its last epoch had no records, and Kafka has replaced that epoch', () => {
+  it('is none if its last leader epoch had no records, although the new leader no longer knows that epoch', () => {
     const idle = makeReplicaLog(100, { highWatermark: 100, written: null, epoch: 4, epochStart: 100 })
     expect(lossOf(baselineOf(down([1]), [idle, idle, idle]), AFTER, { epoch: 3, end: 100 })).toMatchObject({
       kind: 'none',
@@ -177,13 +177,13 @@ describe('the data loss of a partition that had no running in-sync replica', () 
     expect(lossOf(uneven, AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('its last 3 records'))
   })
 
-  it('includes records that are known only from the checkpoint entry of a removed partition folder', () => {
+  it('includes the records of a removed partition folder that only the high watermark checkpoint still shows', () => {
     expect(
       lossOf(baselineOf(down([1]), [makeRemovedReplica(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 }),
     ).toMatchObject({ kind: 'at-least', records: 200 })
   })
 
-  it('is unknown after a folder was removed if min.insync.replicas is 1, as no other replica may have the records', () => {
+  it("is unknown if a replica's folder was removed and min.insync.replicas is 1, because only that replica may have had some records", () => {
     const emptied = baselineOf(down([1]), [makeRemovedReplica(1000), whole, whole])
     expect(lossOf(emptied, AFTER, { epoch: 4, end: 1000 })).toMatchObject({ kind: 'none' })
     expect(

@@ -92,7 +92,7 @@ const judged = (survey: Survey, before?: LogEndOffsets): LeaderlessVerdict | und
 const both = ends({ broker: 1, end: 9, epoch: 4 }, { broker: 2, end: 9, epoch: 4 })
 
 describe('the unclean election for a partition whose last known ISR is lost', () => {
-  it('has an upper limit on its loss only if min ISR guarantees that a surviving replica has every record', () => {
+  it('has a known maximum loss only if min ISR guarantees that a surviving replica has every record', () => {
     expect(judged(lost(both))).toMatchObject({
       can: 'unclean',
       election: { candidate: { broker: 1 }, acknowledged: { atLeast: 0, atMost: 0 } },
@@ -103,13 +103,13 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
     })
   })
 
-  it('has no upper limit on its loss if more records were committed than the surviving replicas have', () => {
+  it('has no known maximum loss if more records were committed than the surviving replicas have', () => {
     expect(judged(lost(both), { highWatermark: 12, leaderEpoch: 0, local: [] })).toMatchObject({
       election: { acknowledged: { atLeast: 3, atMost: null } },
     })
   })
 
-  it('has no upper limit on its loss if a surviving replica came back on an empty disk', () => {
+  it('has no known maximum loss if a surviving replica came back on an empty disk', () => {
     const blankSurvivor = ends({ broker: 1, end: 9, epoch: 4 }, { broker: 2, end: 0, epoch: null })
     expect(judged(lost(blankSurvivor))).toMatchObject({
       election: { candidate: { broker: 1 }, acknowledged: { atLeast: 0, atMost: null } },
@@ -176,7 +176,7 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
     })
   })
 
-  it('is never permitted because of missing information', () => {
+  it('never becomes possible, or chooses another replica, just because a value cannot be read', () => {
     for (const { path, survey } of listUnknownVariants(lost(both))) {
       const found = judged(survey)
       if (found?.can !== 'unclean') continue
@@ -214,7 +214,7 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
 describe('the reassignment away from a lost broker', () => {
   const five = (): Survey => withDeadBroker(makeHealthySurvey('zookeeper', 5), 5)
 
-  it('never goes below min ISR, never uses a lost broker or the same one twice, and leaves the rest unchanged', () => {
+  it('never goes below min ISR, and never assigns a replica to a lost broker or twice to the same broker', () => {
     const replicas = fc.uniqueArray(fc.constantFrom(1, 2, 3, 4, 5), { minLength: 1, maxLength: 4 })
     fc.assert(
       fc.property(
@@ -244,7 +244,7 @@ describe('the reassignment away from a lost broker', () => {
     [[true, true], 4],
     [[true, false], 3],
   ])(
-    'avoids a broker only if all its log directories are cordoned: with %j on broker 3, it takes broker %i',
+    'avoids a broker only if all its log directories are cordoned (cordons on broker 3: %j; chosen broker: %i)',
     (cordons, taken) => {
       const dirs = cordons.map((isCordoned, at) => ({
         path: `/${at}`,
@@ -280,7 +280,7 @@ describe('hanging transactions', () => {
   })
 })
 
-it('gives no upper limit on the loss of an election if a replica with a lower epoch has the longer log', () => {
+it('an unclean election has no known maximum loss if a replica with a lower leader epoch has a longer log than the chosen one', () => {
   const longer = ends({ broker: 1, end: 20, epoch: 3 }, { broker: 2, end: 9, epoch: 4 })
   expect(judged(lost(longer))).toMatchObject({
     election: { candidate: { broker: 2 }, longer: [1], acknowledged: { atLeast: 0, atMost: null } },

@@ -56,12 +56,12 @@ describe('the proof that the disk of a broker is permanently lost', () => {
     expect(isDataProvenLost(survey, 3, given)).toBe(gone)
   })
 
-  it('depends only on --gone for a broker that has no node on the platform', () => {
+  it('is given only by --gone for a broker that has no container, pod or process on the platform', () => {
     const survey = with3(makeRow('orders', 0, [1, 9]))
     expect([isDataProvenLost(survey, 9, []), isDataProvenLost(survey, 9, [9])]).toEqual([false, true])
   })
 
-  it('is required both to plan the start order and to allow an unclean election', () => {
+  it('is needed before an unclean election, so kdr waits for the last in-sync broker if its disk cannot be read', () => {
     const alone = makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [3] })
     const unseen = changeVolume(with3(alone), 'kafka3', { state: UNKNOWN_VALUE })
     expect(planStartOrder(unseen, [3], 'too').held).toMatchObject([{ broker: 3 }])
@@ -92,7 +92,7 @@ describe('the last known eligible leader replicas (LastKnownElr)', () => {
     ])
   })
 
-  it('are named as the reason for starting their broker', () => {
+  it('are named as the reason why kdr starts the broker that led last', () => {
     const { order } = planStartOrder(with3(crashed(3)), [3], 'postpone')
     expect(order).toMatchObject([
       { broker: 3, because: expect.stringContaining('it was the last leader of orders-0 before all replicas crashed') },

@@ -60,7 +60,7 @@ describe('partition folders that the metadata does not list', () => {
   })
 })
 
-describe('the topics in a cluster state that was saved earlier', () => {
+describe("the topics in an earlier snapshot of the cluster's state", () => {
   const judge = (now: Survey, ids: Record<string, string>, clusterId = valueOr(now.clusterId, null)) => {
     const topics = Object.entries(ids).map(([name, id]) => ({ name, id }))
     return diagnoseCluster(now, { earlier: [{ source: 'survey s1', clusterId, topics }] })

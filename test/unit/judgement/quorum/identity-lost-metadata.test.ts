@@ -52,7 +52,7 @@ it('treats stray partitions on combined nodes without topics as proof that the m
   expect(isRefused(now)).toBe(true)
 })
 
-it('reports unknown, but allows starts, if a running broker has the folder of a topic that may just have been deleted', () => {
+it('the diagnosis is unknown, but brokers may still start, if the metadata has no topic and a running broker has a folder of a topic that may just have been deleted', () => {
   const now = withFolder(empty('zookeeper'), 'orders-0')
   expect(diagnoseCluster(now)).toMatchObject({
     verdict: 'unknown',
@@ -76,7 +76,7 @@ it('treats a fatal truncation error in a broker log as proof of lost metadata if
   expect(isRefused(down(makeHealthySurvey('kraft')))).toBe(false)
 })
 
-it('reports unknown if the quorum leader lists no broker as observer, or only brokers that fetched long ago', () => {
+it('the diagnosis is unknown if the KRaft leader lists no broker as an observer, or only brokers that last fetched long ago', () => {
   const stale = [1, 2, 3].map((id) => ({ id, logEndOffset: 9n, lastFetchAgo: 60_000, lastCaughtUpAgo: 60_000 }))
   for (const observers of [[], stale])
     expect(diagnoseCluster(changeQuorum(makeHealthySurvey('kraft'), { observers })).verdict).toBe('unknown')

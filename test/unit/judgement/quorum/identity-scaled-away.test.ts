@@ -55,7 +55,7 @@ const shrunk = (kind: 'zookeeper' | 'kraft', votes = 3): Survey => {
 }
 
 describe.each(['zookeeper', 'kraft'] as const)(
-  'volume claims without a pod beside the complete quorum of a %s cluster',
+  'leftover volume claims without a pod, beside the complete quorum of a %s cluster',
   (kind) => {
     it('do not count as quorum nodes, so the cluster is healthy', () => {
       expect(diagnoseCluster(shrunk(kind))).toMatchObject({ verdict: 'healthy' })
@@ -104,7 +104,7 @@ describe('a quorum of three controllers beside two volume claims without a pod',
   })
 })
 
-describe('a lost quorum with volume claims from an old scale-down', () => {
+describe('the voters that kdr counts for a lost quorum that has volume claims from an old scale-down', () => {
   const workload = asKnown({
     kind: 'StatefulSet',
     name: 'ctl',
@@ -127,16 +127,16 @@ describe('a lost quorum with volume claims from an old scale-down', () => {
     )
   }
 
-  it('has only as many voters as the configuration of its nodes lists', () => {
+  it('are only those that the configuration of its nodes lists', () => {
     expect([...listScaledAwayVoters(lost(THREE))]).toEqual(['old-3', 'old-4'])
     expect(getQuorumStatus(lost(THREE))).toMatchObject({ value: { majority: 2, members: { length: 3 } } })
   })
 
-  it('consists of the lowest ordinals if its StatefulSet is scaled to 0', () => {
+  it('are the lowest ordinals if the StatefulSet is scaled to 0', () => {
     expect([...listScaledAwayVoters(lost(THREE, 0))]).toEqual(['old-3', 'old-4'])
   })
 
-  it('includes every volume claim if the configuration lists them all, or if the nodes disagree', () => {
+  it("include every volume claim if the configuration lists them all, or if the nodes' configurations disagree", () => {
     expect([...listScaledAwayVoters(lost(`${THREE},104@old-3:9093,105@old-4:9093`))]).toEqual([])
     expect([...listScaledAwayVoters(changeNode(lost(THREE), 'ctl2', files('102@ctl2:9093')))]).toEqual([])
   })

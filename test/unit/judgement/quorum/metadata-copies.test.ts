@@ -87,7 +87,7 @@ const rebuild = (given: readonly NodeMetadata[]) => {
 }
 
 describe('the choice of a KRaft metadata log to rebuild the quorum from', () => {
-  it('takes the highest epoch, then the highest offset, and sets a new epoch above every election', () => {
+  it('takes the log with the highest epoch and then the highest offset, and gives the rebuilt quorum an epoch above every earlier election', () => {
     const survivor = makeCopy(6, 900, { electionEpoch: 70_000 })
     const all = [
       ...controllers(survivor, EMPTY_METADATA_LOG, EMPTY_METADATA_LOG),
@@ -100,7 +100,7 @@ describe('the choice of a KRaft metadata log to rebuild the quorum from', () => 
     })
   })
 
-  it('skips the newer log of a quorum that started empty, and of a broker that has followed that quorum', () => {
+  it('skips the newer logs of a quorum that restarted with empty disks, and of a broker that has followed that quorum', () => {
     const empty = makeForgetful(9, 5000)
     const all = [...controllers(empty, empty, empty), ...brokers(makeCopy(9, 5000), makeCopy(7, 800))]
     expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['kafka1', 'ctl101', 'ctl102', 'ctl103'] })
@@ -110,7 +110,7 @@ describe('the choice of a KRaft metadata log to rebuild the quorum from', () => 
     ['before', { topics: new Map(), lastBatches: ['10/1/old', '20/9/new', '50/9/new'] }],
     ['after', { topicOffsets: new Map([['A', 30]]), lastBatches: ['10/1/old', '30/1/old', '50/9/new'] }],
   ])(
-    'takes the intact log even if it shares its first batches with a log that an empty quorum truncated %s the topic records',
+    'takes the intact log, not a log with the same first batches that an empty quorum has truncated %s the topic records',
     (_, cut) => {
       const empty = { ...makeForgetful(9, 51), lastBatches: ['10/1/new', '20/9/new', '50/9/new'] }
       const intact = makeCopy(1, 61, {
@@ -132,7 +132,7 @@ describe('the choice of a KRaft metadata log to rebuild the quorum from', () => 
     expect(rank([...controllers(joined, empty), ...brokers(empty)])).toEqual([])
   })
 
-  it('is blocked if a topic was created and written under a quorum that started empty', () => {
+  it('is refused if a topic was created and written to after the quorum restarted with empty disks, because the old log does not know that topic', () => {
     const second = makeCopy(9, 5000, { topics: new Map([['B', 'auto']]) })
     const follower = on('kafka3', ['broker'], second, {
       replicas: asKnown([{ ...REPLICA, topic: 'auto', topicId: 'B' }]),
@@ -141,12 +141,12 @@ describe('the choice of a KRaft metadata log to rebuild the quorum from', () => 
     expect(rebuild(all)).toMatchObject({ blocked: expect.stringMatching(/of kafka1.*not know auto-0 on kafka3$/) })
   })
 
-  it('finds the broker that has followed an empty quorum even if no controller log can be read', () => {
+  it("recognises a broker that has followed an empty quorum even if no controller's log can be read", () => {
     const all = [on('ctl101', ['controller'], null), ...brokers(makeForgetful(9, 5000))]
     expect(rankMetadataCopies(all, 'C').diverged).toMatchObject([{ name: 'kafka1' }])
   })
 
-  describe('after a lagging survivor has led the empty controllers', () => {
+  describe('the choice of a metadata log after a surviving controller with an outdated log has led the empty controllers', () => {
     const longer = makeCopy(7, 800)
     const grown = makeCopy(8, 900, { lastBatches: ['699/7/1', '700/8/2', '899/8/3'] })
 
@@ -170,8 +170,12 @@ describe('the choice of a KRaft metadata log to rebuild the quorum from', () => 
     })
 
     it.each([
-      ['a broker has fetched the later epoch', grown, makeCopy(8, 890)],
-      ['that log has every record of the brokers', makeCopy(8, 900, { lastBatches: ['799/7/1', '800/8/2'] }), longer],
+      ["a broker has already fetched the survivor's later epoch", grown, makeCopy(8, 890)],
+      [
+        "the controller's log has every record of the brokers",
+        makeCopy(8, 900, { lastBatches: ['799/7/1', '800/8/2'] }),
+        longer,
+      ],
     ])("takes a controller's log if %s", (_, led, second) => {
       expect(rebuild([...controllers(led, led, led), ...brokers(longer, second)])).toMatchObject({ source: 'ctl101' })
     })
@@ -201,12 +205,12 @@ describe('the choice of a KRaft metadata log to rebuild the quorum from', () => 
     })
   })
 
-  it('skips a damaged log, and replaces it too so that its broker is not ahead of the quorum', () => {
+  it("skips a broker's damaged log, and plans to replace that log so that the broker is not ahead of the rebuilt quorum", () => {
     const all = [...LOST, ...brokers(makeCopy(7, 801, { damage: 'checksum' }), makeCopy(7, 800))]
     expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: expect.arrayContaining(['kafka1']) })
   })
 
-  it('reports no risk if every possible majority includes a controller that kdr has read, and writes to the source node last', () => {
+  it('reports no risk if every possible majority includes a controller whose log kdr has read', () => {
     const all = [
       ...controllers(makeCopy(7, 900), makeCopy(7, 800), EMPTY_METADATA_LOG, EMPTY_METADATA_LOG),
       ...brokers(makeCopy(7, 800)),
@@ -262,7 +266,7 @@ describe('the rebuild of a KRaft quorum', () => {
   })
 })
 
-it('detects that an interrupted rebuild is unfinished while a majority could still elect an older log', () => {
+it('counts as unfinished while a majority of the controllers could still elect a leader with an older log', () => {
   const [installed, older] = [makeCopy(1008, 801, { isSealed: true, electionEpoch: 0 }), makeCopy(8, 710)]
   const judge = (...copies: MetadataLogCopy[]) => canOutvoteRebuild(listReadCopies(controllers(...copies)), 2)
   expect(judge(installed, older, older)).toBe(true)

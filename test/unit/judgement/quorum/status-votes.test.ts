@@ -37,7 +37,7 @@ const refusals = (now: Survey): readonly string[] =>
     : []
 
 describe('the replacement of a KRaft voter whose disk was lost', () => {
-  it('is needed although the controller runs and follows on its new disk', () => {
+  it('is needed even if the controller already runs and follows the leader on its new disk', () => {
     expect(classifyQuorumFailure(renewed())).toMatchObject({ target: { case: 'held', broken: [{ voteless: true }] } })
   })
 
@@ -63,7 +63,7 @@ describe('the replacement of a KRaft voter whose disk was lost', () => {
     expect(asked).toEqual(['add', 'remove', 'add'])
   })
 
-  it('is done once the new directory id votes, and advises add-controller if neither id votes', () => {
+  it('is done once the new directory id is a voter, and advises add-controller if neither the old nor the new id is one', () => {
     const state = (voters: readonly QuorumVoter[]) =>
       step.done(changeQuorum(makeHealthySurvey('kraft'), { voters: asKnown(voters) }), TARGET).state
     expect(state([voter(101, 0, 'disk-101'), voter(102, 5, 'new-102'), voter(103, 1, 'disk-103')])).toBe('done')

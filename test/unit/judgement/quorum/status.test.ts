@@ -83,7 +83,7 @@ describe('starting a quorum node', () => {
     )
   })
 
-  it('is allowed for a node with data, unless two empty nodes are running', () => {
+  it('is allowed for a node that has its data, unless two nodes with empty disks are already running', () => {
     fc.assert(
       fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (specs, name) => {
         fc.pre(specs[NAMES.indexOf(name)]?.disk === 'intact')
@@ -104,7 +104,7 @@ describe('starting a quorum node', () => {
     expect(mayStart(lostWith([up, down, empty]), 'zk3')).toBe(false)
   })
 
-  it("is refused for now while a running node's disk cannot be read, and for good if that disk is empty", () => {
+  it('is refused until the disk of a running node can be read, and is refused outright if that disk is empty', () => {
     const refusal = (now: Survey, name: string) =>
       quorumStartGuards().flatMap((guard) => guard.check(now, target(name)) ?? [])[0]
     const [running, stopped] = (['running', 'stopped'] as const).map((state) => ({ disk: 'unknown' as const, state }))
@@ -250,14 +250,19 @@ describe('the assessment of a quorum', () => {
     ['4b', ['unknown', 'blank', 'blank']],
     ['4a', ['unknown', 'unknown', 'unknown']],
     ['4c', ['blank', 'blank', 'blank']],
-  ] as const)('chooses the kind of repair %s if the disks are %s', (which, disks) => {
-    const judged = classifyQuorumFailure(lostWith(disks.map(stopped)))
-    expect(judged).toMatchObject({ target: { case: which } })
-    const order = 'target' in judged ? judged.target.broken.map(({ disk }) => disk) : []
-    expect(order).toEqual(
-      [...order].sort((a, b) => ['intact', 'unknown', 'blank'].indexOf(a) - ['intact', 'unknown', 'blank'].indexOf(b)),
-    )
-  })
+  ] as const)(
+    'chooses the recovery case %s (4a: start the nodes, 4b: start from the survivor, 4c: no data is left) if the disks are %s',
+    (which, disks) => {
+      const judged = classifyQuorumFailure(lostWith(disks.map(stopped)))
+      expect(judged).toMatchObject({ target: { case: which } })
+      const order = 'target' in judged ? judged.target.broken.map(({ disk }) => disk) : []
+      expect(order).toEqual(
+        [...order].sort(
+          (a, b) => ['intact', 'unknown', 'blank'].indexOf(a) - ['intact', 'unknown', 'blank'].indexOf(b),
+        ),
+      )
+    },
+  )
 
   it('names the last zxid of each disk, and repairs the server with the highest zxid first', () => {
     const lost = lostWith([stopped('intact'), stopped('intact'), stopped('intact')])

@@ -279,7 +279,7 @@ describe('the fixes for readiness findings', () => {
   })
 })
 
-it('distinguishes an empty temporary volume from Kafka data on a volume that is deleted with its pod', () => {
+it('reports a volume that is deleted with its pod as critical only if it has Kafka data', () => {
   const withFolder = (state: 'intact' | 'blank'): ReadinessFacts =>
     onSurvey((survey) => {
       const [own] = valueOr(survey.members, []).find(({ name }) => name === 'kafka1')?.volumes ?? []
@@ -387,6 +387,6 @@ describe('a readiness check with too little evidence', () => {
   )
 })
 
-it('carries rounded minutes into the hours and days of an age', () => {
+it('formats an age with rounding that carries over, such as "2 h" for 1 h 59 min 40 s', () => {
   expect([7_180_000, 86_390_000, 7_500_000].map(formatAge)).toEqual(['2 h', '1 d', '2 h 5 min'])
 })

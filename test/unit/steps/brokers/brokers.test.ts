@@ -60,7 +60,7 @@ describe('a broker that was diagnosed as hung', () => {
     })
   })
 
-  it('is neither stopped, waited for nor started once it serves again', async () => {
+  it('is not restarted once it serves clients again', async () => {
     expect(await resolve(stopFailedBroker(from), uid(makeHealthySurvey()))).toMatchObject({
       nothing: expect.stringContaining('serves again'),
     })
@@ -142,7 +142,7 @@ describe('the start of a failed broker', () => {
     },
   )
 
-  it('is not repeated in a multi-broker run if the broker crashed again with the same error', async () => {
+  it('is not tried again within a multi-broker run if the broker has crashed again with the same error', async () => {
     const own = { ...from, from: { ...from.from, step: {} as Step } }
     const step = startFailedBroker({ ...own, continueOnFailure: true }) as WriteStep<unknown> & Step
     const found = await resolve(step, died)
@@ -174,7 +174,7 @@ describe('a restarted broker', () => {
   const anew = (survey: Survey): Survey =>
     changeNode(survey, 'kafka2', { uid: asKnown('kafka2@2'), restartPolicy: 'always' })
 
-  it('does not count as registered because of its old registration', async () => {
+  it('does not count as rejoined while only the registration of its old process exists', async () => {
     const booting = changeBroker(anew(makeHealthySurvey()), 2, { registered: asKnown(true), reachable: asKnown(false) })
     expect(checkBrokerRejoined(booting, decided)).toMatchObject({
       state: 'under-way',
@@ -207,7 +207,7 @@ describe("the wait for a broker's old registration to expire", () => {
   })
 })
 
-it('says that a broker id does not exist only if it could read the replica lists', () => {
+it('kdr says that a broker id does not exist only if it could read the replica assignments', () => {
   const resolve = (now: Survey) => resolveFailedBroker(now, { verdict: 'unknown' } as Diagnosis, { broker: 4 })
   expect(resolve(makeHealthySurvey())).toEqual({ blocked: 'there is no broker 4: the brokers are 1, 2, 3' })
   expect(resolve({ ...makeHealthySurvey(), partitions: unknown('timed out', 'Metadata') })).toMatchObject({

@@ -23,7 +23,7 @@ it.each([
   ['kraft', 9],
   ['zookeeper', 18],
 ] as const)(
-  'trusts the old registration of a reconnected broker once it has outlasted a session timeout (%s)',
+  'a broker that was reconnected to its network counts as registered once its old registration has outlasted a session timeout (%s)',
   async (kind, session) => {
     const healthy = makeHealthySurvey(kind)
     const stateAt = await reconnect(healthy)
@@ -35,11 +35,11 @@ it.each([
   },
 )
 
-it('waits for the new registration of a reconnected broker if the old one expires', async () => {
+it('kdr waits for a new registration of a broker that was reconnected to its network if the old one expires', async () => {
   const stateAt = await reconnect(kraft)
   expect([kraft, fenced, kraft].map(stateAt)).toEqual(['under-way', 'under-way', 'done'])
 })
 
-it('trusts the registration of a reconnected broker at once if the old one had already expired', async () => {
+it('a broker that was reconnected to its network counts as registered at once if its old registration had already expired', async () => {
   expect((await reconnect(fenced))(kraft, 0)).toBe('done')
 })

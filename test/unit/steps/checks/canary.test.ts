@@ -70,7 +70,7 @@ const busyUntil =
     },
   })
 
-it('passes the canary check if topic deletion is disabled, and says that the canary topic remains', async () => {
+it('the canary check (a test write and read) passes if topic deletion is disabled, and says that its topic remains', async () => {
   expect(await sent(refusing('kafka-topic-deletion-disabled'))).toMatchObject({
     state: 'done',
     detail: expect.stringMatching(/15 of 15 .*__kdr_canary_\w+ stays/),

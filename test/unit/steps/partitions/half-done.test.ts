@@ -81,7 +81,7 @@ describe('a replication throttle', () => {
   }
   const none: Decision<ReplicaMovePlan> = { step: {} as Step, value: () => value, valueOrNull: () => null }
 
-  it("keeps the operator's own rates, and restores the operator's replica lists afterwards", async () => {
+  it("keeps the throttle rates that the operator had set, and restores the operator's lists of throttled replicas afterwards", async () => {
     const mine = planned(laid(...theirs))
     expect(await written(setReplicationThrottle(mine), laid(...theirs))).toEqual({
       'broker 1': RATES,

@@ -18,7 +18,7 @@ it.each([
   [[open('unclear')], { hanging: [], blind: expect.stringContaining('orders-0') }],
   [[open(false)], { hanging: [], blind: null }],
 ] as const)(
-  'reports an open transaction as hanging, unclear or harmless according to its state: %o',
+  'the check for hanging transactions reports an open transaction as hanging, unclear or harmless according to its state: %o',
   async (transactions, target) => {
     const world = {
       survey: async () => ({ ...makeHealthySurvey(), transactions: asKnown(transactions) }),

@@ -59,7 +59,7 @@ it.each([
   ['silent', 31, 'done'],
   ['silent', -3600, 'done'],
 ] as const)(
-  'rates the start of a ZooKeeper server that is %s after running for %i s as %s',
+  'the start of a ZooKeeper server that is %s after running for %i s counts as %s',
   (server, uptime, state) => {
     expect(checkStart(makeEnsemble(['not-serving', 'stopped', server], { uptime })).state).toBe(state)
   },

@@ -8,7 +8,7 @@ it.each([
   ['Terminating', 'under-way', 'always'],
   ['ScaledDown', 'done', 'never'],
 ] as const)(
-  'rates a scale-down, if the pod of the stopped broker is in the state %s, as %s',
+  'a scale-down of a StatefulSet whose stopped broker has a pod in the state %s counts as %s',
   (reason, state, restartPolicy) => {
     const waiting = asKnown({ reason, message: '' })
     const now = changeNode(withKilledBroker(makeHealthySurvey(), 3), 'kafka3', { waiting, restartPolicy })

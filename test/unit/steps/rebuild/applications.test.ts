@@ -27,7 +27,7 @@ const trouble = (...applications: readonly KafkaApplication[]) => {
   )
 }
 
-it('checks only the readiness of the first Schema Registry instance while the second is still stopped', async () => {
+it('a rebuild checks only that the first Schema Registry instance is ready, not that it serves, while the second is still stopped', async () => {
   expect(
     await trouble(registry('sr1'), registry('sr2', { replicas: 0, ready: asKnown(0), savedReplicas: 1 })),
   ).toBeNull()

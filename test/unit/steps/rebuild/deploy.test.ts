@@ -21,7 +21,7 @@ import {
 const plan = { source: 'the start scripts', digest: 'a', changes: [] }
 const step = applyDeployment([], { gone: [], goneNodes: ['/data/kafka1'] })
 
-it('tells the deployment code which disks were lost, and lets it check whether the brokers have registered', async () => {
+it('the deployment step tells the platform adapter which disks were lost, and lets it ask whether the brokers have registered', async () => {
   let survey = makeHealthySurvey()
   const all: DeployRequest[] = []
   const builder = { deploy: async (_: unknown, building: DeployRequest) => void all.push(building) }
@@ -58,35 +58,38 @@ describe("rebuilt brokers that refuse kdr's login", () => {
     refusal,
   })
 
-  describe.each([waitForNewQuorum(), waitForNewBrokers()])('in the step $id', (wait) => {
-    /** The progress after the last of these surveys. */
-    const follow = (...surveys: readonly Survey[]) => {
-      const target = surveys.reduce<unknown>((before, now) => wait.track?.(now, before), { nodes: 6 })
-      return wait.done(surveys.at(-1) as Survey, target)
-    }
+  describe.each([waitForNewQuorum(), waitForNewBrokers()])(
+    "rebuilt brokers that refuse kdr's login in the step $id",
+    (wait) => {
+      /** The progress after the last of these surveys. */
+      const follow = (...surveys: readonly Survey[]) => {
+        const target = surveys.reduce<unknown>((before, now) => wait.track?.(now, before), { nodes: 6 })
+        return wait.done(surveys.at(-1) as Survey, target)
+      }
 
-    it('are reported at once, and fail the wait after two minutes', () => {
-      expect(follow(surveyAt(0))).toMatchObject({ detail: expect.stringContaining('refused the login') })
-      expect(follow(surveyAt(0), surveyAt(119)).fatalReason).toBeUndefined()
-      expect(follow(surveyAt(0), surveyAt(60, UNKNOWN_VALUE), surveyAt(120))).toMatchObject({
-        fatalReason: expect.stringContaining('refused kdr for 2 min'),
-        repair: expect.stringContaining('rebuildLogin'),
+      it('are reported at once, and make the step fail after two minutes', () => {
+        expect(follow(surveyAt(0))).toMatchObject({ detail: expect.stringContaining('refused the login') })
+        expect(follow(surveyAt(0), surveyAt(119)).fatalReason).toBeUndefined()
+        expect(follow(surveyAt(0), surveyAt(60, UNKNOWN_VALUE), surveyAt(120))).toMatchObject({
+          fatalReason: expect.stringContaining('refused kdr for 2 min'),
+          repair: expect.stringContaining('rebuildLogin'),
+        })
       })
-    })
 
-    it('let the step finish once they accept the login', () => {
-      expect(follow(surveyAt(0), surveyAt(130, asKnown(null))).state).toBe('done')
-    })
-
-    it('do not fail the wait while a Kubernetes operator has yet to create the login', () => {
-      const late = surveyAt(600)
-      const name = valueOr(late.members, []).find(({ roles }) => roles.includes('broker'))?.name ?? ''
-      const operated = changeNode(late, name, { operator: { name: 'Strimzi' } as NodeOperator })
-      expect(follow(surveyAt(0), operated).fatalReason).toBeUndefined()
-      expect(follow(surveyAt(0), operated)).toMatchObject({
-        state: 'under-way',
-        detail: expect.stringContaining('until Strimzi has created its login'),
+      it('let the step finish once they accept the login', () => {
+        expect(follow(surveyAt(0), surveyAt(130, asKnown(null))).state).toBe('done')
       })
-    })
-  })
+
+      it('do not make the step fail while a Kubernetes operator has yet to create the login', () => {
+        const late = surveyAt(600)
+        const name = valueOr(late.members, []).find(({ roles }) => roles.includes('broker'))?.name ?? ''
+        const operated = changeNode(late, name, { operator: { name: 'Strimzi' } as NodeOperator })
+        expect(follow(surveyAt(0), operated).fatalReason).toBeUndefined()
+        expect(follow(surveyAt(0), operated)).toMatchObject({
+          state: 'under-way',
+          detail: expect.stringContaining('until Strimzi has created its login'),
+        })
+      })
+    },
+  )
 })

@@ -31,7 +31,7 @@ it('keeps clients away from a topic that is loaded but not yet verified', () => 
   expect(findNext([{ to: 'loaded', topics: TOPICS }]).usable).toEqual({ topics: [], groups: [] })
 })
 
-it('lets clients use topics that depend on each other at the same time, and a consumer group once all its topics are usable', () => {
+it('a restore unblocks topics that depend on each other together, and unblocks a consumer group once all its topics are usable', () => {
   expect(findNext([verified('payments', 'audit', 'logs')]).toOpen).toEqual({
     topics: ['audit', 'logs'],
     groups: ['archive'],
@@ -59,7 +59,7 @@ it('resets no consumer group while one of its topics must be replaced because a 
 })
 
 it.each(['written', 'saved', 'recreated'] as const)(
-  'tries to replace a topic in the state "%s" only once in each kdr process',
+  'a restore tries only once per kdr process to replace a topic that a client wrote to (state of the replacement: "%s")',
   (to) => {
     expect(findNext([{ to, topics: ['logs'] }]).toReplace).toEqual(['logs'])
     const tried = findNext([{ to, topics: ['logs'] }], { tried: ['logs'] })

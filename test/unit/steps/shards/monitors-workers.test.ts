@@ -34,7 +34,7 @@ const load = (taken: readonly number[]): ShardedLoad => ({
 
 const others = (): WorkerShardMonitor => new WorkerShardMonitor([[plan(0)], [plan(1)], [plan(2)]], minutes(10), 0)
 
-it('names a restore shard that never starts and one that stalls, and takes over the shard that has been idle longest', () => {
+it('the coordinator of a parallel restore reports shards that never start or that stall, and takes over the one that has been idle longest', () => {
   const watched = others()
   watched.update(ends(50, 75, 50), load([2]), minutes(2))
   expect(watched.describeProblems(minutes(2))).toBe('shard 3 of 3 has not started, kdr takes it over in 8 min')

@@ -101,7 +101,7 @@ describe('the topic names of MirrorMaker', () => {
     ])
   })
 
-  it('are left out of a backup unless they are named explicitly', () => {
+  it("show which topics are MirrorMaker's own, which a backup leaves out unless they are named explicitly", () => {
     const names = ['mm2-configs.a.internal', 'mm2-offsets.a.internal', 'a.checkpoints.internal', 'orders.internal']
     expect(names.filter((name) => isSelectedForBackup(name, []))).toEqual(['orders.internal'])
     expect(isSelectedForBackup('mm2-offsets.a.internal', ['mm2-offsets.a.internal'])).toBe(true)
@@ -187,7 +187,7 @@ const openPair = () => {
   return { ...pair, ports, record, protect, listIssues }
 }
 
-describe('kdr protect on a cluster pair', () => {
+describe('kdr protect on a primary and a standby cluster', () => {
   it('saves the consumer group positions of whichever cluster is active', async () => {
     const { a, b, record, protect } = openPair()
     expect(await protect()).toMatchObject({ status: 'healthy' })
@@ -211,7 +211,7 @@ describe('kdr protect on a cluster pair', () => {
 
 type TestPair = ReturnType<typeof openPair>
 
-describe('kdr readiness on a cluster pair', () => {
+describe('kdr readiness on a primary and a standby cluster', () => {
   const ACL = { resourceType: 'TOPIC', resourceName: 'orders', patternType: 'LITERAL', host: '*', permission: 'ALLOW' }
 
   it('reports that no consumer group positions are saved or mirrored until kdr protect has run', async () => {
@@ -307,7 +307,7 @@ describe('kdr readiness on a cluster pair', () => {
     expect(await pair.listIssues()).toEqual({ [id]: expect.stringMatching(evidence) })
   })
 
-  it('passes a mirror without heartbeats, and reports an offset-syncs topic that both directions share', async () => {
+  it('accepts a mirror without heartbeats, but reports an offset-syncs topic that both mirror directions share', async () => {
     const { a, b, protect, listIssues } = openPair()
     await protect()
     b.topics.delete('a.heartbeats')
@@ -334,7 +334,7 @@ describe('kdr readiness on a cluster pair', () => {
   })
 })
 
-describe('kdr diagnose on a cluster pair', () => {
+describe('kdr diagnose on a primary and a standby cluster', () => {
   const diagnose = async ({ ports }: TestPair, cluster: string, verdict: string) => {
     const diagnosis = { verdict, next: verdict === 'healthy' ? [] : ['recover', verdict] } as unknown as Diagnosis
     const seen = { cluster, diagnosis, survey: makeHealthySurvey('zookeeper') }

@@ -120,8 +120,8 @@ const compareLogs = async (link: MirrorLink, from: number, mirroredBefore: bigin
   return findUncopied(link, await read(link.source), await read(link.target), query, NO_ABORT)
 }
 
-describe('a mirrored log with random restarts, duplicates and compaction', () => {
-  it('gets group positions that skip no record and reread no more than forecast', async () => {
+describe('the translation of group offsets for a mirrored log with random mirror restarts, duplicates and compaction', () => {
+  it('skips no record, and rereads no more records than it has forecast', async () => {
     const property = fc.asyncProperty(story, fc.boolean(), async (given, isPlanned) => {
       // Where a copy is gone and timestamps are out of order, nothing tells a later equal record from it.
       const losesCopies = given.compacted || given.expired > 0
@@ -144,7 +144,7 @@ describe('a mirrored log with random restarts, duplicates and compaction', () =>
     await fc.assert(property, { numRuns: RUNS })
   })
 
-  it('gets group positions that reread nothing if the copy is complete, even with equal or shuffled records', async () => {
+  it('rereads no record if the mirror has copied everything, even if records are identical or their timestamps are out of order', async () => {
     const property = fc.asyncProperty(story, async (given) => {
       const plain = { runs: [], copied: 100, expired: 0, compacted: false, appendTime: false, copiesAborted: false }
       const { log, copy, toOffset, link, a } = playStory({ ...given, ...plain })
@@ -156,7 +156,7 @@ describe('a mirrored log with random restarts, duplicates and compaction', () =>
     await fc.assert(property, { numRuns: RUNS })
   })
 
-  it('has every record that the standby lacks reported as not mirrored', async () => {
+  it('reports every record that the standby lacks as not mirrored', async () => {
     const property = fc.asyncProperty(story, async (given) => {
       const { log, copy, link } = playStory({ ...given, compacted: false, expired: 0 })
       const cut = [{ topic: 't', partition: 0, offset: BigInt(copy.entries.length) }]
@@ -177,7 +177,7 @@ describe('a mirrored log with random restarts, duplicates and compaction', () =>
     await fc.assert(property, { numRuns: RUNS })
   })
 
-  it('gives an exact count of the unread records that the copy lacks, including gaps in its middle', async () => {
+  it('counts exactly the unread records that the standby lacks, including gaps in the middle of its log', async () => {
     const property = fc.asyncProperty(story, fc.nat(120), async (given, hole) => {
       const { log, copy, toOffset, link } = playStory({ ...given, equal: false, compacted: false })
       if (hole < copy.entries.length - 1) copy.entries[hole] = undefined
@@ -192,7 +192,7 @@ describe('a mirrored log with random restarts, duplicates and compaction', () =>
   })
 })
 
-it('does not count duplicates or aborted records from before the failover, or a key that compaction deleted, as missing', async () => {
+it('the comparison with the standby does not count a duplicate, an aborted record or a key that compaction deleted as a missing record', async () => {
   const { a, b, link } = openPair()
   const entry = (key: string, value: string | null = 'value') => ({ timestamp: MEMORY_EPOCH, key, value })
   a.log('t').append(entry('twice'), entry('twice'), entry('aborted'), entry('gone'), entry('gone', null), entry('last'))
@@ -207,7 +207,7 @@ it('does not count duplicates or aborted records from before the failover, or a 
   expect(await compareLogs(link, 0, 0n)).toMatchObject({ missing: 2, isGap: true })
 })
 
-it("translates a group's offset exactly if the consumed records were deleted, as Kafka Streams does", async () => {
+it("kdr translates a group's offset exactly even if the consumed records were deleted from the log, as Kafka Streams deletes them", async () => {
   const { a, b, link } = openPair()
   const equal = Array(50).fill({ timestamp: MEMORY_EPOCH, key: 'all', value: 'click' })
   a.log('t').append(...equal, { ...equal[0], kind: 'commit-marker' }).start = 30
@@ -219,7 +219,7 @@ it("translates a group's offset exactly if the consumed records were deleted, as
   }
 })
 
-it('counts unmirrored records with repeating values exactly if the standby switched to LogAppendTime after the failover', async () => {
+it('kdr counts unmirrored records exactly, even if their values repeat and the standby switched to LogAppendTime after the failover', async () => {
   const { a, b, link } = openPair()
   const records = listPlainRecords(0, 110).map((record, at) => ({ ...record, key: null, value: `${at % 3}` }))
   a.log('t').append(...records)
@@ -252,7 +252,7 @@ describe('the consumer group positions that kdr saves for a failover', () => {
     expect((await place()).positions).toMatchObject([{ offset: 342n }])
   })
 
-  it("put a group that was ahead of the mirror at the end of the standby's log, unless the topic is compacted", async () => {
+  it("put a group that had read further than the mirror had copied at the end of the standby's log, unless the topic is compacted", async () => {
     const { save, first, b } = openCopiedPair(500, 300)
     for (const offset of [100, 250, 400, 500]) await save(offset)
     expect(await first()).toMatchObject({ offset: 300n, reread: 0, method: 'bookmark' })
@@ -296,7 +296,7 @@ describe('the consumer group positions that kdr saves for a failover', () => {
     expect((await place()).missing).toEqual([{ group: 'g', topic: 'local', partition: 0 }])
   })
 
-  it('cost one small record and no fetch while no group moves, and are saved over several rounds if there are many', async () => {
+  it('need only one small record and no fetch per round while no group has moved', async () => {
     const { a, b, save } = openPair()
     for (let partition = 0; partition < 1200; partition += 1) {
       a.log('t', partition).append(...listPlainRecords(0, 1))
@@ -319,7 +319,7 @@ describe('the consumer group positions that kdr saves for a failover', () => {
     expect(a.fetches + b.fetches).toBeLessThan(100)
   })
 
-  it('are not mixed if two kdr processes save them, and records of a newer format are skipped', async () => {
+  it('are not mixed up if two kdr processes save them, and are still read beside records of a newer format', async () => {
     const { a, b, link, save, first, time } = openCopiedPair(100)
     await save(10)
     a.commit('g', 't', 90)
@@ -343,7 +343,7 @@ describe('the consumer group positions that kdr saves for a failover', () => {
 })
 
 describe("MirrorMaker's checkpoints", () => {
-  it('are used, with a warning, if kdr has saved no group positions; a partition without a checkpoint starts at its log start', async () => {
+  it('are used for a failover, with a warning, if kdr has saved no group positions of its own', async () => {
     const { b, checkpoint, place } = openCopiedPair(100)
     b.log('t', 1).append(...listPlainRecords(0, 7))
     checkpoint(60, 41)
@@ -374,7 +374,7 @@ describe("MirrorMaker's checkpoints", () => {
     expect((await first())?.offset).toBe(20n)
   })
 
-  it("reveal a recent rewind even if the mirror's clock is behind, but an old rewind is ignored", async () => {
+  it("reveal a recent rewind of a group even if the mirror's clock is behind, but do not override a position that kdr saved much later", async () => {
     const { save, checkpoint, first, time } = openCopiedPair(100)
     for (const offset of [20, 90]) await save(offset)
     checkpoint(90, 81, time.now - 30_000)
@@ -387,7 +387,7 @@ describe("MirrorMaker's checkpoints", () => {
   })
 
   it.each([30, 95])(
-    "do not move a group in a planned failover if the mirror's clock is ahead, with a checkpoint at %d",
+    "do not override a group's current offset in a planned failover even if the mirror's clock is ahead (checkpoint at offset %d)",
     async (upstream) => {
       const { a, link, checkpoint, time } = openCopiedPair(100)
       a.commit('g', 't', 90)
@@ -434,7 +434,7 @@ describe("MirrorMaker's checkpoints", () => {
     expect(notes.join()).toContain(note)
   })
 
-  it('are moved back to the first copy of a record if they point into an unfinished duplicate', async () => {
+  it('are moved back to the first copy of a record if they point into a range that the mirror has only partly copied a second time', async () => {
     const { b, checkpoint, first } = openCopiedPair(100)
     b.log('t').append(...listPlainRecords(30, 50))
     checkpoint(70, 120)
@@ -455,7 +455,7 @@ describe('the records on the old primary that the mirror never copied', () => {
     ])
   })
 
-  it("are all records after the mirror's stored offset if retention has removed the common records", async () => {
+  it("are estimated as all records after the mirror's stored offset if retention has removed the records that both clusters had", async () => {
     const { b, link } = openCopiedPair(100, 70)
     b.log('t').append(...listPlainRecords(500, 600)).start = 90
     expect(await findStranded(link, { cut: cutAt(70), sourceOffsets: cutAt(59) }, NO_ABORT)).toMatchObject([
@@ -494,7 +494,7 @@ it.each([
   ['repeating records leave that unproven', 2, [{ why: expect.stringContaining('its records repeat') }]],
   ['distinct records prove it', 50, []],
 ])(
-  'checks by content whether the mirror has caught up if timestamps and offsets cannot tell: %s',
+  'kdr compares record contents to tell whether the mirror has caught up if timestamps and offsets cannot show it: %s',
   async (_, kinds, behind) => {
     const { a, b, link } = openPair()
     const records = listPlainRecords(0, 50).map((entry, at) => ({ ...entry, key: 'key', value: `${at % kinds}` }))

@@ -40,13 +40,13 @@ const ZOOKEEPER_ID_PATTERNS = [/\[myid:(\d+)\]/]
 /** Returns the node id that these log lines show, or null if they show none or several. */
 export const findNodeIdInLog = (lines: readonly string[], roles: readonly NodeRole[]): number | null => {
   const patterns = roles.includes('zookeeper') ? ZOOKEEPER_ID_PATTERNS : KAFKA_ID_PATTERNS
-  const found = new Set(
+  const ids = new Set(
     lines
       .flatMap(unfoldLogLine)
       .flatMap((line) => patterns.flatMap((pattern) => pattern.exec(line)?.[1] ?? []))
       .map(Number),
   )
-  const [only, ...others] = found
+  const [only, ...others] = ids
   return only === undefined || others.length > 0 ? null : only
 }
 
@@ -77,13 +77,13 @@ export const findNodeIdInEnv = (
   roles: readonly NodeRole[],
   pod: V1Pod = {},
 ): Known<number> => {
-  const by = 'environment of its container'
+  const source = 'environment of its container'
   const names = roles.includes('zookeeper') ? ZOOKEEPER_ID_VARIABLES : KAFKA_ID_VARIABLES
   const text =
     getContainerEnv(container, ...names) ?? findIdInPodFields(pod, container, names) ?? findIdInInitContainer(pod)
   return text !== undefined && /^\d+$/.test(text)
-    ? known(Number(text), by)
-    : unknown('kdr found no id on its disk, in its log or in its environment', by)
+    ? known(Number(text), source)
+    : unknown('kdr found no id on its disk, in its log or in its environment', source)
 }
 
 /** The shares of the request timeout for reading a pod's settings, and for reading its disks and log. */
@@ -96,12 +96,13 @@ const LOG_TAIL_LINES = 2000
 /** How much of the beginning of a log is searched. A broker prints its configuration, with its id, well within this. */
 const LOG_HEAD_BYTES = 256 * KIB
 
+/** Creates a cache whose values expire. Its `set` returns the value, and its `get` returns null on a miss. */
 const createTtlCache = <T>() => {
   const cache = new Map<string, { readonly value: T; readonly until: number }>()
   return {
     get: (key: string): T | null => {
-      const found = cache.get(key)
-      return found !== undefined && found.until > performance.now() ? found.value : null
+      const cached = cache.get(key)
+      return cached !== undefined && cached.until > performance.now() ? cached.value : null
     },
     set: (key: string, value: T, ttlMs: number): T => {
       cache.set(key, { value, until: performance.now() + ttlMs })
@@ -116,6 +117,7 @@ export interface PodInspection {
 }
 
 export interface PodInspector {
+  /** Lists the pods that the cluster should have (the roster), with the roles from their own settings. */
   readonly readRoster: ReturnType<typeof createRosterReader>
   /**
    * Returns a node's disks and id. `reporting` says whether its kubelet still reports, and `claims` is the result of
@@ -163,8 +165,8 @@ const findNodeIdOnDisk = (entry: ExpectedPod, disks: Known<readonly PodDisk[]>):
   const ids = [...new Set(rawIds.map(Number))].filter((id) => Number.isInteger(id) && id >= 0)
   const [only, ...others] = ids
   if (only === undefined) return null
-  const by = `${isZooKeeper ? 'myid' : 'meta.properties'} of ${entry.name}`
-  return others.length === 0 ? known(only, by) : unknown(`its disks have different ids: ${ids.join(', ')}`, by)
+  const source = `${isZooKeeper ? 'myid' : 'meta.properties'} of ${entry.name}`
+  return others.length === 0 ? known(only, source) : unknown(`its disks have different ids: ${ids.join(', ')}`, source)
 }
 
 /** `signal` aborts an inspection for any reason. `timeout` is the one of those reasons that is kdr's time limit. */
@@ -173,7 +175,7 @@ interface InspectionSignals {
   readonly timeout: AbortSignal
 }
 
-/** Whether the caller cancelled the inspection. That says nothing about the kubelet. */
+/** Returns whether the caller has cancelled the inspection. That says nothing about the kubelet. */
 const wasCancelled = (error: unknown, { signal, timeout }: InspectionSignals): boolean =>
   signal.aborted && !timeout.aborted && error === signal.reason
 
@@ -182,27 +184,31 @@ const describeFailure = (error: unknown): string =>
 
 /**
  * Creates the reader and cache for the disks of pods. Its `read` never rejects, and `getCached` returns null on a miss.
+ * The cache is keyed by the pod's incarnation, which identifies one start of its container.
  */
 const createDiskReader = (client: KubeClient) => {
   const cache = createTtlCache<Known<readonly PodDisk[]>>()
-  // Data does not vanish while a server runs: an earlier result counts when a busy kubelet is too slow for another
-  // read.
-  const intact = new Map<string, Known<readonly PodDisk[]>>()
+  // A server does not lose its data while it runs. So if a later read fails, the last intact result still counts.
+  const lastIntact = new Map<string, Known<readonly PodDisk[]>>()
 
   // After one refusal, kdr does not try pods/exec again until the next command.
-  let refused: Known<never> | null = null
+  let execRefusal: Known<never> | null = null
+  // The disks of stopped nodes, by node name. kdr has read them in a temporary pod, and passed them to `remember`.
   const unmounted = new Map<string, UnmountedDiskContents & { readonly claims: string }>()
   const getCached = ({ pod }: ExpectedPod): Known<readonly PodDisk[]> | null => cache.get(getPodIncarnation(pod) ?? '')
 
-  const getUnmounted = (entry: ExpectedPod, claims: string | null): Known<readonly PodDisk[]> | null => {
+  /** Returns the remembered disks of a stopped node. It forgets them once the node runs, or its claims have changed. */
+  const getUnmounted = (entry: ExpectedPod, claimsFingerprint: string | null): Known<readonly PodDisk[]> | null => {
     const { name, pod } = entry
     // A pod that is stuck on an old revision runs only for moments, so it counts as not running.
     const runs = getPodIncarnation(pod) !== null && !isStuckOnOldRevision(entry)
-    const found = unmounted.get(name)
-    if (!runs && found !== undefined && found.claims === claims) {
+    const remembered = unmounted.get(name)
+    if (!runs && remembered !== undefined && remembered.claims === claimsFingerprint) {
       // A pod that crashes and starts again keeps its data, but the free space on its disk may change at any time.
       const disks =
-        pod === null ? found.disks : found.disks.map((disk) => ({ ...disk, usableBytes: null, totalBytes: null }))
+        pod === null
+          ? remembered.disks
+          : remembered.disks.map((disk) => ({ ...disk, usableBytes: null, totalBytes: null }))
       return known(disks, `its volume claims, mounted in pod kdr-look-${name}`)
     }
     unmounted.delete(name)
@@ -220,33 +226,41 @@ const createDiskReader = (client: KubeClient) => {
     claims: string | null,
     signals: InspectionSignals,
   ): Promise<Known<readonly PodDisk[]>> => {
-    const by = `disks of ${entry.name}, from inside it`
-    const contents = getUnmounted(entry, claims)
-    if (contents !== null) return contents
-    const uid = getPodIncarnation(entry.pod)
+    const source = `disks of ${entry.name}, from inside it`
+    const remembered = getUnmounted(entry, claims)
+    if (remembered !== null) return remembered
+
+    const incarnation = getPodIncarnation(entry.pod)
     const paths = listDataMounts(entry).map(({ path }) => path)
-    if (!running || uid === null || entry.container === undefined || isStuckOnOldRevision(entry))
-      return unknown('its pod does not run, so kdr cannot read its disk from inside', by)
-    if (paths.length === 0) return unknown('no volume is mounted that could hold its data', by)
-    const before = getCached(entry) ?? refused
-    if (before !== null) return before
+    if (!running || incarnation === null || entry.container === undefined || isStuckOnOldRevision(entry))
+      return unknown('its pod does not run, so kdr cannot read its disk from inside', source)
+    if (paths.length === 0) return unknown('no volume is mounted that could hold its data', source)
+    const cached = getCached(entry) ?? execRefusal
+    if (cached !== null) return cached
+
     try {
       const result = await execInPod(client, entry.name, entry.container.name, buildDiskCommand(paths), signals.signal)
       const disks = parseDiskScriptOutput(result)
       if (disks.length < paths.length)
         return unknown(
           `the command that reads the disks ended with exit code ${result.code}: ${result.stderr.trim()}`,
-          by,
+          source,
         )
-      if (!areDisksIntact(disks)) return known(disks, by)
-      intact.set(uid, known(disks, by))
-      return cache.set(uid, known(disks, by), CACHE_TTL_MS)
+
+      // Disks without data are not cached, because a node that has just started may be about to fill them.
+      if (!areDisksIntact(disks)) return known(disks, source)
+      lastIntact.set(incarnation, known(disks, source))
+      return cache.set(incarnation, known(disks, source), CACHE_TTL_MS)
     } catch (error) {
-      if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', by)
+      if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', source)
       if (!hasCode(error, 'forbidden'))
-        return cache.set(uid, intact.get(uid) ?? unknown(describeFailure(error), by), KUBELET_BACKOFF_MS)
-      refused = unknown(`pods/exec is not permitted: ${errorMessage(error)}`, by)
-      return refused
+        return cache.set(
+          incarnation,
+          lastIntact.get(incarnation) ?? unknown(describeFailure(error), source),
+          KUBELET_BACKOFF_MS,
+        )
+      execRefusal = unknown(`pods/exec is not permitted: ${errorMessage(error)}`, source)
+      return execRefusal
     }
   }
 
@@ -257,6 +271,7 @@ const createDiskReader = (client: KubeClient) => {
 const getLogCacheKey = (pod: V1Pod): string =>
   `${pod.metadata?.uid}/${(pod.status?.containerStatuses ?? []).map(({ restartCount }) => restartCount).join('.')}`
 
+/** Creates a function that finds a node's id in its log, or returns null. A miss is cached only for a while. */
 const createLogIdReader = (client: KubeClient) => {
   const cache = createTtlCache<number | null>()
   const missed = createTtlCache<true>()
@@ -271,8 +286,8 @@ const createLogIdReader = (client: KubeClient) => {
 
   return async (pod: V1Pod, roles: ExpectedPod['roles'], signals: InspectionSignals): Promise<number | null> => {
     const key = getLogCacheKey(pod)
-    const before = cache.get(key)
-    if (before !== null || missed.get(key) === true) return before
+    const cachedId = cache.get(key)
+    if (cachedId !== null || missed.get(key) === true) return cachedId
     try {
       const id = await searchLog(pod, roles, signals.signal)
       if (id === null) missed.set(key, true, CACHE_TTL_MS)
@@ -297,23 +312,29 @@ export const openPodInspector = (client: KubeClient, requestTimeout = seconds(4)
       const { pod, container, roles } = entry
       const timeout = AbortSignal.timeout(Math.ceil(requestTimeout * TIMEOUT_SHARES.inspection))
       const logAbort = new AbortController()
-      const before = diskReader.getCached(entry)
-      const needsLog = reporting && (before === null || findNodeIdOnDisk(entry, before) === null)
-      const inLog =
+
+      // The log is read in parallel with the disks, and that read is aborted as soon as the disks show the id.
+      const cachedDisks = diskReader.getCached(entry)
+      const needsLog = reporting && (cachedDisks === null || findNodeIdOnDisk(entry, cachedDisks) === null)
+      const logSearch =
         needsLog && pod !== null
           ? readId(pod, roles, { signal: AbortSignal.any([signal, timeout, logAbort.signal]), timeout })
           : null
+
       const disks = await diskReader.read(entry, running, claims, {
         signal: AbortSignal.any([signal, timeout]),
         timeout,
       })
-      const onDisk = findNodeIdOnDisk(entry, disks)
-      if (onDisk !== null) logAbort.abort()
-      const id = await inLog
+      const idOnDisk = findNodeIdOnDisk(entry, disks)
+      if (idOnDisk !== null) logAbort.abort()
+      const idInLog = await logSearch
       signal.throwIfAborted()
-      const otherwise =
-        id === null ? findNodeIdInEnv(container, roles, pod ?? {}) : known(id, `log of ${getPodName(pod ?? {})}`)
-      return { disks, id: onDisk ?? otherwise }
+
+      const fallbackId =
+        idInLog === null
+          ? findNodeIdInEnv(container, roles, pod ?? {})
+          : known(idInLog, `log of ${getPodName(pod ?? {})}`)
+      return { disks, id: idOnDisk ?? fallbackId }
     },
   }
 }

@@ -65,8 +65,8 @@ const DEFAULT_PORTS: Readonly<Partial<Record<NodeRole, readonly number[]>>> = {
 /** ZooKeeper's ports for peers and elections. */
 const ZOOKEEPER_PEER_PORTS = [2888, 3888]
 
-const isClientPort = (port: V1ContainerPort, role: NodeRole, jmx: number): boolean => {
-  if ((port.protocol ?? 'TCP') !== 'TCP' || port.containerPort === jmx) return false
+const isClientPort = (port: V1ContainerPort, role: NodeRole, jmxPort: number): boolean => {
+  if ((port.protocol ?? 'TCP') !== 'TCP' || port.containerPort === jmxPort) return false
   if (role === 'zookeeper' && ZOOKEEPER_PEER_PORTS.includes(port.containerPort)) return false
   // The HTTP port of Schema Registry or Connect is the one that clients use.
   return role === 'broker' || role === 'zookeeper' ? !NON_CLIENT_PORT_PATTERN.test(port.name ?? '') : true
@@ -84,17 +84,20 @@ const listControllerPorts = (container: V1Container | undefined): readonly numbe
   if (configured.length > 0) return configured
   const declared = (container?.ports ?? []).filter(({ protocol = 'TCP' }) => protocol === 'TCP')
   const named = declared.filter(({ name = '' }) => CONTROLLER_PORT_PATTERN.test(name))
-  const found = named.length > 0 ? named : declared.filter(({ name = '' }) => !NON_CLIENT_PORT_PATTERN.test(name))
-  return found.length > 0 ? found.map(({ containerPort }) => containerPort) : [9093]
+  const candidates = named.length > 0 ? named : declared.filter(({ name = '' }) => !NON_CLIENT_PORT_PATTERN.test(name))
+  return candidates.length > 0 ? candidates.map(({ containerPort }) => containerPort) : [9093]
 }
 
+/** Returns a node's ports for clients. A node that is only a controller has none, and gets its controller ports. */
 const listPorts = (roles: readonly NodeRole[], container: V1Container | undefined): readonly number[] => {
   const role = roles.find((candidate) => candidate !== 'controller')
   if (role === undefined) return roles.includes('controller') ? listControllerPorts(container) : []
   const declared = container?.ports ?? []
-  const jmx = Number(getContainerEnv(container, 'JMX_PORT', 'KAFKA_JMX_PORT') ?? 0)
-  const found = declared.filter((port) => isClientPort(port, role, jmx)).map(({ containerPort }) => containerPort)
-  return declared.length === 0 ? (DEFAULT_PORTS[role] ?? []) : found
+  const jmxPort = Number(getContainerEnv(container, 'JMX_PORT', 'KAFKA_JMX_PORT') ?? 0)
+  const clientPorts = declared
+    .filter((port) => isClientPort(port, role, jmxPort))
+    .map(({ containerPort }) => containerPort)
+  return declared.length === 0 ? (DEFAULT_PORTS[role] ?? []) : clientPorts
 }
 
 /**
@@ -107,28 +110,35 @@ export const listPodAddresses = (
   container: V1Container | undefined,
 ): readonly string[] => {
   const { pod, service, namespace, ip } = identity
-  const short = service === null ? null : `${pod}.${service}`
+  const shortName = service === null ? null : `${pod}.${service}`
   const names =
-    short === null
+    shortName === null
       ? compact([ip, pod])
-      : [`${short}.${namespace}.svc.cluster.local`, `${short}.${namespace}.svc`, `${short}.${namespace}`, short]
+      : [
+          `${shortName}.${namespace}.svc.cluster.local`,
+          `${shortName}.${namespace}.svc`,
+          `${shortName}.${namespace}`,
+          shortName,
+        ]
   return listPorts(roles, container).flatMap((port) => names.map((name) => formatHostPort(name, port)))
 }
 
-// Whether a PodDisruptionBudget allows kdr to take a pod down, by the rules of the eviction API
-// (pkg/registry/core/pod/storage/eviction.go). kdr deletes pods, and no budget stops a delete, so kdr checks the budget
+// The code below checks whether a PodDisruptionBudget allows kdr to take a pod down, by the rules of the eviction API
+// (pkg/registry/core/pod/storage/eviction.go). kdr deletes pods, and no budget stops a delete, so kdr checks that
 // itself.
 
 /** Returns whether budgets ignore this pod, because it has finished, is not running yet, or is being deleted. */
 const isExemptFromBudget = (pod: V1Pod): boolean =>
   ['Succeeded', 'Failed', 'Pending'].includes(pod.status?.phase ?? '') || pod.metadata?.deletionTimestamp !== undefined
 
+/** Returns why this one budget forbids taking the pod down, or null if it allows that. */
 const checkBudget = (pod: V1Pod, budget: V1PodDisruptionBudget): string | null => {
   const { metadata, spec, status } = budget
   const name = `PodDisruptionBudget ${metadata?.name}`
   const numbers =
     `${status?.currentHealthy ?? 0} of ${status?.expectedPods ?? 0} pods are healthy, ` +
     `${status?.desiredHealthy ?? 0} must be`
+  // A pod that is not ready does not count as healthy. So it may go if enough other pods are healthy.
   if (!isPodReady(pod)) {
     if (spec?.unhealthyPodEvictionPolicy === 'AlwaysAllow') return null
     const desired = status?.desiredHealthy ?? 0
@@ -146,17 +156,19 @@ export const checkDisruptionBudgets = (
   pod: V1Pod,
   budgets: Known<readonly V1PodDisruptionBudget[]>,
 ): Known<string | null> =>
-  mapKnown(budgets, (all) => {
+  mapKnown(budgets, (allBudgets) => {
     if (isExemptFromBudget(pod)) return null
-    const own = all.filter(({ spec }) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}))
-    const [first, ...others] = own.map((budget) => checkBudget(pod, budget))
-    if (first === undefined) return null
-    if (others.length > 0)
+    const podBudgets = allBudgets.filter(({ spec }) =>
+      matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}),
+    )
+    const [firstResult, ...otherResults] = podBudgets.map((budget) => checkBudget(pod, budget))
+    if (firstResult === undefined) return null
+    if (otherResults.length > 0)
       return (
-        `PodDisruptionBudgets ${own.map(({ metadata }) => metadata?.name).join(' and ')} cover the same pod: ` +
+        `PodDisruptionBudgets ${podBudgets.map(({ metadata }) => metadata?.name).join(' and ')} cover the same pod: ` +
         'the eviction API refuses to evict a pod with more than one budget'
       )
-    return first
+    return firstResult
   })
 
 const API_SOURCE = 'Kubernetes API'
@@ -180,10 +192,16 @@ const getLifecycle = ({ pod, name }: ExpectedPod, kubeletProblem: string | null)
 
   const restarts = sumBy(pod.status?.containerStatuses ?? [], ({ restartCount }) => restartCount)
   const state = getPodState(pod, kubeletProblem)
-  const by = `status of pod ${name}`
-  if (!state.known) return { uid: state, state, startedAt: state, restarts: known(restarts, by), lastExit: state }
-  const uid = known(getPodIncarnation(pod), by)
-  return { uid, state, startedAt: getPodStartTime(pod), restarts: known(restarts, by), lastExit: getPodLastExit(pod) }
+  const source = `status of pod ${name}`
+  if (!state.known) return { uid: state, state, startedAt: state, restarts: known(restarts, source), lastExit: state }
+  const uid = known(getPodIncarnation(pod), source)
+  return {
+    uid,
+    state,
+    startedAt: getPodStartTime(pod),
+    restarts: known(restarts, source),
+    lastExit: getPodLastExit(pod),
+  }
 }
 
 interface KubeNodeReadContext {
@@ -218,10 +236,12 @@ const STATELESS_INSPECTION: PodInspection = {
   id: unknown('services have no id', API_SOURCE),
 }
 
+/** Builds kdr's description of one node. `entry` is its place in the roster, the pods that the cluster should have. */
 const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promise<ClusterNode> => {
   const { client, snapshot, inspector, signal } = context
   const { namespace } = client
   const { name, roles, pod, container } = entry
+
   const kubeletProblem = findKubeletProblem(entry, snapshot)
   const lifecycle = getLifecycle(entry, kubeletProblem)
   const running = lifecycle.state.known && lifecycle.state.value === 'running'
@@ -229,23 +249,34 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ? await inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
     : STATELESS_INSPECTION
   const volumes = hasStatefulRole(roles) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
+
   const now = Date.now()
+  // Events cost further requests, so kdr reads them only for a node that is down, is being deleted or keeps crashing.
   const events: EventsByObject =
     running && pod?.metadata?.deletionTimestamp === undefined && findCrashLoopExit(entry, now) === null
       ? new Map()
       : await readNodeEvents(context, entry, volumes)
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
-  const node = findPodKubeNode(entry, backings, events)
+  const kubeNode = findPodKubeNode(entry, backings, events)
   const owner = findPodManagingTool(entry, snapshot, namespace)
   const kubectl = createKubectlFormatter({ ...context.target, namespace })
-  const own = getEventsByUid(events, pod?.metadata)
-  const repair = findPodRepair({ entry, node: { machine: node, volumes, owner }, snapshot, events: own, kubectl, now })
+  const podEvents = getEventsByUid(events, pod?.metadata)
+
+  const repair = findPodRepair({
+    entry,
+    node: { machine: kubeNode, volumes, owner },
+    snapshot,
+    events: podEvents,
+    kubectl,
+    now,
+  })
   const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, kubectl, now }) : null
   const finishedRollout =
     lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, kubectl, now })
   const workload = getPodWorkload(entry, snapshot)
-  const set = valueOr(workload, null)
-  const deletesClaims = set !== null && (set.deletesClaims.whenScaled || set.deletesClaims.whenDeleted)
+  const knownWorkload = valueOr(workload, null)
+  const deletesClaims =
+    knownWorkload !== null && (knownWorkload.deletesClaims.whenScaled || knownWorkload.deletesClaims.whenDeleted)
 
   return {
     name,
@@ -260,11 +291,11 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
     waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
     restartPolicy: getRestartPolicy(entry),
-    machine: node,
-    nodeTrouble: findKubeNodeProblem(node, snapshot.nodes),
+    machine: kubeNode,
+    nodeTrouble: findKubeNodeProblem(kubeNode, snapshot.nodes),
     disruption: pod === null ? known(null, API_SOURCE) : checkDisruptionBudgets(pod, snapshot.budgets),
     workload,
-    ...(deletesClaims && { retainCommand: formatRetainCommand(context.client, set.name) }),
+    ...(deletesClaims && { retainCommand: formatRetainCommand(context.client, knownWorkload.name) }),
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
     configured: getContainerSettings(entry.declared ?? container, roles),
@@ -282,29 +313,31 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
 const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promise<ClusterNode> => {
   const { client, snapshot, kubectl, signal } = context
   const isProbed = entry.strimzi && entry.roles.includes('controller') && getPodIncarnation(entry.pod) !== null
-  const [read, signs] = await Promise.all([
+  const [plainNode, hangSigns] = await Promise.all([
     readNode(context, entry),
     isProbed ? probeHang(client, entry, signal) : null,
   ])
   const operator = entry.strimzi && snapshot.strimzi && describeNodeOperator(entry.strimzi, snapshot.strimzi, kubectl)
-  const node = { ...read, ...(operator && { operator }) }
+  const node = { ...plainNode, ...(operator && { operator }) }
+
   if (!node.state.known) return node
-  if (signs?.isFrozen) return { ...node, state: known('paused', `the process in ${node.name}`) }
-  if (signs?.metadataLogIdle !== undefined) {
+  if (hangSigns?.isFrozen) return { ...node, state: known('paused', `the process in ${node.name}`) }
+  if (hangSigns?.metadataLogIdle !== undefined) {
     const uptime = Date.now() - (valueOr(node.startedAt, null) ?? Date.now())
     // An idle metadata log means nothing soon after a start, because a controller that loads a large log writes
     // nothing.
-    const isTelling = uptime > CONTROLLER_STARTUP_MS && writesMetadataWhenIdle(entry.strimzi)
-    return isTelling ? { ...node, metadataLogIdle: signs.metadataLogIdle } : node
+    const isSignOfHang = uptime > CONTROLLER_STARTUP_MS && writesMetadataWhenIdle(entry.strimzi)
+    return isSignOfHang ? { ...node, metadataLogIdle: hangSigns.metadataLogIdle } : node
   }
 
-  const lost = listLostClaims(node)
-  if (lost.length === 0 || entry.pod === null || node.state.value === 'running') return node
+  // A pod that waits for a lost volume will never start, so its node counts as stopped and not as pending.
+  const lostClaims = listLostClaims(node)
+  if (lostClaims.length === 0 || entry.pod === null || node.state.value === 'running') return node
   const [stranded] = listStrandedVolumes(node)
   const where = stranded === undefined ? '' : ` is on Kubernetes node ${stranded.node}, which`
   const waiting = {
     reason: 'VolumeLost' as const,
-    message: `the volume of claim ${lost.join(', ')}${where} no longer exists`,
+    message: `the volume of claim ${lostClaims.join(', ')}${where} no longer exists`,
   }
   return { ...node, state: known('stopped', node.state.by), waiting: known(waiting, 'PersistentVolumeClaims') }
 }
@@ -316,10 +349,10 @@ const listCommandWords = (container: V1Container | undefined): readonly string[]
 
 /** Returns a broker's zookeeper.connect from its variables or its command line. Mounted files are not read. */
 const getZooKeeperConnect = ({ container, roles }: ExpectedPod): Pick<ClusterNode, 'zookeeperConnect'> => {
-  const own =
+  const connectString =
     getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') ??
     listCommandWords(container).flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
-  return roles.includes('broker') && own !== undefined ? { zookeeperConnect: own } : {}
+  return roles.includes('broker') && connectString !== undefined ? { zookeeperConnect: connectString } : {}
 }
 
 /**
@@ -337,6 +370,8 @@ export const getContainerSettings = (
     variable: (name) => env.find((each) => each.name === name)?.value,
     mounts: (container?.volumeMounts ?? []).map(({ mountPath }) => mountPath),
     args: listCommandWords(container),
+    // kdr does not read the variables that come from a Secret or a ConfigMap. With `envFrom`, their names are unknown
+    // too, which `*` stands for.
     unread: compact([
       ...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])),
       (container?.envFrom ?? []).length > 0 && '*',

@@ -26,7 +26,7 @@ import {
 import type { KubeSnapshot } from './snapshot.ts'
 import { identifyWorkloads } from './unlabelled.ts'
 
-/** The only settings that leave the pod. The rest of the file may have passwords. */
+/** These are the only settings that kdr reads out of the pod. The rest of the file may have passwords. */
 const KEYS = [
   'process.roles',
   'listeners',
@@ -46,41 +46,46 @@ for p in /proc/[0-9]*; do
   tr '\\0' '\\n' < "$p/cmdline" | sed -n '/kafka[.]Kafka$/,$p' | grep -vxE 'start|--config' | { read -r _ && read -r file && cd "$p/cwd" && cat "$file" && echo && cat; } && break
 done 2>/dev/null | grep -E '^ *${KEY_SOURCE}'`
 
+/** How long kdr waits before it tries again to read the settings of a pod. */
 const RETRY_MS = seconds(30)
 const LOG_HEAD_BYTES = 64 * KIB
 
 const SHARED_SETTINGS = KEYS.map(toKafkaVariable)
 
-/** Picks the settings that are the same for every pod of a workload. */
+/** Picks the settings that are the same for every pod of a workload, without those whose value kdr does not know. */
 const pickSharedSettings = (settings: NodeEnvironment): NodeEnvironment =>
   new Map([...settings].filter(([name, value]) => SHARED_SETTINGS.includes(name) && value !== UNKNOWN_TEXT))
 
-const statesRoles = (env: NodeEnvironment): boolean =>
+/** Returns whether these settings show a node's roles: by process.roles, or by zookeeper.connect for a broker. */
+const showsRoles = (env: NodeEnvironment): boolean =>
   ['PROCESS_ROLES', 'ZOOKEEPER_CONNECT'].some((key) => getKafkaVariable(env, key))
 
 /**
  * Parses a node's settings from the lines of a properties file or a log. Returns null if they do not show its roles.
  */
-export const parseOwnSettings = (lines: readonly string[], by = 'its process'): ProcessEvidence | null => {
+export const parseOwnSettings = (lines: readonly string[], source = 'its process'): ProcessEvidence | null => {
   const settings = pickSharedSettings(parseSettingLines(lines))
-  return statesRoles(settings) ? { program: 'kafka', settings, isComplete: false, by } : null
+  return showsRoles(settings) ? { program: 'kafka', settings, isComplete: false, by: source } : null
 }
 
-/** The ports that Kafka listens on, in the declared order and with the declared names. */
+/**
+ * Returns the ports that Kafka's listeners use. Those that the container declares come first, with their names. If the
+ * settings name no listener, it returns the container's ports.
+ */
 const listOwnPorts = ({ ports = [] }: V1Container, settings: NodeEnvironment) => {
-  const controllers = settings.get('KAFKA_CONTROLLER_LISTENER_NAMES')?.split(',') ?? []
-  const own = Array.from(
+  const controllerListeners = settings.get('KAFKA_CONTROLLER_LISTENER_NAMES')?.split(',') ?? []
+  const listenerPorts = Array.from(
     (settings.get('KAFKA_LISTENERS') ?? '').matchAll(/([\w-]+):\/\/[^,]*:(\d+)/g),
     ([, name = '', port]) => ({
       containerPort: Number(port),
-      ...(controllers.includes(name) && { name: 'controller' }),
+      ...(controllerListeners.includes(name) && { name: 'controller' }),
     }),
   )
   const declared = ports.flatMap((port) =>
-    own.filter((each) => each.containerPort === port.containerPort).map((each) => ({ ...port, ...each })),
+    listenerPorts.filter((each) => each.containerPort === port.containerPort).map((each) => ({ ...port, ...each })),
   )
-  const others = own.filter((each) => ports.every((port) => port.containerPort !== each.containerPort))
-  return own.length === 0 ? ports : [...declared, ...others]
+  const undeclared = listenerPorts.filter((each) => ports.every((port) => port.containerPort !== each.containerPort))
+  return listenerPorts.length === 0 ? ports : [...declared, ...undeclared]
 }
 
 /**
@@ -90,10 +95,10 @@ const listOwnPorts = ({ ports = [] }: V1Container, settings: NodeEnvironment) =>
 const findPeerSettings = (
   { name, statefulSet }: ExpectedPod,
   roster: readonly ExpectedPod[],
-  answers: ReadonlyMap<string, ProcessEvidence>,
+  settingsByPod: ReadonlyMap<string, ProcessEvidence>,
 ) => {
   const peers = compact(
-    roster.map((peer) => statefulSet !== null && peer.statefulSet === statefulSet && answers.get(peer.name)),
+    roster.map((peer) => statefulSet !== null && peer.statefulSet === statefulSet && settingsByPod.get(peer.name)),
   )
   const [roles, voters] = ['process.roles', 'controller.quorum.voters'].map((key) =>
     peers[0]?.settings.get(toKafkaVariable(key)),
@@ -104,29 +109,32 @@ const findPeerSettings = (
 }
 
 /**
- * Returns the roster, the list of expected pods, with the roles and ports from `answers`, the settings read from each
- * pod.
+ * Returns the roster, the list of expected pods, with the roles and ports from the settings that kdr has read in each
+ * pod. The settings are added to the entry's `container` as variables, where the rest of kdr looks for them.
  */
 export const applyOwnSettings = (
   roster: readonly ExpectedPod[],
-  answers: ReadonlyMap<string, ProcessEvidence>,
+  settingsByPod: ReadonlyMap<string, ProcessEvidence>,
   selectors: RoleSelectors,
 ): readonly ExpectedPod[] =>
   roster.map((entry) => {
-    const process = answers.get(entry.name) ?? findPeerSettings(entry, roster, answers)
+    const process = settingsByPod.get(entry.name) ?? findPeerSettings(entry, roster, settingsByPod)
     const declared = entry.container
     const variables = toVariables(declared)
     const identity = process
       ? identifyNode({ process, variables, labelledRoles: entry.roles })
       : identifyPod((entry.pod ?? getPodTemplate(entry))?.metadata?.labels ?? {}, declared, selectors)
     if (identity === null || declared === undefined) return entry
-    const { roles: by = '', listeners = 'its ports' } = identity.sources
+
+    const { roles: rolesSource = '', listeners = 'its ports' } = identity.sources
     const settings = process?.settings ?? pickSharedSettings(identity.env)
+    // The container's own variables already say everything, so it stays as it is.
     if (!process && [...settings].every(([name, value]) => variables.get(name) === value))
       return {
         ...entry,
-        identification: { sources: { roles: entry.strimzi ? 'its operator' : by, listeners: 'its ports' } },
+        identification: { sources: { roles: entry.strimzi ? 'its operator' : rolesSource, listeners: 'its ports' } },
       }
+
     const container = {
       ...declared,
       env: [...Array.from(settings, ([name, value]) => ({ name, value })), ...(declared.env ?? [])],
@@ -137,15 +145,17 @@ export const applyOwnSettings = (
       container,
       declared,
       roles: identity.roles.toSorted(),
-      identification: { sources: { roles: by, listeners } },
+      identification: { sources: { roles: rolesSource, listeners } },
     }
   })
 
-const isGuessed = ({ roles, container, pod }: ExpectedPod): boolean =>
-  hasKafkaRole(roles) &&
-  pod?.metadata?.labels?.['strimzi.io/kind'] === undefined &&
-  !statesRoles(toVariables(container))
+/**
+ * Returns whether only its labels give a Kafka node its roles. Strimzi's labels do not count, because they are exact.
+ */
+const hasGuessedRoles = ({ roles, container, pod }: ExpectedPod): boolean =>
+  hasKafkaRole(roles) && pod?.metadata?.labels?.['strimzi.io/kind'] === undefined && !showsRoles(toVariables(container))
 
+/** Reads a pod's settings from its running process, or else from its log. Returns null if neither has them. */
 const readOwnSettings = async (
   client: KubeClient,
   pod: V1Pod,
@@ -176,42 +186,44 @@ const readOwnSettings = async (
  * pod until it has read these once. A failed read is not an error.
  */
 export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
-  const answers = new Map<string, ProcessEvidence>()
+  const settingsByPod = new Map<string, ProcessEvidence>()
   const retryAt = new Map<string, number>()
   const withTimeout = (signal: AbortSignal) => AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)])
 
-  const ask = async (pod: V1Pod, signal: AbortSignal): Promise<ProcessEvidence | null> => {
+  const readSettingsOnce = async (pod: V1Pod, signal: AbortSignal): Promise<ProcessEvidence | null> => {
     const name = getPodName(pod)
-    if (answers.has(name) || performance.now() < (retryAt.get(name) ?? 0)) return answers.get(name) ?? null
+    if (settingsByPod.has(name) || performance.now() < (retryAt.get(name) ?? 0)) return settingsByPod.get(name) ?? null
     retryAt.set(name, performance.now() + RETRY_MS)
     const process = await readOwnSettings(client, pod, withTimeout(signal))
-    if (process !== null) answers.set(name, process)
+    if (process !== null) settingsByPod.set(name, process)
     return process
   }
 
-  const read = async (snapshot: KubeSnapshot, selectors: RoleSelectors, signal: AbortSignal) => {
+  const readRoster = async (snapshot: KubeSnapshot, selectors: RoleSelectors, signal: AbortSignal) => {
     const roster = listExpectedPods(snapshot, selectors)
-    const due = roster.filter((entry) => isGuessed(entry) && findKubeletProblem(entry, snapshot) === null)
-    await Promise.all(due.map(({ pod }) => pod && ask(pod, signal)))
-    return applyOwnSettings(roster, answers, selectors)
+    const toRead = roster.filter((entry) => hasGuessedRoles(entry) && findKubeletProblem(entry, snapshot) === null)
+    await Promise.all(toRead.map(({ pod }) => pod && readSettingsOnce(pod, signal)))
+    return applyOwnSettings(roster, settingsByPod, selectors)
   }
 
   return async (snapshot: KubeSnapshot, selectors: RoleSelectors, signal: AbortSignal) => {
-    const roster = await read(snapshot, selectors, signal)
+    const roster = await readRoster(snapshot, selectors, signal)
     if (snapshot.strimzi !== undefined) return roster
+
+    // The labels may have missed brokers or the quorum. If kdr finds any among the other workloads, it reads again.
     const workloads = [...valueOr(snapshot.statefulSets, []), ...valueOr(snapshot.deployments, [])]
     const brokers = roster
       .filter(({ roles }) => roles.includes('broker'))
       .map(({ container }) => toVariables(container))
-    const hasMore = await identifyWorkloads(selectors, workloads, brokers, {
+    const hasFoundMore = await identifyWorkloads(selectors, workloads, brokers, {
       configMap: (name) => getResource(client, 'configmaps', name, withTimeout(signal)).catch(() => null),
       process: async ({ spec }) => {
         const pods = snapshot.pods.filter(({ metadata }) =>
           matchesObjectSelector(spec?.selector, metadata?.labels ?? {}),
         )
-        return (await Promise.all(pods.map((pod) => ask(pod, signal)))).find(Boolean) ?? null
+        return (await Promise.all(pods.map((pod) => readSettingsOnce(pod, signal)))).find(Boolean) ?? null
       },
     })
-    return hasMore ? read(snapshot, selectors, signal) : roster
+    return hasFoundMore ? readRoster(snapshot, selectors, signal) : roster
   }
 }

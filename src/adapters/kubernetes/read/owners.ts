@@ -22,6 +22,11 @@ export interface OwnerChainLink {
   readonly controller: { readonly kind: string; readonly name: string; readonly apiVersion: string } | null
 }
 
+/**
+ * Returns the tool that manages the first object of the chain, or null. In the result, `instead` says how to make a
+ * change through that tool, and `pause` how to pause it. `reconciles` says what it does by itself: it restarts nodes in
+ * its own way (`restart`), or restores its declared values (`spec`).
+ */
 type ManagerDetector = (chain: readonly OwnerChainLink[], namespace: string) => ManagingTool | null
 
 const findLabel = (chain: readonly OwnerChainLink[], key: string): string | undefined =>
@@ -44,7 +49,8 @@ const adviseReadingStrimzi = (): Message =>
 
 /**
  * Advises how to restart a Kafka pod under Strimzi. The usual annotation does not help, because a failing broker blocks
- * the reconciliation that would act on it. Strimzi still recreates a deleted pod.
+ * the reconciliation that would act on it. Strimzi still recreates a deleted pod. A link without a `controller` stands
+ * for a missing pod, which the user cannot delete.
  */
 const adviseOnKafkaPod = ([pod]: readonly OwnerChainLink[], cluster: string, namespace: string): Message =>
   pod?.controller === null
@@ -85,7 +91,7 @@ const detectConfluent: ManagerDetector = (chain, namespace) => {
 
   const kind = CONFLUENT_KINDS.find((each) => each === type) ?? controller?.kind.toLowerCase() ?? 'kafka'
   const name = controller?.name ?? chain.find((owned) => owned.kind === 'StatefulSet')?.name ?? kind
-  const roll =
+  const rollPatch =
     '{"spec":{"podTemplate":{"annotations":{"kafkacluster-manual-roll":"<a value it did not have before>"}}}}'
 
   return {
@@ -93,7 +99,7 @@ const detectConfluent: ManagerDetector = (chain, namespace) => {
     reconciles: 'restart',
     instead:
       kind === 'kafka' || kind === 'kraftcontroller'
-        ? `kubectl -n ${namespace} patch ${kind} ${name} --type merge -p '${roll}'`
+        ? `kubectl -n ${namespace} patch ${kind} ${name} --type merge -p '${rollPatch}'`
         : `kubectl -n ${namespace} rollout restart statefulset/${name}`,
     pause: `kubectl -n ${namespace} annotate ${kind} ${name} platform.confluent.io/block-reconcile=true`,
     freeTopics: `kubectl -n ${namespace} annotate kafkatopics --all platform.confluent.io/block-reconcile=true`,
@@ -133,12 +139,12 @@ const detectFlux: ManagerDetector = (chain) => {
   for (const [kind, group] of Object.entries(kinds)) {
     const name = findLabel(chain, `${group}/name`)
     if (name === undefined) continue
-    const where = `${kind} ${name} -n ${findLabel(chain, `${group}/namespace`) ?? 'flux-system'}`
+    const fluxResource = `${kind} ${name} -n ${findLabel(chain, `${group}/namespace`) ?? 'flux-system'}`
     return {
       name: 'Flux',
       reconciles: 'spec',
-      instead: advise`change it where ${name} is declared, then: ${shellLine(`flux reconcile ${where}`)}`,
-      pause: `flux suspend ${where}`,
+      instead: advise`change it where ${name} is declared, then: ${shellLine(`flux reconcile ${fluxResource}`)}`,
+      pause: `flux suspend ${fluxResource}`,
     }
   }
   return null
@@ -150,10 +156,10 @@ const detectHelm: ManagerDetector = (chain, namespace) => {
   if (!chain.some(hasHelmLabels)) return null
   const release = compact(chain.map(findHelmRelease)).at(-1) ?? '<release>'
   // Bitnami's chart is recognised by its name, `kafka-<version>` or `zookeeper-<version>`, and its component label.
-  const bitnami =
+  const isBitnami =
     /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && findLabel(chain, 'app.kubernetes.io/component') !== undefined
   return {
-    name: bitnami ? 'the Bitnami chart (Helm)' : 'Helm',
+    name: isBitnami ? 'the Bitnami chart (Helm)' : 'Helm',
     reconciles: 'spec',
     isPassive: true,
     instead: `helm -n ${namespace} upgrade ${release} <chart> --reuse-values --set <the change>`,
@@ -190,10 +196,10 @@ const detectOtherOperator: ManagerDetector = (chain, namespace) => {
  * Combines several managing tools into one description. The first acts on the workload. The later ones would undo its
  * pause, so they are paused before it. Helm counts only if it is alone, because Argo CD and Flux render charts too.
  */
-export const combineManagingTools = (found: readonly (ManagingTool | null)[]): ManagingTool | null => {
-  const active = compact(found).filter(({ isPassive }) => !isPassive)
+export const combineManagingTools = (tools: readonly (ManagingTool | null)[]): ManagingTool | null => {
+  const active = compact(tools).filter(({ isPassive }) => !isPassive)
   const [first] = active
-  if (first === undefined) return compact(found)[0] ?? null
+  if (first === undefined) return compact(tools)[0] ?? null
   const pauses = compact(active.map(({ pause }) => pause)).reverse()
   const pauseNote = compact(active.map((tool) => tool.pauseNote)).join('; ')
   return {
@@ -218,6 +224,7 @@ export const detectManagingTool: ManagerDetector = (...subject) =>
     detectDeployingTool(...subject),
   ])
 
+/** The fields of every workload that is not a StatefulSet. It starts its pods in no order, and deletes no claims. */
 const UNORDERED_WORKLOAD = { first: 0, ordered: false, deletesClaims: { whenScaled: false, whenDeleted: false } }
 
 const toStatefulSetWorkload = (statefulSet: V1StatefulSet): NodeWorkload => {
@@ -242,6 +249,7 @@ const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWor
   return { kind: 'ReplicaSet', name, version: '', replicas, ...UNORDERED_WORKLOAD }
 }
 
+/** Returns the workload that recreates a node's pod. The value is null if the pod has no controller. */
 export const getPodWorkload = (
   { pod, statefulSet, deployment, strimzi }: ExpectedPod,
   snapshot: KubeSnapshot,
@@ -261,16 +269,17 @@ export const getPodWorkload = (
     )
 
   const owner = getControllerRef(pod?.metadata)
-  const by = 'owner references of the pod'
-  if (owner === undefined) return known(null, by)
-  if (owner.kind === 'ReplicaSet') return known(toReplicaSetWorkload(owner.name, pods), by)
+  const source = 'owner references of the pod'
+  if (owner === undefined) return known(null, source)
+  if (owner.kind === 'ReplicaSet') return known(toReplicaSetWorkload(owner.name, pods), source)
 
-  const list = owner.kind === 'StatefulSet' ? statefulSets : null
+  // The owner is of a kind that kdr does not know, or it is a StatefulSet that kdr has not found or may not list.
+  const ownerList = owner.kind === 'StatefulSet' ? statefulSets : null
   return unknown(
-    list === null || list.known
+    ownerList === null || ownerList.known
       ? `${owner.kind} ${owner.name} recreates it, and kdr does not read that kind`
-      : list.why,
-    list?.by ?? by,
+      : ownerList.why,
+    ownerList?.by ?? source,
   )
 }
 
@@ -293,21 +302,21 @@ export const findPodManagingTool = (
   namespace: string,
 ): Known<ManagingTool | null> => {
   const { name, pod, statefulSet, deployment, strimzi } = entry
-  const template = (pod ?? getPodTemplate(entry))?.metadata
+  const podMetadata = (pod ?? getPodTemplate(entry))?.metadata
   const chain = compact([
-    { ...toOwnerChainLink('Pod', template), name },
+    { ...toOwnerChainLink('Pod', podMetadata), name },
     statefulSet !== null && toOwnerChainLink('StatefulSet', statefulSet.metadata),
     deployment !== null && toOwnerChainLink('Deployment', deployment.metadata),
     ...compact([strimzi?.pool, strimzi?.kafka]).map(({ kind, metadata }) => toOwnerChainLink(kind, metadata)),
   ])
-  const found = detectManagingTool(chain, namespace)
-  const by = 'labels, annotations and owner references'
-  if (found !== null || statefulSet !== null || deployment !== null) return known(found, by)
+  const tool = detectManagingTool(chain, namespace)
+  const source = 'labels, annotations and owner references'
+  if (tool !== null || statefulSet !== null || deployment !== null) return known(tool, source)
 
   const listsByOwnerKind = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }
   const ownerKind = getControllerRef(pod?.metadata)?.kind ?? ''
   const owners = ownerKind === 'StatefulSet' || ownerKind === 'ReplicaSet' ? listsByOwnerKind[ownerKind] : undefined
-  return owners?.known === false ? unknown(owners.why, owners.by) : known(null, by)
+  return owners?.known === false ? unknown(owners.why, owners.by) : known(null, source)
 }
 
 /**

@@ -1,6 +1,6 @@
-// On which Kubernetes node a pod runs or last ran, and why it does not run there now. That depends on scheduling,
-// volumes and the Kubernetes node, which the pod's own status covers only in part. While a Kubernetes node is not
-// ready, the state of its pods is out of date.
+// Finds the Kubernetes node on which a pod runs or last ran, and explains why it does not run there now. The cause may
+// lie in scheduling, in volumes or in the Kubernetes node, which the pod's own status covers only in part. While a
+// Kubernetes node is not ready, the state of its pods is out of date.
 import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
@@ -13,8 +13,8 @@ import type { ExpectedPod } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 const formatSince = (time: Date | undefined): string => {
-  const at = toInstantOrNull(time)
-  return at === null ? '' : ` since ${formatInstant(at)}`
+  const since = toInstantOrNull(time)
+  return since === null ? '' : ` since ${formatInstant(since)}`
 }
 
 /** Returns ` by <manager>` for the client that cordoned a Kubernetes node, such as kubectl or the autoscaler. */
@@ -91,12 +91,16 @@ const findLastWarning = (events: readonly CoreV1Event[]): CoreV1Event | undefine
 
 const ASSIGNED_PATTERN = /Successfully assigned \S+ to (\S+)/
 
-/** The Kubernetes node that the scheduler last chose, for this pod or an earlier one of the same name. */
+/** Returns the Kubernetes node that the scheduler last chose, for this pod or an earlier one of the same name. */
 const findScheduledNode = (events: readonly CoreV1Event[]): string | null => {
   const last = events.findLast(({ reason, message }) => reason === 'Scheduled' && ASSIGNED_PATTERN.test(message ?? ''))
   return ASSIGNED_PATTERN.exec(last?.message ?? '')?.[1] ?? null
 }
 
+/**
+ * Returns the Kubernetes node of a pod: the one in its spec, or else the one that has its volume, or else the one that
+ * the scheduler last chose. `backings` has the volume claim and the volume behind each of its data mounts.
+ */
 export const findPodKubeNode = (
   { name, pod }: ExpectedPod,
   backings: readonly VolumeBacking[],
@@ -107,10 +111,10 @@ export const findPodKubeNode = (
   if (pinned != null) return known(pinned, 'node affinity of its volume')
   const events = objectEvents.get(name)
   if (events?.known === false) return unknown(events.why, events.by)
-  const last = findScheduledNode(getEventsByName(objectEvents, name))
-  return last === null
+  const lastScheduled = findScheduledNode(getEventsByName(objectEvents, name))
+  return lastScheduled === null
     ? unknown('it is on no Kubernetes node, and no event says where it last was', 'Events')
-    : known(last, `events of pod ${name}`)
+    : known(lastScheduled, `events of pod ${name}`)
 }
 
 /**
@@ -132,11 +136,11 @@ const describeClaim = (
   if (phase === 'Released')
     return `PersistentVolumeClaim ${claim} does not exist, but its volume ${volume} still exists and is kept for it`
   if (phase === 'Lost') return `PersistentVolumeClaim ${claim} is Lost: its volume ${volume} no longer exists`
-  const found = findByName(claims, claim)
-  const events = getEventsByUid(objectEvents, found?.metadata)
+  const claimObject = findByName(claims, claim)
+  const events = getEventsByUid(objectEvents, claimObject?.metadata)
   const event = findLastWarning(events) ?? events.at(-1)
   const text = event === undefined ? '' : `: ${event.reason}: ${event.message}`
-  const storageClass = found?.spec?.storageClassName ?? 'default'
+  const storageClass = claimObject?.spec?.storageClassName ?? 'default'
   return `PersistentVolumeClaim ${claim} is ${phase} (storage class ${storageClass})${text}`
 }
 
@@ -151,6 +155,7 @@ const explainUnboundClaims = (
   return { reason: 'PersistentVolumeClaim', message }
 }
 
+/** Explains the scheduler's `message`: by the claims that are not bound, or else by the troubled Kubernetes nodes. */
 const explainUnschedulable = (
   message: string,
   backings: readonly VolumeBacking[],
@@ -175,12 +180,16 @@ const ATTACH_FAILED_REASON = 'FailedAttachVolume'
  * while.
  */
 const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, now: Instant): PodWaitReason | null => {
-  const first = events.find(({ type, reason }) => type === 'Warning' && reason === ATTACH_FAILED_REASON)
+  const firstFailure = events.find(({ type, reason }) => type === 'Warning' && reason === ATTACH_FAILED_REASON)
   // During that time, the kubelet reports a mount that timed out, which has the same cause.
-  if (first === undefined || (warning.reason !== ATTACH_FAILED_REASON && !/attach/i.test(warning.message ?? '')))
+  if (firstFailure === undefined || (warning.reason !== ATTACH_FAILED_REASON && !/attach/i.test(warning.message ?? '')))
     return null
   const since = new Date(
-    first.firstTimestamp ?? first.eventTime ?? first.metadata.creationTimestamp ?? first.lastTimestamp ?? now,
+    firstFailure.firstTimestamp ??
+      firstFailure.eventTime ??
+      firstFailure.metadata.creationTimestamp ??
+      firstFailure.lastTimestamp ??
+      now,
   ).getTime()
   return {
     reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : asWaitingCode(ATTACH_FAILED_REASON),
@@ -191,17 +200,17 @@ const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, 
 /** Explains a pod in ContainerCreating by its events, which alone report failed mounts and attachments. */
 const explainContainerCreating = (
   metadata: V1ObjectMeta | undefined,
-  own: PodWaitReason,
+  statusReason: PodWaitReason,
   objectEvents: EventsByObject,
   now: Instant,
 ): PodWaitReason => {
-  const events = own.reason === 'ContainerCreating' ? getEventsByUid(objectEvents, metadata) : []
+  const events = statusReason.reason === 'ContainerCreating' ? getEventsByUid(objectEvents, metadata) : []
   const warning = findLastWarning(events)
-  if (warning === undefined) return own
+  if (warning === undefined) return statusReason
   return (
     explainAttaching(events, warning, now) ?? {
-      reason: asWaitingCode(warning.reason ?? own.reason),
-      message: warning.message ?? own.message,
+      reason: asWaitingCode(warning.reason ?? statusReason.reason),
+      message: warning.message ?? statusReason.message,
     }
   )
 }
@@ -220,6 +229,7 @@ const addCreationFailure = (
     : { ...absent, isRefused: true, message: `${absent.message}; FailedCreate: ${failed.message}` }
 }
 
+/** Returns why a node's pod does not run. The value is null if it waits for nothing. */
 export const explainPodWaiting = (
   entry: ExpectedPod,
   volumes: readonly NodeVolume[],
@@ -228,17 +238,26 @@ export const explainPodWaiting = (
   now: Instant,
 ): Known<PodWaitReason | null> => {
   const { pod, absent, statefulSet } = entry
-  const by = 'status and events'
+  const source = 'status and events'
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
+
+  // `absent` is the reason why the pod does not exist.
   if (absent !== null || pod === null)
-    return known(absent === null ? null : addCreationFailure(absent, statefulSet, objectEvents), by)
+    return known(absent === null ? null : addCreationFailure(absent, statefulSet, objectEvents), source)
+
   const kubeletProblem = findKubeletProblem(entry, snapshot)
   if (kubeletProblem !== null)
-    return known({ reason: 'NodeLost', message: `Kubernetes node ${pod.spec?.nodeName} is ${kubeletProblem}` }, by)
+    return known({ reason: 'NodeLost', message: `Kubernetes node ${pod.spec?.nodeName} is ${kubeletProblem}` }, source)
+
   const unschedulable = getUnschedulableReason(pod)
-  if (unschedulable !== null) return known(explainUnschedulable(unschedulable, backings, snapshot, objectEvents), by)
-  const own = getPodWaitReason(pod)
-  return known(own === null ? null : explainContainerCreating(pod.metadata, own, objectEvents, now), by)
+  if (unschedulable !== null)
+    return known(explainUnschedulable(unschedulable, backings, snapshot, objectEvents), source)
+
+  const statusReason = getPodWaitReason(pod)
+  return known(
+    statusReason === null ? null : explainContainerCreating(pod.metadata, statusReason, objectEvents, now),
+    source,
+  )
 }
 
 /** Returns the names of the objects whose events may explain why a node is not running. */

@@ -98,8 +98,8 @@ export const isPodReady = (pod: V1Pod): boolean =>
 
 export const hasPodEnded = (pod: V1Pod): boolean => pod.status?.phase === 'Succeeded' || pod.status?.phase === 'Failed'
 
-// What a pod's status says of its node: whether it runs, since when, how its last run ended and what it waits for. When
-// the kubelet no longer reports, the status is out of date and counts as unknown.
+// The code below interprets a pod's status: whether its node runs, since when, how its last run ended and what it waits
+// for. When the kubelet no longer reports, the status is out of date and counts as unknown.
 
 export type PodWaitReason = WaitingReason
 
@@ -118,10 +118,10 @@ const formatStatusSource = (pod: V1Pod): string => `status of pod ${getPodName(p
  */
 export const getPodState = (pod: V1Pod, kubeletProblem: string | null): Known<NodeState> => {
   const { phase, reason } = pod.status ?? {}
-  const placed = pod.spec?.nodeName
-  if (placed !== undefined && (kubeletProblem !== null || reason === 'NodeLost' || phase === 'Unknown'))
+  const kubeNode = pod.spec?.nodeName
+  if (kubeNode !== undefined && (kubeletProblem !== null || reason === 'NodeLost' || phase === 'Unknown'))
     return unknown(
-      `its Kubernetes node ${placed} is ${kubeletProblem ?? 'lost'}; the pod's last status is out of date`,
+      `its Kubernetes node ${kubeNode} is ${kubeletProblem ?? 'lost'}; the pod's last status is out of date`,
       formatStatusSource(pod),
     )
   if (hasPodEnded(pod)) return known('stopped', formatStatusSource(pod))
@@ -130,23 +130,24 @@ export const getPodState = (pod: V1Pod, kubeletProblem: string | null): Known<No
   if (running !== undefined) return known('running', formatStatusSource(pod))
   if (terminated !== undefined || RESTART_PENDING_REASONS.includes(waiting?.reason ?? ''))
     return known('stopped', formatStatusSource(pod))
-  if (phase === 'Pending' || waiting !== undefined || placed === undefined)
+  if (phase === 'Pending' || waiting !== undefined || kubeNode === undefined)
     return known('pending', formatStatusSource(pod))
   return unknown(`phase ${phase ?? 'unknown'}, and no state of its container`, formatStatusSource(pod))
 }
 
 export const getPodStartTime = (pod: V1Pod): Known<Instant | null> => {
   const running = getMainContainerStatus(pod)?.state?.running
-  const at = toInstantOrNull(running?.startedAt)
-  return running?.startedAt !== undefined && at === null
+  const startedAt = toInstantOrNull(running?.startedAt)
+  return running?.startedAt !== undefined && startedAt === null
     ? unknown('it runs, but the API server does not say since when', formatStatusSource(pod))
-    : known(at, formatStatusSource(pod))
+    : known(startedAt, formatStatusSource(pod))
 }
 
 const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
 
 const toExitStatus = ({ exitCode, signal, reason }: V1ContainerStateTerminated): NodeExitStatus => ({
   code: exitCode,
+  // An exit code above 128 means death by a signal. For example, 137 is 128 + 9, which is SIGKILL.
   signal: SIGNAL_NAMES.get(signal || (exitCode > 128 ? exitCode - 128 : 0)) ?? null,
   oomKilled: reason === 'OOMKilled',
 })
@@ -165,9 +166,11 @@ export const findEarlyExit = (pod: V1Pod, now: Instant): V1ContainerStateTermina
   const status = getMainContainerStatus(pod)
   const exit = getLastTermination(status)
   if (exit === undefined) return null
-  const life = (toInstantOrNull(exit.finishedAt) ?? now) - (toInstantOrNull(exit.startedAt) ?? 0)
-  const uptime = now - (toInstantOrNull(status?.state?.running?.startedAt) ?? now)
-  return life < STABLE_RUN_MS && uptime < life + minutes(1) ? exit : null
+
+  const lastRunMs = (toInstantOrNull(exit.finishedAt) ?? now) - (toInstantOrNull(exit.startedAt) ?? 0)
+  const currentRunMs = now - (toInstantOrNull(status?.state?.running?.startedAt) ?? now)
+  // If the last run ended after 20 s, the current one counts as recovered once it has lasted 80 s.
+  return lastRunMs < STABLE_RUN_MS && currentRunMs < lastRunMs + minutes(1) ? exit : null
 }
 
 export const getPodRevision = (pod: V1Pod): string | undefined => pod.metadata?.labels?.['controller-revision-hash']
@@ -214,9 +217,10 @@ const formatLastRun = (ended: V1ContainerStateTerminated | undefined): string =>
 }
 
 export const getUnschedulableReason = (pod: V1Pod): string | null => {
-  const placed = pod.status?.conditions?.find(({ type }) => type === 'PodScheduled')
-  return placed?.status === 'False' && (placed.reason === 'Unschedulable' || placed.reason === 'SchedulingGated')
-    ? (placed.message ?? 'the scheduler found no Kubernetes node for it')
+  const scheduling = pod.status?.conditions?.find(({ type }) => type === 'PodScheduled')
+  return scheduling?.status === 'False' &&
+    (scheduling.reason === 'Unschedulable' || scheduling.reason === 'SchedulingGated')
+    ? (scheduling.message ?? 'the scheduler found no Kubernetes node for it')
     : null
 }
 
@@ -235,7 +239,7 @@ const describeTermination = (pod: V1Pod): PodWaitReason | null => {
 export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
   const status = getMainContainerStatus(pod)
   const { waiting } = status?.state ?? {}
-  const own =
+  const containerReason =
     waiting?.reason === undefined || waiting.reason === 'PodInitializing'
       ? null
       : {
@@ -243,13 +247,13 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
           message: `${waiting.message ?? waiting.reason}${formatLastRun(status?.lastState?.terminated)}`,
         }
   const { phase, reason, message } = pod.status ?? {}
-  const failed =
+  const podFailure =
     phase === 'Failed' && reason !== undefined ? { reason: asWaitingCode(reason), message: message ?? reason } : null
-  return describeTermination(pod) ?? findStuckInitContainer(pod) ?? own ?? failed
+  return describeTermination(pod) ?? findStuckInitContainer(pod) ?? containerReason ?? podFailure
 }
 
-// A node's log as the kubelet keeps it: of the present or last run, and of the run before. When a pod is
-// deleted, its log is gone, too.
+// The code below reads a node's log. The kubelet keeps the log of the latest run, and of the run before. When a pod is
+// deleted, its log is gone too.
 
 /** The most that kdr reads of a log. This is enough for any `tail` that it asks for, even with very long lines. */
 const MAX_LOG_BYTES = 8 * MIB
@@ -299,8 +303,8 @@ export const readPodLog = async (
     return splitLogLines((await requestPodLog(client, { name, container, previous, ...bounds }, signal)) ?? '')
   } catch (error) {
     const text = error instanceof KdrError ? error.message : ''
-    // 400: the container was restarted in between or waits for its first start, or the kubelet has removed the dead
-    // container.
+    // These refusals mean that there is no such log: the container was restarted meanwhile, or waits for its first
+    // start, or the kubelet has removed the dead container.
     if (/previous terminated container .* not found|is waiting to start|unable to retrieve container logs/.test(text))
       return []
     throw error
@@ -337,15 +341,15 @@ export const pollPod = async (
   until: (pod: V1Pod | null) => boolean,
   schedule: { readonly every: Millis; readonly timeout?: Millis; readonly signal: AbortSignal },
 ): Promise<PodReadResult & { readonly waited: Millis }> => {
-  const begin = performance.now()
+  const startedAt = performance.now()
   const last = await poll(systemClock, () => tryReadPod(client, name, schedule.signal), {
     ...schedule,
     until: (read) => 'pod' in read && until(read.pod),
   })
-  return { ...last, waited: performance.now() - begin }
+  return { ...last, waited: performance.now() - startedAt }
 }
 
-/** The error for a time limit that passed while the API server did not answer. */
+/** Builds the error for a wait that has timed out while the API server did not answer. */
 export const podOutcomeUnknownError = (what: string, waited: Millis, cause: KdrError): KdrError => {
   const hint = advise`once the API server answers, check the cluster: ${kdr('diagnose')}`
   return kubeOutcomeUnknownError(

@@ -38,6 +38,7 @@ interface KubeRemedyContext {
 
 interface KubeRemedySubject {
   readonly entry: ExpectedPod
+  /** The node's main container, as the workload's template declares it if there is one. */
   readonly own: V1Container
   readonly labels: KubeLabels
   readonly owner: Known<ManagingTool | null>
@@ -57,9 +58,10 @@ const buildStartupProbe = ({ livenessProbe = {} }: V1Container) => ({
   ...SLOW_STARTUP_PROBE,
 })
 
+/** Builds the remedies for all precautions of a node, whether or not it needs them. */
 const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContext): NodePrecautions['remedies'] => {
-  const { entry, own, owner } = subject
-  const name = entry.statefulSet?.metadata?.name
+  const { entry, own: container, owner } = subject
+  const statefulSetName = entry.statefulSet?.metadata?.name
   const manager = valueOr(owner, null)
 
   /** Builds one remedy. Set `rolls` if its command changes the pod template, which restarts the pods. */
@@ -67,38 +69,45 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
     if (manager !== null)
       return { advice: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }
     const after = rolls ? '. Kubernetes then restarts the pods one by one' : ''
-    return { advice: `${text}${after}`, commands: command === null || name === undefined ? [] : [command] }
+    return { advice: `${text}${after}`, commands: command === null || statefulSetName === undefined ? [] : [command] }
   }
 
   const patch = (spec: object): string =>
-    kubectl(`patch statefulset ${shellQuote(name ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
-  const template = (spec: object): string => patch({ template: { spec } })
+    kubectl(`patch statefulset ${shellQuote(statefulSetName ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
+  const patchTemplate = (spec: object): string => patch({ template: { spec } })
+
   // The StatefulSet's selector is preferred, because the pods' own labels include some that change with each revision.
   const selectorLabels = entry.statefulSet?.spec?.selector?.matchLabels ?? subject.labels
-  const term = { topologyKey: HOSTNAME_LABEL, labelSelector: { matchLabels: selectorLabels } }
+  const antiAffinityTerm = { topologyKey: HOSTNAME_LABEL, labelSelector: { matchLabels: selectorLabels } }
   const mounted = new Set(listDataMounts(entry).map(({ claim }) => claim))
   const claims = valueOr(subject.claims, []).filter(({ metadata }) => mounted.has(metadata?.name ?? ''))
   const volumes = claims.flatMap(({ spec }) => spec?.volumeName ?? [])
-  const retain = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
+  const retainPatch = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
   const onePodAtATime = shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))
 
   return {
-    grace: remedy(`set terminationGracePeriodSeconds: 120`, template({ terminationGracePeriodSeconds: 120 }), true),
+    grace: remedy(
+      `set terminationGracePeriodSeconds: 120`,
+      patchTemplate({ terminationGracePeriodSeconds: 120 }),
+      true,
+    ),
     start: remedy(
       `add a startupProbe that allows 30 min, or remove the livenessProbe`,
-      template({ containers: [{ name: own.name, startupProbe: buildStartupProbe(own) }] }),
+      patchTemplate({ containers: [{ name: container.name, startupProbe: buildStartupProbe(container) }] }),
       true,
     ),
     apart: remedy(
       `require podAntiAffinity by kubernetes.io/hostname`,
-      template({ affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } } }),
+      patchTemplate({
+        affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [antiAffinityTerm] } },
+      }),
       true,
     ),
     evictions: remedy(
       'let a PodDisruptionBudget allow one pod at a time',
       subject.budget === null
         ? kubectl(
-            `create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 ` +
+            `create poddisruptionbudget ${shellQuote(statefulSetName ?? '')} --max-unavailable=1 ` +
               `--selector=${shellQuote(formatLabelSelector(selectorLabels))}`,
           )
         : kubectl(`patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${onePodAtATime}`),
@@ -106,7 +115,7 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
     reclaim: {
       advice: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',
       commands: volumes.map((volume) =>
-        kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retain}`, 'cluster'),
+        kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retainPatch}`, 'cluster'),
       ),
     },
     claims: remedy(
@@ -137,7 +146,7 @@ const computeStartTimeout = ({ startupProbe, livenessProbe }: V1Container): NonN
   )
 }
 
-/** Whether the scheduler keeps pods with these labels on different Kubernetes nodes. */
+/** Returns whether the scheduler keeps pods with these labels on different Kubernetes nodes. */
 const getAntiAffinity = (spec: V1PodSpec, labels: KubeLabels): NonNullable<NodePrecautions['apart']> => {
   const separates = ({ topologyKey, labelSelector }: V1PodAffinityTerm) =>
     topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels)
@@ -169,15 +178,16 @@ const getHeapSize = (container: V1Container, roles: readonly NodeRole[]): NodePr
 const findBudget = (labels: KubeLabels, all: readonly V1PodDisruptionBudget[]) =>
   all.find(({ spec }) => matchesObjectSelector(spec?.selector, labels))
 
+/** Returns how many pods the budget lets maintenance stop at once. The value is null if the pod has no budget. */
 const getAllowedEvictions = (
   labels: KubeLabels,
   budgets: Known<readonly V1PodDisruptionBudget[]>,
 ): NonNullable<NodePrecautions['evictions']> =>
   mapKnown(budgets, (all) => {
-    const own = findBudget(labels, all)
-    if (own === undefined) return null
-    const { expectedPods = 0, desiredHealthy = 0 } = own.status ?? {}
-    return { by: `PodDisruptionBudget ${own.metadata?.name}`, atOnce: Math.max(0, expectedPods - desiredHealthy) }
+    const budget = findBudget(labels, all)
+    if (budget === undefined) return null
+    const { expectedPods = 0, desiredHealthy = 0 } = budget.status ?? {}
+    return { by: `PodDisruptionBudget ${budget.metadata?.name}`, atOnce: Math.max(0, expectedPods - desiredHealthy) }
   })
 
 const getZone = (pod: V1Pod | null, nodes: Known<readonly V1Node[]>): NonNullable<NodePrecautions['zone']> => {
@@ -201,22 +211,22 @@ const buildNodePrecautions = (
 
   const labels = template?.metadata?.labels ?? pod?.metadata?.labels ?? {}
   // The template is read instead of the pod, so that a change counts before it has reached all pods.
-  const own = spec.containers.find((each) => each.name === container.name) ?? container
+  const declaredContainer = spec.containers.find((each) => each.name === container.name) ?? container
   const budget = findBudget(labels, valueOr(snapshot.budgets, []))?.metadata?.name ?? null
 
   return {
     member: name,
     grace: known(seconds(spec.terminationGracePeriodSeconds ?? 30), SPEC_SOURCE),
-    start: computeStartTimeout(own),
-    heap: getHeapSize(own, roles),
-    memory: getMemoryLimit(own),
+    start: computeStartTimeout(declaredContainer),
+    heap: getHeapSize(declaredContainer, roles),
+    memory: getMemoryLimit(declaredContainer),
     apart: getAntiAffinity(spec, labels),
     zone: getZone(pod, snapshot.nodes),
     evictions: getAllowedEvictions(labels, snapshot.budgets),
     remedies: buildRemedies(
       {
         entry,
-        own,
+        own: declaredContainer,
         labels,
         owner: findPodManagingTool(entry, snapshot, context.namespace),
         budget,
@@ -233,8 +243,8 @@ export const listKubePrecautions = (
   context: KubeRemedyContext,
 ): readonly NodePrecautions[] => {
   // A StatefulSet that was scaled down for good has claims left, but no node to check.
-  const present = listExpectedPods(snapshot, selectors).filter(
+  const dataNodes = listExpectedPods(snapshot, selectors).filter(
     ({ roles, absent }) => hasStatefulRole(roles) && absent?.reason !== 'ScaledDown',
   )
-  return present.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])
+  return dataNodes.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])
 }

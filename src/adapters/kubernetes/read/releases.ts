@@ -14,6 +14,7 @@ interface NodeGroup {
   readonly name: string
   readonly isRelease: boolean
   readonly hasBrokers: boolean
+  /** Whether the group has controllers or ZooKeeper servers. */
   readonly hasVoters: boolean
   readonly brokerIds: readonly number[]
   readonly clusterIds: readonly string[]
@@ -32,16 +33,16 @@ const getWorkloadName = ({ statefulSet, deployment }: ExpectedPod) => (statefulS
 
 const toNodeGroup = (name: string, entries: readonly ExpectedPod[], nodes: readonly ReadNode[]): NodeGroup => {
   const brokers = entries.filter(({ roles }) => roles.includes('broker'))
-  const read = nodes.filter((node) => brokers.some((entry) => entry.name === node.name))
+  const brokerNodes = nodes.filter((node) => brokers.some((entry) => entry.name === node.name))
   return {
     name,
     isRelease: entries.some((entry) => getRelease(entry) === name),
     hasBrokers: brokers.length > 0,
     hasVoters: entries.some(({ roles }) => roles.some((role) => role !== 'broker')),
-    brokerIds: listKnownValues(read.map(({ id }) => id)),
-    clusterIds: compact(read.flatMap(({ volumes }) => volumes.map(({ clusterId }) => valueOr(clusterId, null)))),
+    brokerIds: listKnownValues(brokerNodes.map(({ id }) => id)),
+    clusterIds: compact(brokerNodes.flatMap(({ volumes }) => volumes.map(({ clusterId }) => valueOr(clusterId, null)))),
     quorums: compact([
-      ...read.map(({ zookeeperConnect }) => zookeeperConnect),
+      ...brokerNodes.map(({ zookeeperConnect }) => zookeeperConnect),
       ...brokers.map(({ container }) => getContainerEnv(container, ...QUORUM_VARIABLES)),
     ]),
     workloads: unique(compact(entries.map(getWorkloadName))),
@@ -79,19 +80,23 @@ export const requireOneCluster = (roster: readonly ExpectedPod[], nodes: readonl
     groupBy(stateful, (entry) => getRelease(entry) ?? getWorkloadName(entry) ?? ''),
     ([name, entries]) => toNodeGroup(name, entries, nodes),
   )
+
+  // Each group with brokers joins the first cluster from which nothing separates it, or else begins a new cluster.
   const clusters: NodeGroup[][] = []
   for (const group of groups.filter(({ hasBrokers }) => hasBrokers)) {
-    const own = clusters.find((cluster) => cluster.every((other) => !areSeparate(group, other)))
-    if (own === undefined) clusters.push([group])
-    else own.push(group)
+    const sameCluster = clusters.find((cluster) => cluster.every((other) => !areSeparate(group, other)))
+    if (sameCluster === undefined) clusters.push([group])
+    else sameCluster.push(group)
   }
 
   if (clusters.length < 2) return
+
+  // Each cluster is named by its groups, and by the releases without brokers to which its quorum's host names lead.
   const names = clusters.map((cluster) => {
     const hosts = cluster.flatMap(({ quorums }) => quorums.flatMap((quorum) => quorum.split(/[^\w-]+/)))
-    const named = hosts.flatMap((host) => [host, host.replace(/-(?:\d+|headless)$/, '')])
+    const possibleWorkloads = hosts.flatMap((host) => [host, host.replace(/-(?:\d+|headless)$/, '')])
     const voters = groups.filter(
-      ({ hasBrokers, isRelease, workloads }) => !hasBrokers && isRelease && overlap(workloads, named),
+      ({ hasBrokers, isRelease, workloads }) => !hasBrokers && isRelease && overlap(workloads, possibleWorkloads),
     )
     return [...cluster, ...voters].map(({ name }) => name).join(',')
   })

@@ -38,8 +38,8 @@ interface RepairSubject {
  */
 const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
   const name = valueOr(node.machine, null) ?? ''
-  const machine = findByName(snapshot.nodes, name)
-  if (snapshot.nodes.known && machine === undefined && entry.pod?.spec?.nodeName === name)
+  const kubeNode = findByName(snapshot.nodes, name)
+  if (snapshot.nodes.known && kubeNode === undefined && entry.pod?.spec?.nodeName === name)
     return {
       cause: 'machine',
       because: `${entry.name} is on ${name}, which was deleted`,
@@ -47,7 +47,8 @@ const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): M
       command: kubectl(`get pod ${entry.name} --watch`),
     }
 
-  const problem = machine === undefined ? null : describeNotReady(machine)
+  const problem = kubeNode === undefined ? null : describeNotReady(kubeNode)
+  // A pinned volume is local to that machine, so the pod cannot move to another one.
   const isPinned = node.volumes.some(({ backing }) => backing?.node === name)
   if (problem === null || (!isPinned && entry.pod?.spec?.nodeName !== name)) return null
   const because = `${entry.name} is on ${name}: ${problem}`
@@ -82,31 +83,34 @@ interface ContainerRepair extends Pick<ManualRepair, 'cause' | 'because' | 'advi
 const toMebibytes = (bytes: number): number => Math.ceil(bytes / MIB)
 
 /**
- * Plans a higher memory limit if the container was OOM-killed (`isKilled`), and otherwise a larger heap. The limit is
- * at least twice the heap, because a JVM needs about that much.
+ * Plans a higher memory limit if the container was OOM-killed, and otherwise twice the heap. The new limit is at least
+ * 1 GiB, twice the old limit, and twice the new heap, because a JVM needs about that much.
  */
 const planMoreMemory = (
   container: V1Container,
   { name, roles }: ExpectedPod,
-  isKilled: boolean,
+  isOomKilled: boolean,
 ): ContainerRepair | null => {
   const limit = container.resources?.limits?.['memory']
-  const options = getContainerEnv(container, 'KAFKA_HEAP_OPTS')
-  const heap = resolveMaxHeapBytes(options, roles) ?? 0
-  const bytes = Math.max(GIB, 2 * (parseKubeQuantity(limit ?? '') ?? 0), (isKilled ? 2 : 4) * heap)
-  const raised = limit === undefined ? null : { resources: { limits: { memory: `${toMebibytes(bytes)}Mi` } } }
-  if (isKilled) {
+  const heapOptions = getContainerEnv(container, 'KAFKA_HEAP_OPTS')
+  const heap = resolveMaxHeapBytes(heapOptions, roles) ?? 0
+  const newLimitBytes = Math.max(GIB, 2 * (parseKubeQuantity(limit ?? '') ?? 0), (isOomKilled ? 2 : 4) * heap)
+  const raisedLimit =
+    limit === undefined ? null : { resources: { limits: { memory: `${toMebibytes(newLimitBytes)}Mi` } } }
+  if (isOomKilled) {
     const because = `${name} is killed after each start (OOMKilled): its memory limit is ${limit}`
-    return raised && { cause: 'memory', because, advice: 'raise the memory limit', change: raised }
+    return raisedLimit && { cause: 'memory', because, advice: 'raise the memory limit', change: raisedLimit }
   }
 
-  const value = options?.replace(/-Xmx\S+/g, `-Xmx${toMebibytes(2 * heap)}m`)
-  const growsWithLimit = raised !== null && options?.includes('MaxRAMPercentage') === true
-  if (value === undefined || (value === options && !growsWithLimit)) return null
-  const change = { ...raised, env: [{ name: 'KAFKA_HEAP_OPTS', value }] }
+  const newHeapOptions = heapOptions?.replace(/-Xmx\S+/g, `-Xmx${toMebibytes(2 * heap)}m`)
+  const growsWithLimit = raisedLimit !== null && heapOptions?.includes('MaxRAMPercentage') === true
+  // If the options have no -Xmx, the heap can grow only as a percentage of a higher limit.
+  if (newHeapOptions === undefined || (newHeapOptions === heapOptions && !growsWithLimit)) return null
+  const change = { ...raisedLimit, env: [{ name: 'KAFKA_HEAP_OPTS', value: newHeapOptions }] }
   return { cause: 'heap', because: `${name} runs out of heap after each start`, advice: 'raise the heap', change }
 }
 
+/** Plans an hour for the start of a container that a probe has killed. Returns null if no event names such a probe. */
 const planMoreTime = (container: V1Container, { entry, events }: RepairSubject): ContainerRepair | null => {
   const kills = events.map(({ message = '' }) => PROBE_KILL_PATTERN.exec(message))
   const probe = kills.findLast((match) => match?.[1] === container.name)?.[2]
@@ -129,6 +133,10 @@ const planMoreTime = (container: V1Container, { entry, events }: RepairSubject):
  */
 const NO_ROLLING_UPDATE = { type: 'OnDelete', rollingUpdate: null }
 
+/**
+ * Returns the repair for a container that keeps crashing for lack of memory or time, or null. The repair deletes the
+ * pod, so its data must be on bound claims, and no tool may manage it that would undo the change.
+ */
 const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
   const { entry, node, kubectl, now } = subject
   const { container, statefulSet } = entry
@@ -145,13 +153,13 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
       : planMoreMemory(container, entry, isOutOfMemory)
   if (plan === null) return null
 
-  const { change, advice, ...found } = plan
+  const { change, advice, ...causeOfCrash } = plan
   const template = { spec: { containers: [{ name: container.name, ...change }] } }
   const patch = shellQuote(JSON.stringify({ spec: { updateStrategy: NO_ROLLING_UPDATE, template } }))
   const name = shellQuote(statefulSet?.metadata?.name ?? '')
 
   return {
-    ...found,
+    ...causeOfCrash,
     advice:
       `${advice}, also in your ${owner?.isPassive ? "chart's values (Helm 4 then needs --force-conflicts once)" : 'manifests'}. ` +
       `This command restarts only ${entry.name}; set updateStrategy back once the cluster is healthy`,

@@ -26,6 +26,10 @@ type StatefulSetPod = Pick<ExpectedPod, 'pod' | 'statefulSet'>
 
 const TEMPLATE_ERROR_PATTERN = /Image|(?:Create|Run)Container\w*Error/
 
+/**
+ * Returns why the pod's container does not even start, if its template can be the cause: it requests too much, names a
+ * bad image or configuration, or has a failing init container. Otherwise returns null.
+ */
 const findStartObstacle = (pod: V1Pod): NodeRollout['obstacle'] => {
   const unschedulable = getUnschedulableReason(pod)
   if (unschedulable?.includes('Insufficient')) return { message: unschedulable, isInit: false }
@@ -42,8 +46,9 @@ const findStartObstacle = (pod: V1Pod): NodeRollout['obstacle'] => {
  * if a partition keeps the pod out of the rollout.
  */
 const findWantedRevision = (pod: V1Pod, { metadata, spec, status }: V1StatefulSet): string | undefined => {
-  const first = (spec?.ordinals?.start ?? 0) + (spec?.updateStrategy?.rollingUpdate?.partition ?? 0)
-  const isIncluded = status?.observedGeneration === metadata?.generation && parsePodOrdinal(getPodName(pod)) >= first
+  const firstUpdatedOrdinal = (spec?.ordinals?.start ?? 0) + (spec?.updateStrategy?.rollingUpdate?.partition ?? 0)
+  const isIncluded =
+    status?.observedGeneration === metadata?.generation && parsePodOrdinal(getPodName(pod)) >= firstUpdatedOrdinal
   return isIncluded ? status?.updateRevision : undefined
 }
 
@@ -83,6 +88,7 @@ interface RolloutContext {
   readonly now: Instant
 }
 
+/** Returns how the user rolls the StatefulSet back: through the tool that manages it, or else with Helm or kubectl. */
 const formatRollback = (
   { metadata }: V1StatefulSet,
   { client, kubectl }: RolloutContext,
@@ -102,13 +108,14 @@ const formatRollback = (
   }
 }
 
+/** Reports a pod that fails on an old revision, or on the new one of an unfinished rollout. Otherwise returns null. */
 export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): NodeRollout | null => {
   const { pod, statefulSet } = entry
   const revision = findFailingRevision(entry, context.now)
   if (pod === null || statefulSet === null || revision === null) return null
-  const found = { revision, obstacle: findStartObstacle(pod) }
-  if (revision === 'old') return { ...found, command: shellLine(context.kubectl(`delete pod ${getPodName(pod)}`)) }
-  return isRollingOut(statefulSet, context.pods) ? { ...found, ...formatRollback(statefulSet, context) } : null
+  const failure = { revision, obstacle: findStartObstacle(pod) }
+  if (revision === 'old') return { ...failure, command: shellLine(context.kubectl(`delete pod ${getPodName(pod)}`)) }
+  return isRollingOut(statefulSet, context.pods) ? { ...failure, ...formatRollback(statefulSet, context) } : null
 }
 
 /**
@@ -118,6 +125,7 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
 export const findFinishedRollout = (entry: StatefulSetPod, context: RolloutContext): NodeRollout | null => {
   const { pod, statefulSet } = entry
   if (pod === null || statefulSet === null || findFailingRevision(entry, context.now) !== 'new') return null
+  // A StatefulSet of generation 1 has never been changed.
   if (isRollingOut(statefulSet, context.pods) || statefulSet.metadata?.generation === 1) return null
   return { revision: 'new', obstacle: findStartObstacle(pod), ...formatRollback(statefulSet, context) }
 }

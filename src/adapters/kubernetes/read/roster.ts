@@ -42,12 +42,15 @@ const parseRequirement = (text: string): LabelRequirement | null => {
     }
   const [, key, sign, value] = EQUALITY_PATTERN.exec(text) ?? []
   if (key !== undefined) return { key, operator: sign === '!=' ? 'not-in' : 'in', values: [value ?? ''] }
-  const [, not, present] = PRESENCE_PATTERN.exec(text) ?? []
-  return present === undefined ? null : { key: present, operator: not === '!' ? 'absent' : 'exists', values: [] }
+  const [, negation, presenceKey] = PRESENCE_PATTERN.exec(text) ?? []
+  return presenceKey === undefined
+    ? null
+    : { key: presenceKey, operator: negation === '!' ? 'absent' : 'exists', values: [] }
 }
 
 /** Parses a selector such as `app=kafka,tier in (a, b),!canary`. Throws the usage error `bad-selector`. */
 export const parseLabelSelector = (text: string): LabelSelector => {
+  // Splits at each comma that is not inside parentheses.
   const parts = text.split(/,(?![^(]*\))/).map((part) => part.trim())
   return parts.map((part) => {
     const requirement = parseRequirement(part)
@@ -85,22 +88,23 @@ const SELECTOR_OPERATORS: Readonly<Record<string, LabelRequirement['operator']>>
 /** Matches an object's own selector. In policy/v1, an empty selector matches everything, a missing one nothing. */
 export const matchesObjectSelector = (selector: V1LabelSelector | undefined, labels: KubeLabels): boolean => {
   if (selector === undefined) return false
-  const equal = Object.entries(selector.matchLabels ?? {}).map(
+  const fromLabels = Object.entries(selector.matchLabels ?? {}).map(
     ([key, value]): LabelRequirement => ({ key, operator: 'in', values: [value] }),
   )
-  const more = (selector.matchExpressions ?? []).map(
+  const fromExpressions = (selector.matchExpressions ?? []).map(
     ({ key, operator, values }): LabelRequirement => ({
       key,
       operator: SELECTOR_OPERATORS[operator] ?? 'exists',
       values: values ?? [],
     }),
   )
-  return matchesSelector(labels, [...equal, ...more])
+  return matchesSelector(labels, [...fromLabels, ...fromExpressions])
 }
 
 // The code below derives a pod's roles from its labels and its container's environment. A name that contains "kafka"
 // gives no role.
 
+/** The rules by which kdr recognises the nodes of one cluster. `identified` and `toSave` are filled while it reads. */
 export interface RoleSelectors {
   readonly roles: readonly (readonly [NodeRole, LabelSelector])[]
   /** The releases that make up the cluster, if the user has chosen among several clusters in the namespace. */
@@ -169,8 +173,8 @@ export const parseRoleSelectors = (
   readSavedNodes,
   releases: configured.release?.split(',').map((name) => name.trim()),
   roles: (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
-    const own = configured[role]
-    return (own === undefined ? DEFAULT_SELECTORS[role] : [own]).map(
+    const configuredSelector = configured[role]
+    return (configuredSelector === undefined ? DEFAULT_SELECTORS[role] : [configuredSelector]).map(
       (text) => [role, parseLabelSelector(text)] as const,
     )
   }),
@@ -191,6 +195,7 @@ const getStrimziRoles = (labels: KubeLabels): readonly NodeRole[] | null => {
     : labelled
 }
 
+/** Returns the literal value of the container's first variable that has one of these names and is not empty. */
 export const getContainerEnv = (container: V1Container | undefined, ...names: readonly string[]): string | undefined =>
   container?.env?.find(({ name, value }) => names.includes(name) && value !== undefined && value !== '')?.value
 
@@ -209,26 +214,33 @@ export const identifyPod = (
   container: V1Container | undefined,
   { roles: selectors, releases, identified }: RoleSelectors,
 ): NodeIdentity | null => {
-  const byStrimzi = getStrimziRoles(labels)
+  const strimziRoles = getStrimziRoles(labels)
   // If the broker selector names a Kafka resource, that choice applies to the pods of all roles.
-  const choice = selectors.flatMap(([role, all]) =>
-    all.filter(({ key }) => role === 'broker' && key === 'strimzi.io/cluster'),
+  const chosenKafka = selectors.flatMap(([role, requirements]) =>
+    requirements.filter(({ key }) => role === 'broker' && key === 'strimzi.io/cluster'),
   )
-  if (byStrimzi !== null && !matchesSelector(labels, choice)) return null
+  if (strimziRoles !== null && !matchesSelector(labels, chosenKafka)) return null
 
-  const found = byStrimzi ?? [
+  const selectedRoles = strimziRoles ?? [
     ...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role)),
   ]
-  const unlabelled =
-    found.length > 0 ? undefined : identified.find(({ selector }) => matchesObjectSelector(selector, labels))?.identity
-  const isKafka = hasKafkaRole(unlabelled?.roles ?? found)
+  // A pod that matches no selector may belong to a workload that kdr has recognised by its command or its settings.
+  const unlabelledIdentity =
+    selectedRoles.length > 0
+      ? undefined
+      : identified.find(({ selector }) => matchesObjectSelector(selector, labels))?.identity
+  const isKafka = hasKafkaRole(unlabelledIdentity?.roles ?? selectedRoles)
   const release = getReleaseName(labels)
 
-  // ZooKeeper and services may belong to no release.
+  // If the user has chosen releases, a pod of another release is left out. So is a broker or controller without a
+  // release, whereas ZooKeeper and services need none.
   if (releases?.includes(release ?? '') === false && (isKafka || release !== undefined)) return null
-  if (found.length === 0) return unlabelled ?? null
+  if (selectedRoles.length === 0) return unlabelledIdentity ?? null
+
   const labelledRoles =
-    isKafka && isBitnamiCombined(labels, container) ? [...new Set<NodeRole>(['broker', ...found])] : found
+    isKafka && isBitnamiCombined(labels, container)
+      ? [...new Set<NodeRole>(['broker', ...selectedRoles])]
+      : selectedRoles
   return identifyNode({ labelledRoles, variables: isKafka ? toVariables(container) : new Map() })
 }
 
@@ -254,9 +266,10 @@ export const getTemplateRoles = (
 export const hasStatefulRole = (roles: readonly NodeRole[]): boolean =>
   roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
-// Lists all nodes that should exist: every pod with a role, and every node of a StatefulSet or StrimziPodSet
-// without a pod. Such a pod was not created yet, or its workload was scaled down and its volume claims remain.
+// The code below lists all nodes that should exist: every pod with a role, and every node of a StatefulSet or
+// StrimziPodSet without a pod. Such a pod was not created yet, or its workload was scaled down and its claims remain.
 
+/** One entry of the roster: a pod that the cluster should have, whether or not it exists. */
 export interface ExpectedPod {
   readonly name: string
   readonly roles: readonly NodeRole[]
@@ -268,6 +281,7 @@ export interface ExpectedPod {
    * node.
    */
   readonly declared?: V1Container
+  /** Says from which sources kdr has learnt the node's roles and listeners. */
   readonly identification?: NodeIdentification
   readonly statefulSet: V1StatefulSet | null
   readonly deployment: V1Deployment | null
@@ -284,8 +298,8 @@ export const getPodTemplate = ({ statefulSet, strimzi }: ExpectedPod): Pick<V1Po
 const IDLE_COMMAND_PATTERN = /^(?:\S*sh -c )?(?:exec )?(?:\S*sleep \w+|tail -f \/dev\/null)\s*$/
 
 /**
- * Returns whether a pod can be a node. Pods of Jobs cannot, nor evicted pods of a ReplicaSet, nor pods without a
- * controller and data that have finished or only sleep.
+ * Returns whether a pod can be a node. These pods cannot: those of a Job, those of a ReplicaSet that have ended, and
+ * those that have neither a controller nor data and have finished or only sleep.
  */
 const isNodePod = (pod: V1Pod): boolean => {
   const kind = getControllerRef(pod.metadata)?.kind
@@ -315,7 +329,7 @@ export const getOrdinalRange = ({ spec }: V1StatefulSet) => ({
   replicas: spec?.replicas ?? 1,
 })
 
-/** The ordinals of a StatefulSet with so many replicas; by default, those that it should have now. */
+/** Lists the ordinals of a StatefulSet with this number of replicas. By default, that is its current number. */
 const listOrdinals = (
   statefulSet: V1StatefulSet,
   replicas = getOrdinalRange(statefulSet).replicas,
@@ -367,11 +381,11 @@ const describeNotCreated = (
   pods: ReadonlyMap<string, V1Pod>,
 ): PodWaitReason => {
   const name = statefulSet.metadata?.name ?? ''
-  const before =
+  const lowerOrdinals =
     statefulSet.spec?.podManagementPolicy === 'Parallel'
       ? []
       : listOrdinals(statefulSet).filter((other) => other < ordinal)
-  const blocking = before
+  const blocking = lowerOrdinals
     .map((other) => `${name}-${other}`)
     .find((other) => {
       const pod = pods.get(other)
@@ -388,9 +402,9 @@ const describeNotCreated = (
   }
 }
 
-const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, claimed: boolean): PodWaitReason => {
+const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, hasClaims: boolean): PodWaitReason => {
   const pod = `${statefulSet.metadata?.name}-${ordinal}`
-  const claimsState = claimed ? 'still exist' : 'are gone'
+  const claimsState = hasClaims ? 'still exist' : 'are gone'
   return {
     reason: 'ScaledDown',
     message: `${formatReplicas(statefulSet)}, too few for ${pod}; its volume claims ${claimsState}`,
@@ -407,6 +421,10 @@ const toAbsentEntry = (
   return { name, roles, pod: null, container: getTemplateContainer(statefulSet), statefulSet, deployment: null, absent }
 }
 
+/**
+ * Returns an entry for each node of a StatefulSet that has no pod. Three things show that a node should exist: the
+ * number of replicas, a volume claim with its ordinal, and its name in the settings of the quorum.
+ */
 const listAbsentEntries = (
   statefulSet: V1StatefulSet,
   { claims }: Pick<KubeSnapshot, 'claims'>,
@@ -415,19 +433,21 @@ const listAbsentEntries = (
 ): ExpectedPod[] => {
   const roles = getTemplateRoles(statefulSet, selectors)
   if (roles.length === 0) return []
-  const desired = listOrdinals(statefulSet)
-  const claimed = valueOr(claims, []).flatMap(({ metadata }) => parseClaimOrdinal(statefulSet, metadata?.name ?? ''))
+  const desiredOrdinals = listOrdinals(statefulSet)
+  const ordinalsWithClaims = valueOr(claims, []).flatMap(({ metadata }) =>
+    parseClaimOrdinal(statefulSet, metadata?.name ?? ''),
+  )
   const ordinals = new Set([
-    ...desired,
-    ...claimed,
+    ...desiredOrdinals,
+    ...ordinalsWithClaims,
     ...listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet)),
   ])
 
   return [...ordinals].flatMap((ordinal) => {
     if (pods.has(`${statefulSet.metadata?.name}-${ordinal}`)) return []
-    const absent = desired.includes(ordinal)
+    const absent = desiredOrdinals.includes(ordinal)
       ? describeNotCreated(statefulSet, ordinal, pods)
-      : describeScaledDown(statefulSet, ordinal, !claims.known || claimed.includes(ordinal))
+      : describeScaledDown(statefulSet, ordinal, !claims.known || ordinalsWithClaims.includes(ordinal))
     return [toAbsentEntry(statefulSet, roles, ordinal, absent)]
   })
 }
@@ -469,6 +489,7 @@ const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: Role
     )
   })
 
+/** Returns the roster that these StatefulSets would have, from their manifests alone. No pod or claim exists yet. */
 export const listDeclaredPods = (
   statefulSets: readonly V1StatefulSet[],
   selectors: RoleSelectors,
@@ -504,20 +525,21 @@ const addStrimziNodes = (
 /** Returns the roster, sorted by name. */
 export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly ExpectedPod[] => {
   const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
-  const present = snapshot.pods.flatMap((pod): ExpectedPod[] => {
+  const withPod = snapshot.pods.flatMap((pod): ExpectedPod[] => {
     const roles = getRolesOfPod(pod, selectors)
     const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
     return roles.length === 0
       ? []
       : [{ name: getPodName(pod), roles, pod, container: getMainContainer(pod), statefulSet, deployment, absent: null }]
   })
-  const absent = valueOr(snapshot.statefulSets, []).flatMap((statefulSet) =>
+  const withoutPod = valueOr(snapshot.statefulSets, []).flatMap((statefulSet) =>
     listAbsentEntries(statefulSet, snapshot, pods, selectors),
   )
-  const scaledDown = valueOr(snapshot.deployments, []).flatMap((deployment) =>
-    listScaledDownRegistry(deployment, present, selectors),
+  const scaledDownRegistries = valueOr(snapshot.deployments, []).flatMap((deployment) =>
+    listScaledDownRegistry(deployment, withPod, selectors),
   )
-  const found = [...addStrimziNodes(present, snapshot, selectors), ...absent, ...scaledDown]
-  const lost = found.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
-  return [...found, ...lost].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+
+  const roster = [...addStrimziNodes(withPod, snapshot, selectors), ...withoutPod, ...scaledDownRegistries]
+  const lostBrokers = roster.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
+  return [...roster, ...lostBrokers].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }

@@ -34,18 +34,19 @@ export interface KubeSnapshot {
 }
 
 /**
- * Returns the listed objects, or unknown if listing fails, for example for lack of permission. Throws after an abort.
+ * Returns the listed objects, or unknown if listing fails, for example for lack of permission. `source` names the list
+ * in the result. Throws after an abort.
  */
 const toKnownList = async <T>(
   signal: AbortSignal,
-  by: string,
-  work: Promise<readonly T[]>,
+  source: string,
+  listing: Promise<readonly T[]>,
 ): Promise<Known<readonly T[]>> => {
   try {
-    return known(await work, by)
+    return known(await listing, source)
   } catch (error) {
     if (signal.aborted || !(error instanceof KdrError)) throw error
-    return unknown(errorMessage(error), by)
+    return unknown(errorMessage(error), source)
   }
 }
 
@@ -65,8 +66,8 @@ const takeStrimziSnapshot = async (
 
 /** Reads a snapshot of the namespace. Throws if the pods cannot be listed. */
 export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal): Promise<KubeSnapshot> => {
-  const listOrUnknown = <Resource extends ListableResource>(by: string, resource: Resource) =>
-    toKnownList(signal, by, listResources(client, resource, signal))
+  const listOrUnknown = <Resource extends ListableResource>(source: string, resource: Resource) =>
+    toKnownList(signal, source, listResources(client, resource, signal))
   const [pods, statefulSets, deployments, claims, volumes, nodes, budgets] = await Promise.all([
     listResources(client, 'pods', signal),
     listOrUnknown('StatefulSets', 'statefulsets.apps'),
@@ -82,7 +83,7 @@ export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal):
     : snapshot
 }
 
-/** Events of one object by name (a pod, a claim), oldest first. Kubernetes keeps them for about an hour. */
+/** Lists the events of one object, such as a pod or a claim, oldest first. Kubernetes keeps them for about an hour. */
 export const listObjectEvents = async (
   client: KubeClient,
   signal: AbortSignal,
@@ -96,14 +97,13 @@ export const listObjectEvents = async (
   return mapKnown(events, (all) => all.toSorted((a, b) => getEventTime(a) - getEventTime(b)))
 }
 
-/** When the event was last seen; the old and the new event API keep it in different fields. */
+/** Returns when the event last occurred. The old and the new event API keep that time in different fields. */
 export const getEventTime = (event: CoreV1Event): number =>
   new Date(
     event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? 0,
   ).getTime()
 
-// The events of the namespace. Each is about one object; the API server merges repeated ones and keeps them for about
-// an hour.
+// The code below formats the events of the whole namespace. The API server merges repeated events, and counts them.
 
 const formatEvent = ({ involvedObject, type, reason, message, count, series }: CoreV1Event): string => {
   const times = series?.count ?? count ?? 1
@@ -113,7 +113,7 @@ const formatEvent = ({ involvedObject, type, reason, message, count, series }: C
   return `${prefix}${object}: ${reason ?? ''}: ${(message ?? '').trim()}${repeats}`
 }
 
-/** The node that an event is about: by its pod, or by a volume claim that is named after it. */
+/** Returns the node that an event is about, by its pod or by a volume claim that is named after it, or else null. */
 const findEventNode = (
   { involvedObject: { kind, name = '' } }: CoreV1Event,
   nodeNames: readonly string[],

@@ -35,6 +35,7 @@ interface WorkloadReader {
   process(workload: PodWorkload): Promise<ProcessEvidence | null>
 }
 
+/** Returns a reader for the files that ConfigMaps put into the workload's container. Any other path gives null. */
 const openConfigMapReader =
   (workload: PodWorkload, reader: WorkloadReader): ContainerFileReader =>
   async (path) => {
@@ -73,19 +74,21 @@ const mayRunServer = (workload: PodWorkload): boolean => {
  */
 const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader) => {
   const container = getTemplateContainer(workload)
+  // Kubernetes calls `command` what an image calls its entrypoint, and `args` what an image calls its command.
   const {
     command: entrypoint = [],
     args: command = [],
     workingDir: folder = UNKNOWN_TEXT,
     volumeMounts = [],
   } = container ?? {}
-  const [variables, read] = [toVariables(container), openConfigMapReader(workload, reader)]
+  const [variables, readFile] = [toVariables(container), openConfigMapReader(workload, reader)]
   const [declared, process, mounted] = await Promise.all([
-    readCommandEvidence({ entrypoint, command, variables, folder }, read),
+    readCommandEvidence({ entrypoint, command, variables, folder }, readFile),
+    // Port 2181 means ZooKeeper, and `reader.process` can read only the settings of a Kafka process.
     hasPort(workload, 2181) ? null : reader.process(workload),
     findMountedSettings(
       volumeMounts.map(({ mountPath }) => mountPath),
-      read,
+      readFile,
     ),
   ])
   return declared.isTool && process === null ? null : { manifest: { ...declared, variables, mounted }, process }
@@ -93,21 +96,22 @@ const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader) => 
 
 /**
  * Works out the roles and settings of a workload. If it has no running pod and its manifest is not enough, kdr uses
- * what it has saved about the node in the backup store.
+ * what it has saved about the node in the backup store. `roleByAddress` is set if the brokers name it as their quorum.
  */
 const identifyWorkload = async (
   selectors: RoleSelectors,
   workload: PodWorkload,
   reader: WorkloadReader,
-  addresses: RoleEvidence | null,
+  roleByAddress: RoleEvidence | null,
 ): Promise<NodeIdentity | null> => {
   const gathered = await gatherEvidence(workload, reader)
   if (gathered === null) return null
-  const [name, evidence] = [workload.metadata?.name ?? '', { ...gathered.manifest, addresses }]
+  const [name, evidence] = [workload.metadata?.name ?? '', { ...gathered.manifest, addresses: roleByAddress }]
   const declared = identifyNode(evidence)
   if (gathered.process !== null) {
     const identity = identifyNode({ ...evidence, process: gathered.process })
     const isDeclared = identity.roles.toSorted().join() === declared.roles.toSorted().join()
+    // A backup must save the node's roles only if the manifest alone would give other ones.
     selectors.toSave.set(name, isDeclared ? null : toSavedNode(name, identity, evidence.variables))
     return identity
   }
@@ -141,41 +145,45 @@ export const identifyWorkloads = async (
   brokers: readonly NodeEnvironment[],
   reader: WorkloadReader,
 ): Promise<boolean> => {
-  const before = selectors.identified.length
+  const countBefore = selectors.identified.length
   const listRoles = () => workloads.flatMap((each) => getTemplateRoles(each, selectors))
 
-  const listOpen = () =>
+  const listCandidates = () =>
     workloads.filter(
       (each) =>
         each.spec?.selector &&
+        // `releases` is ignored here, so that a labelled node of another release does not look like an unlabelled one.
         getTemplateRoles(each, { ...selectors, releases: undefined }).length === 0 &&
         mayRunServer(each),
     )
 
-  const add = async (
-    some: readonly PodWorkload[],
+  const addIdentified = async (
+    candidates: readonly PodWorkload[],
     isWanted: typeof hasKafkaRole,
     addresses: NodeEvidence['addresses'] = null,
   ) => {
-    const found = some.map(async (workload) => {
+    const found = candidates.map(async (workload) => {
       const identity = await identifyWorkload(selectors, workload, reader, addresses)
       return identity && isWanted(identity.roles) && { selector: workload.spec?.selector, identity }
     })
     selectors.identified.push(...compact(await Promise.all(found)))
   }
 
-  if (brokers.length === 0 && !selectors.configured.includes('broker')) await add(listOpen(), hasKafkaRole)
+  // First find the brokers. Their settings then say whether the quorum is ZooKeeper or controllers, and name its hosts.
+  if (brokers.length === 0 && !selectors.configured.includes('broker'))
+    await addIdentified(listCandidates(), hasKafkaRole)
+
   const settings = [...brokers, ...selectors.identified.map(({ identity }) => identity.env)]
-  const voter = settings.some((env) => findZooKeeperConnect(env, [])) ? 'zookeeper' : 'controller'
-  if (!selectors.configured.includes(voter) && !listRoles().includes(voter)) {
+  const quorumRole = settings.some((env) => findZooKeeperConnect(env, [])) ? 'zookeeper' : 'controller'
+  if (!selectors.configured.includes(quorumRole) && !listRoles().includes(quorumRole)) {
     const hosts = settings.flatMap((env) => listQuorumHosts(env, []))
-    await add(
-      listOpen().filter((workload) => hosts.some((host) => isHostOf(host, workload))),
-      (roles) => roles.includes(voter),
-      { roles: [voter], settings: new Map(), by: 'the quorum that the brokers name' },
+    await addIdentified(
+      listCandidates().filter((workload) => hosts.some((host) => isHostOf(host, workload))),
+      (roles) => roles.includes(quorumRole),
+      { roles: [quorumRole], settings: new Map(), by: 'the quorum that the brokers name' },
     )
   }
-  return selectors.identified.length > before
+  return selectors.identified.length > countBefore
 }
 
 /** Runs `identifyWorkloads` on the StatefulSets in the manifests of a cluster that no longer exists. */

@@ -23,21 +23,25 @@ const isWorkloadClaim = ({ statefulSet, strimzi }: ExpectedPod, claim: string): 
  * Returns undefined if all its claims already have volumes.
  */
 export const buildNewVolumeAffinity = (entry: ExpectedPod, snapshot: KubeSnapshot): V1Affinity | undefined => {
-  const own = compact(listDataMounts(entry).map(({ claim }) => claim))
-  if (own.every((name) => findByName(snapshot.claims, name)?.spec?.volumeName)) return undefined
-  const taken = valueOr(snapshot.claims, []).flatMap(({ metadata: { name = '', annotations } = {}, spec }) => {
-    if (own.includes(name) || !isWorkloadClaim(entry, name)) return []
-    const pinned = findVolumeKubeNode(findByName(snapshot.volumes, spec?.volumeName), snapshot)
-    return findByName(snapshot.nodes, pinned ?? annotations?.[SELECTED_NODE_ANNOTATION]) ?? []
-  })
+  const ownClaims = compact(listDataMounts(entry).map(({ claim }) => claim))
+  if (ownClaims.every((name) => findByName(snapshot.claims, name)?.spec?.volumeName)) return undefined
+
+  const siblingKubeNodes = valueOr(snapshot.claims, []).flatMap(
+    ({ metadata: { name = '', annotations } = {}, spec }) => {
+      if (ownClaims.includes(name) || !isWorkloadClaim(entry, name)) return []
+      const pinned = findVolumeKubeNode(findByName(snapshot.volumes, spec?.volumeName), snapshot)
+      return findByName(snapshot.nodes, pinned ?? annotations?.[SELECTED_NODE_ANNOTATION]) ?? []
+    },
+  )
 
   const avoid = (key: string): V1NodeSelectorRequirement[] => {
-    const values = unique(compact(taken.map(({ metadata }) => metadata?.labels?.[key])))
+    const values = unique(compact(siblingKubeNodes.map(({ metadata }) => metadata?.labels?.[key])))
     return values.length === 0 ? [] : [{ key, operator: 'NotIn', values }]
   }
 
   const { metadata, spec } = getPodTemplate(entry) ?? {}
   const { nodeAffinity, podAntiAffinity } = spec?.affinity ?? {}
+  // Each required anti-affinity to the sibling pods becomes a rule to avoid the places that have their volumes.
   const required = (podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution ?? [])
     .filter(({ labelSelector }) => matchesObjectSelector(labelSelector, metadata?.labels ?? {}))
     .flatMap(({ topologyKey }) => avoid(topologyKey))

@@ -66,6 +66,10 @@ export const readVolumeClaim = async (
 const isResizePending = ({ status }: V1PersistentVolumeClaim): boolean =>
   status?.conditions?.some((each) => each.type === 'FileSystemResizePending' && each.status === 'True') === true
 
+/**
+ * Returns the size that a claim requests (`wanted`) and the size that its volume has (`bytes`). If only the file system
+ * has yet to grow (`pending`), the volume counts as grown, although the claim's status still shows the old size.
+ */
 export const getClaimSize = (
   claim: V1PersistentVolumeClaim,
 ): Pick<VolumeClaimSize, 'claim' | 'bytes' | 'wanted' | 'pending'> => {
@@ -99,6 +103,7 @@ interface KubeStorageClass {
   readonly allowVolumeExpansion?: boolean
 }
 
+/** Returns why the claim's StorageClass does not let it grow, or null if it does. */
 const checkClassExpansion = async (
   client: KubeClient,
   { spec }: V1PersistentVolumeClaim,
@@ -106,12 +111,12 @@ const checkClassExpansion = async (
 ): Promise<string | null> => {
   const name = spec?.storageClassName ?? ''
   if (name === '') return 'it has no StorageClass'
-  const found = await readKubeObject<KubeStorageClass>(
+  const storageClass = await readKubeObject<KubeStorageClass>(
     client,
     { apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: { name } },
     signal,
   )
-  if (found.allowVolumeExpansion === true) return null
+  if (storageClass.allowVolumeExpansion === true) return null
   const allow = `kubectl patch storageclass ${shellQuote(name)} -p '{"allowVolumeExpansion":true}'`
   return `StorageClass ${name} does not allow volume expansion. If its driver can grow volumes, allow it: ${allow}`
 }
@@ -133,8 +138,8 @@ export const readClaimSize = async (
 ): Promise<VolumeClaimSize> => {
   const claim = await readVolumeClaim(client, name, signal)
   const pool = await findClaimPool(client, claim, signal).catch(onCode(null, 'forbidden'))
-  const managed = pool === null ? checkStrimziManaged(claim, client.namespace) : null
-  const fixed = managed ?? (await checkClassExpansion(client, claim, signal))
+  const strimziObstacle = pool === null ? checkStrimziManaged(claim, client.namespace) : null
+  const fixed = strimziObstacle ?? (await checkClassExpansion(client, claim, signal))
   return { ...getClaimSize(claim), fixed, set: await findClaimStatefulSet(client, name, signal) }
 }
 
@@ -186,15 +191,17 @@ const waitForGrowth = async (
   timeouts: ClaimGrowTimeouts,
   signal: AbortSignal,
 ): Promise<void> => {
-  const begin = performance.now()
+  const startedAt = performance.now()
 
   const hasGrown = async (): Promise<boolean> => {
     const claim = await readVolumeClaim(client, name, signal)
     const { bytes, pending } = getClaimSize(claim)
-    const waited = performance.now() - begin
+    const waited = performance.now() - startedAt
     if (bytes >= targetBytes && (!pending || waited >= timeouts.mounted)) return true
-    const refused = getResizeFailure(claim)
-    if (refused !== null) throw notGrownError(name, refused)
+
+    const failure = getResizeFailure(claim)
+    if (failure !== null) throw notGrownError(name, failure)
+
     if (waited < timeouts.failing) return false
     const event = await readLastResizeEvent(client, name, signal)
     if (event?.failed === true) throw notGrownError(name, event.text)
@@ -231,7 +238,8 @@ const requestClaimSize = async (
 
 /**
  * Grows a claim to `targetBytes`, and waits for its volume. If the claim already requests that much, kdr only waits.
- * Throws `claim-changed`, `not-grown`, and the API server's errors, such as an exceeded quota.
+ * `checked` is the size that kdr read when it planned the change. Throws `claim-changed`, `not-grown`, and the API
+ * server's errors, such as an exceeded quota.
  */
 export const growVolumeClaim = async (
   client: KubeClient,

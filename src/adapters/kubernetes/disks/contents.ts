@@ -97,6 +97,7 @@ export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly st
   ...paths,
 ]
 
+/** Parses the lines that `DISK_SCRIPT` has printed for one mount. Its comment explains the marks. */
 const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
   const linesWith = (mark: string) => lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1))
   const meta = linesWith('+').flatMap(parsePropertyLine)
@@ -109,6 +110,7 @@ const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
     meta: meta.length === 0 ? null : new Map(meta),
     zooKeeper: lines.includes('v') ? classifyZooKeeperFiles(linesWith('v')) : null,
     zxid: findLastZxid(linesWith('v')),
+    // A metadata folder that the node has only formatted does not count as a log.
     metadataLog: lines.includes('c') && (meta.length === 0 || !isFormattedOnly(linesWith('c').filter(Boolean))),
     myid: myid === undefined ? null : Number(myid),
     entries: linesWith('-'),
@@ -174,14 +176,14 @@ export const readReplicasInPod = async (
   signal: AbortSignal,
 ): Promise<readonly ReplicaOnDisk[]> => {
   const { name, pod, container } = entry
-  const refused = (why: string): KdrError => dataUnreachableError(`cannot read the disks of ${name}: ${why}`)
+  const unreadableError = (why: string): KdrError => dataUnreachableError(`cannot read the disks of ${name}: ${why}`)
   if (pod?.status?.phase !== 'Running' || container === undefined)
-    throw refused('its pod does not run, and kdr has not mounted its volume claims yet')
+    throw unreadableError('its pod does not run, and kdr has not mounted its volume claims yet')
   const paths = listDataMounts(entry).map(({ path }) => path)
   try {
     return await readReplicasByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
   } catch (error) {
-    throw hasCode(error, 'forbidden', 'exec-failed') ? refused(errorMessage(error)) : error
+    throw hasCode(error, 'forbidden', 'exec-failed') ? unreadableError(errorMessage(error)) : error
   }
 }
 
@@ -197,6 +199,7 @@ export const listPodKraftDirs = (entry: ExpectedPod): readonly string[] => {
   return sortMetadataDirFirst(configured.length > 0 ? configured : mounted.slice(0, 1), getMetadataLogDir(env))
 }
 
+/** Returns why kdr could not put a metadata log into this directory of a stopped node, or null if it could. */
 const explainUnwritable = (entry: ExpectedPod, dir: string | undefined): string | null => {
   if (dir === undefined) return 'its environment does not name its log directory (KAFKA_LOG_DIRS)'
   const isOnClaim = listDataMounts(entry).some(({ claim, path }) => claim !== null && isInsideFolder(dir, path))
@@ -246,6 +249,7 @@ const readDiskUsage = async (
   return measureDiskUsageByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
 }
 
+/** Creates the reader for the disk usage of running brokers, and for the size of their volume claims. */
 export const openPodDiskReader = (
   client: KubeClient,
   listNodes: (signal: AbortSignal) => Promise<readonly ClusterNode[]>,
@@ -256,10 +260,11 @@ export const openPodDiskReader = (
     return readDiskUsage(client, node, signal)
   },
   claim: (name, signal) => readClaimSize(client, name, signal),
+  // kdr cannot measure the disk of a stopped broker, but it can still delete leftover files there, in a temporary pod.
   canClearUninspected: true,
 })
 
-/** A shell in the node's own pod. Throws `data-unreachable` if that does not run. */
+/** Opens a shell in the node's own pod. Throws `data-unreachable` if that does not run. */
 export const openPodShell = (
   client: KubeClient,
   { name, pod, container }: ExpectedPod,

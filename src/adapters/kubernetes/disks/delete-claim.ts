@@ -28,10 +28,10 @@ export const deleteVolumeClaim = async (
   )
 
   const isGone = async (): Promise<boolean> => {
-    const [now] = await listResources(client, 'persistentvolumeclaims', signal, {
+    const [current] = await listResources(client, 'persistentvolumeclaims', signal, {
       fieldSelector: `metadata.name=${name}`,
     })
-    return now?.metadata?.uid !== uid
+    return current?.metadata?.uid !== uid
   }
 
   if (await poll(systemClock, isGone, { until: Boolean, every: POLL_INTERVAL_MS, timeout: minutes(2), signal })) return

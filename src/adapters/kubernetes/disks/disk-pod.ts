@@ -59,6 +59,7 @@ const MAX_LIFETIME_MS: Millis = 900_000
 const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
 const PURPOSE_LABEL = 'kdr.dev/purpose'
 
+/** The purposes of a disk pod, each with the prefix of the pod's name. */
 const NAME_PREFIXES = {
   'look-at-disks': 'kdr-look',
   'place-copy': 'kdr-place',
@@ -67,6 +68,7 @@ const NAME_PREFIXES = {
   'copy-replicas': 'kdr-copy',
 } as const
 
+/** What a disk pod is for, and which claims it mounts where. */
 interface DiskPodRequest {
   readonly purpose: keyof typeof NAME_PREFIXES
   readonly mounts: readonly V1VolumeMount[]
@@ -104,7 +106,7 @@ const mountForWriting = (purpose: DiskPodRequest['purpose'], claims: readonly Cl
       mountPath: path,
       ...(subPath === '' ? {} : { subPath }),
     })),
-    volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
+    volumes: names.map((claim, index) => ({ name: `v${index}`, persistentVolumeClaim: { claimName: claim } })),
   }
 }
 
@@ -192,26 +194,26 @@ const deletePodAndWait = async (client: KubeClient, name: string): Promise<void>
  * Deletes the disk pods that a killed kdr has left behind. This is safe, because kdr's lock allows one run at a time.
  *
  * It skips the pods in `spared`: those of this run, and those that could not be deleted before, for example because
- * their Kubernetes node is gone. A pod that cannot be deleted is an error only if it has the `name` that is needed now.
+ * their Kubernetes node is gone. Only the pod with `neededName`, which kdr is about to create, must be gone.
  */
 const deleteLeftoverPods = async (
   client: KubeClient,
-  name: string,
+  neededName: string,
   spared: Set<string>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const left = await listResources(client, 'pods', signal, {
+  const leftovers = await listResources(client, 'pods', signal, {
     labelSelector: `${formatLabelSelector(KDR_LABELS)},${PURPOSE_LABEL}`,
   })
-  const names = left
+  const names = leftovers
     .flatMap(({ metadata }) => metadata?.name ?? [])
-    .filter((each) => each === name || !spared.has(each))
-  const sweep = (each: string): Promise<void> =>
+    .filter((each) => each === neededName || !spared.has(each))
+  const deleteOrSpare = (each: string): Promise<void> =>
     deletePodAndWait(client, each).catch((error: unknown) => {
-      if (each === name) throw error
+      if (each === neededName) throw error
       spared.add(each)
     })
-  await Promise.all(names.map(sweep))
+  await Promise.all(names.map(deleteOrSpare))
 }
 
 const createPod = (client: KubeClient, body: V1Pod, signal: AbortSignal): Promise<V1Pod> =>
@@ -229,9 +231,9 @@ const waitForRunning = async (
   const last = await pollPod(client, name, runsOrRan, { every: POLL_INTERVAL_MS, timeout, signal })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} runs`, last.waited, last.error)
   if (last.pod?.status?.phase === 'Running') return
-  const { waits } = getPodStartProgress(last.pod, null)
+  const { waits: waitReason } = getPodStartProgress(last.pod, null)
   throw new KdrError(
-    `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waits}`,
+    `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waitReason}`,
     { code: 'disk-unreachable' },
   )
 }
@@ -262,12 +264,14 @@ export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
         : undefined
     const body = buildDiskPod(entry, request, affinity)
     const name = getPodName(body)
+
     // Pods are created one at a time. Otherwise the cleanup of one call could delete the new pod of another.
     await enqueue(async () => {
       await deleteLeftoverPods(client, name, spared, signal)
       await createPod(client, body, signal)
       spared.add(name)
     })
+
     try {
       const timeout = request.purpose === 'place-copy' ? NEW_VOLUME_TIMEOUT_MS : START_TIMEOUT_MS
       await waitForRunning(client, name, timeout, signal)
@@ -291,13 +295,14 @@ export interface UnmountedDiskContents {
 export const readUnmountedDisks = async (
   withDiskPod: DiskPodRunner,
   entry: ExpectedPod,
-  replicas: boolean,
+  withReplicas: boolean,
   signal: AbortSignal,
 ): Promise<UnmountedDiskContents> => {
   const claims = listClaimMounts(entry)
   if (claims.length === 0)
     throw new KdrError(`${entry.name} has no volume claim that kdr could read`, { code: 'disk-unreachable' })
 
+  // Each claim is mounted whole, because the folder of its subPath may not exist yet.
   const request = {
     purpose: 'look-at-disks' as const,
     mounts: claims.map((_, at) => ({ name: `v${at}`, mountPath: `/kdr/${at}`, readOnly: true })),
@@ -309,6 +314,8 @@ export const readUnmountedDisks = async (
 
   const readDisks = async (run: DiskShell): Promise<UnmountedDiskContents> => {
     const parsed = parseDiskScriptOutput(
+      // The two slashes separate the volume's root from the subPath. The script reads the root if the subPath is
+      // missing.
       await run(buildUnmountedDiskCommand(claims.map(({ subPath }, at) => `/kdr/${at}//${subPath}`))),
     )
     if (parsed.length !== claims.length)
@@ -318,7 +325,7 @@ export const readUnmountedDisks = async (
       )
     const disks = parsed.map((disk, at) => ({ ...disk, path: claims[at]?.path ?? disk.path }))
     const folders = claims.map(({ subPath }, at) => `/kdr/${at}/${subPath}`.replace(/\/$/, ''))
-    return { disks, replicas: replicas ? await readReplicasByShell(run, folders) : null }
+    return { disks, replicas: withReplicas ? await readReplicasByShell(run, folders) : null }
   }
 
   return withDiskPod(entry, request, readDisks, signal)
@@ -361,10 +368,10 @@ export const readDataFilesOnClaims = (
 /** Reads the disks in a disk pod that has mounted the claims at the node's own paths. */
 export const readMountedDisks = async (
   { run, paths }: BrokerDisks,
-  replicas: boolean,
+  withReplicas: boolean,
 ): Promise<UnmountedDiskContents> => ({
   disks: parseDiskScriptOutput(await run(buildDiskCommand(paths))),
-  replicas: replicas ? await readReplicasByShell(run, paths).catch(onCode(null, 'data-unreachable')) : null,
+  replicas: withReplicas ? await readReplicasByShell(run, paths).catch(onCode(null, 'data-unreachable')) : null,
 })
 
 /** Runs `work` with access to the disks of a stopped broker, to copy replicas. Throws the errors of `DiskPodRunner`. */
@@ -382,9 +389,9 @@ export const withBrokerClaims = <T>(
 }
 
 /**
- * Moves files aside on the claims of a crashing node, and returns the new state of its disks, with the replicas if
- * `replicas` is set. The kubelet keeps restarting the node's container, so kdr waits for a moment when it is not
- * running. Throws `member-changed`, and the errors of `readUnmountedDisks`.
+ * Moves files aside on the claims of a crashing node. Returns where they are now (`kept`), and the new state of its
+ * disks, with the replicas if `replicas` is set. The kubelet keeps restarting the node's container, so kdr waits for a
+ * moment when it is not running. Throws `member-changed`, and the errors of `readUnmountedDisks`.
  */
 export const moveAsideOnClaims = (
   client: KubeClient,
@@ -395,14 +402,17 @@ export const moveAsideOnClaims = (
 ): Promise<UnmountedDiskContents & { readonly kept: readonly string[] }> => {
   const claims = listClaimMounts(entry)
   const paths = claims.map(({ path }) => path)
+
   const move = async (run: DiskShell) => {
     const schedule = { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal }
+    // A pod's incarnation identifies the current start of its container, and is null while that does not run.
     const last = await pollPod(client, entry.name, (pod) => getPodIncarnation(pod) === null, schedule)
     if ('error' in last) throw last.error
-    const uid = getPodIncarnation(last.pod)
-    if (uid !== null) throw podChangedError({ name: entry.name, uid: null }, uid)
+    const incarnation = getPodIncarnation(last.pod)
+    if (incarnation !== null) throw podChangedError({ name: entry.name, uid: null }, incarnation)
     return { kept: await moveAsideByShell(run, entries), ...(await readMountedDisks({ run, paths }, replicas)) }
   }
+
   return withDiskPod(entry, mountForWriting('move-aside', claims), move, signal)
 }
 
@@ -464,14 +474,16 @@ const createMissingClaims = async (
 
   const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
   if (statefulSet?.metadata?.name === undefined) return
+
   // The StatefulSet is read again as plain JSON, because the typed client drops fields that the claim's template may
   // have.
-  const whole = (await readKubeWorkload(
+  const rawStatefulSet = (await readKubeWorkload(
     client,
     { kind: 'StatefulSet', name: statefulSet.metadata.name },
     signal,
   )) as V1StatefulSet | null
-  for (const { metadata, spec } of (whole ?? statefulSet).spec?.volumeClaimTemplates ?? []) {
+
+  for (const { metadata, spec } of (rawStatefulSet ?? statefulSet).spec?.volumeClaimTemplates ?? []) {
     const claim = buildClaimName(metadata?.name ?? '', statefulSet.metadata.name, ordinal)
     if (!claims.some((each) => each.claim === claim)) continue
     const labels = { ...metadata?.labels, ...statefulSet.spec?.selector.matchLabels }

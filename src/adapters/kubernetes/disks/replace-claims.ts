@@ -13,8 +13,9 @@ import { deleteVolumeClaim } from './delete-claim.ts'
 import { getClaimBacking } from './volumes.ts'
 
 /**
- * Deletes those of the `claims` whose Kubernetes node is gone, and has new ones created for them and for lost claims. A
- * claim is not deleted if its Kubernetes node has come back. Throws `not-removed`, and the errors of `stopNodePod`.
+ * Gives a node new volume claims for lost and for stranded ones. A claim is stranded if the Kubernetes node of its
+ * volume is gone. kdr deletes those first, unless that Kubernetes node has come back. Throws `not-removed`, and the
+ * errors of `stopNodePod`.
  */
 export const replaceVolumeClaims = async (
   client: KubeClient,
@@ -27,6 +28,7 @@ export const replaceVolumeClaims = async (
   )
   for (const claim of compact(stranded.map((name) => findByName(snapshot.claims, name))))
     await deleteVolumeClaim(client, claim, signal)
+
   if (entry.strimzi !== undefined) {
     // A scheduled pod keeps its claims from being deleted, so it is stopped. Its successor cannot be scheduled with
     // these claims, and so does not block them.

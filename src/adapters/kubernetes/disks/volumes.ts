@@ -20,6 +20,7 @@ import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName } from '../resources.ts'
 import { listPoolVolumes } from '../strimzi/pod-sets.ts'
 
+/** What kdr has found on one mounted disk of a pod. */
 export interface PodDisk {
   readonly path: string
   readonly totalBytes: number | null
@@ -66,13 +67,13 @@ export const listDataMounts = (entry: ExpectedPod): readonly PodDataMount[] => {
   return (container?.volumeMounts ?? []).flatMap(
     ({ name: volume, mountPath: path, readOnly }: V1VolumeMount): PodDataMount[] => {
       if (readOnly === true) return []
-      const found = volumes.find((candidate) => candidate.name === volume)
+      const podVolume = volumes.find((candidate) => candidate.name === volume)
       if (pod === null && templates.includes(volume)) {
         const claim = buildClaimName(volume, statefulSet?.metadata?.name ?? '', parsePodOrdinal(name))
         return [{ name: volume, path, claim }]
       }
-      return found !== undefined && mayHoldData(found, name)
-        ? [{ name: volume, path, claim: getVolumeClaimName(found, name) }]
+      return podVolume !== undefined && mayHoldData(podVolume, name)
+        ? [{ name: volume, path, claim: getVolumeClaimName(podVolume, name) }]
         : []
     },
   )
@@ -90,8 +91,8 @@ export const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nod
     ),
   )
   if (host === undefined || others.length > 0) return null
-  const named = valueOr(nodes, []).find(({ metadata }) => metadata?.labels?.[host.key] === host.value)
-  return named?.metadata?.name ?? host.value
+  const labelledNode = valueOr(nodes, []).find(({ metadata }) => metadata?.labels?.[host.key] === host.value)
+  return labelledNode?.metadata?.name ?? host.value
 }
 
 const getClaimPhase = (claim: V1PersistentVolumeClaim): string =>
@@ -143,7 +144,10 @@ const isStranded = (entry: ExpectedPod, kubeNode: string | null, { nodes }: Kube
   nodes.known &&
   findByName(nodes, kubeNode) === undefined
 
-/** Returns a claim's phase and the volume behind it. For a deleted claim, it names the volume that was kept, if any. */
+/**
+ * Returns the backing of a data mount: its claim's phase and the volume behind it. For a deleted claim, it names the
+ * volume that was kept, if any. kdr adds the phases Missing, Released, Terminating, Stranded and Unknown.
+ */
 export const getClaimBacking = (
   entry: ExpectedPod,
   name: string,
@@ -175,10 +179,10 @@ const mentionReleasedVolumes = (
   snapshot: KubeSnapshot,
 ): NodeVolume['state'] => {
   if (backing === null) return state
-  const others = listReleasedVolumes(backing.claim, namespace, snapshot).flatMap(({ metadata }) =>
+  const otherVolumes = listReleasedVolumes(backing.claim, namespace, snapshot).flatMap(({ metadata }) =>
     metadata?.name === backing.volume ? [] : [metadata?.name],
   )
-  const text = others.map((name) => `; volume ${name}, Released, still names this claim`).join('')
+  const text = otherVolumes.map((name) => `; volume ${name}, Released, still names this claim`).join('')
   return state.known ? known(state.value, `${state.by}${text}`) : { ...state, why: `${state.why}${text}` }
 }
 
@@ -194,6 +198,7 @@ interface PodVolumeContext {
 const listDiskEntries = ({ meta, metadataLog, entries }: PodDisk): readonly string[] =>
   compact([meta !== null && 'meta.properties', metadataLog && METADATA_LOG_DIR, ...entries])
 
+/** Returns the path of the innermost mount that contains `path`, or null if none does. */
 const findContainingMount = (path: string, mounts: readonly PodDataMount[]): string | null =>
   mounts
     .map((mount) => mount.path)
@@ -213,8 +218,8 @@ const isDedicatedDisk = (name: string | null, { claims, volumes }: KubeSnapshot)
   if (name === null || !volumes.known) return false
   const volume = findByName(volumes, findByName(claims, name)?.spec?.volumeName)
   const provisioner = volume?.metadata?.annotations?.[PROVISIONER_ANNOTATION]
-  const onNode = volume?.spec?.local !== undefined || volume?.spec?.hostPath !== undefined
-  return !onNode || (provisioner !== undefined && !STATIC_PROVISIONER_PATTERN.test(provisioner))
+  const isFolderOfKubeNode = volume?.spec?.local !== undefined || volume?.spec?.hostPath !== undefined
+  return !isFolderOfKubeNode || (provisioner !== undefined && !STATIC_PROVISIONER_PATTERN.test(provisioner))
 }
 
 const getZooKeeperDiskState = (
@@ -236,6 +241,7 @@ const findMetadataLogDir = (dirs: readonly DataDirListing[]): string | null =>
   (dirs.find(({ names }) => names?.includes(METADATA_LOG_DIR)) ?? dirs.find(({ unread }) => unread !== undefined))
     ?.path ?? null
 
+/** Judges the mounts of a broker or controller together, and returns the state of each by its path. */
 const getKafkaDiskStates = (
   { roles, container }: ExpectedPod,
   mounts: readonly PodDataMount[],
@@ -243,30 +249,38 @@ const getKafkaDiskStates = (
   snapshot: KubeSnapshot,
 ): ReadonlyMap<string, DataDirStatus> => {
   if (!disks.known || roles.includes('zookeeper')) return new Map()
+
   const logDirs = getContainerEnv(container, 'KAFKA_LOG_DIRS', 'KAFKA_CFG_LOG_DIRS')
-  const order = (logDirs ?? '').split(',').map((path) => findContainingMount(path.trim(), mounts))
-  const metadata = getContainerEnv(container, 'KAFKA_METADATA_LOG_DIR', 'KAFKA_CFG_METADATA_LOG_DIR')
+  const mountsInLogDirOrder = (logDirs ?? '').split(',').map((path) => findContainingMount(path.trim(), mounts))
+  const configuredMetadataDir = getContainerEnv(container, 'KAFKA_METADATA_LOG_DIR', 'KAFKA_CFG_METADATA_LOG_DIR')
   const dirs = mounts
     .flatMap(({ path, claim }): DataDirListing[] => {
       const disk = disks.value.find((each) => each.path === path)
       if (disk === undefined) return []
       const listing = disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }
+      // `own` says that the directory is a disk of its own. Only then does an empty directory prove a loss.
       return [{ path, own: isDedicatedDisk(claim, snapshot), ...listing }]
     })
-    .sort((a, b) => order.indexOf(a.path) - order.indexOf(b.path))
+    .sort((a, b) => mountsInLogDirOrder.indexOf(a.path) - mountsInLogDirOrder.indexOf(b.path))
+
   const detectedDir = logDirs === undefined ? findMetadataLogDir(dirs) : null
-  const metadataDir = metadata === undefined ? detectedDir : findContainingMount(metadata, mounts)
+  const metadataDir =
+    configuredMetadataDir === undefined ? detectedDir : findContainingMount(configuredMetadataDir, mounts)
   const states = classifyKafkaDirs({ roles, metadataDir }, dirs, disks.by)
 
-  // An empty claim that may only be unmounted proves no loss of data. But the controller would format it and vote
-  // without a log. So for the field `metadata`, the directories are judged again with every claim counting as a disk.
-  const claimed = dirs.map((dir) => ({ ...dir, own: mounts.some(({ path, claim }) => path === dir.path && claim) }))
-  const votes = classifyKafkaDirs({ roles, metadataDir }, claimed, disks.by)
+  // An empty claim may be a disk that is not mounted, so it proves no loss. But the controller would format it and vote
+  // without a log. So the field `metadata`, which says whether the log is there, comes from a second judgement in which
+  // every claim counts as a disk of its own.
+  const claimsAsDisks = dirs.map((dir) => ({
+    ...dir,
+    own: mounts.some(({ path, claim }) => path === dir.path && claim),
+  }))
+  const strictStates = classifyKafkaDirs({ roles, metadataDir }, claimsAsDisks, disks.by)
 
   return new Map(
     states.map((status, at) => [
       dirs[at]?.path ?? '',
-      { ...status, ...omitUndefined({ metadata: votes[at]?.metadata }) },
+      { ...status, ...omitUndefined({ metadata: strictStates[at]?.metadata }) },
     ]),
   )
 }
@@ -322,8 +336,8 @@ const buildVolume = (
   const disk = valueOr(disks, []).find((each) => each.path === path)
   const why = disks.known ? 'kdr did not read this disk' : disks.why
   const kafkaState = kafka.get(path)
-  const getDiskState = (read: PodDisk) =>
-    isZooKeeper ? getZooKeeperDiskState(read, claim, context, by) : (kafkaState?.state ?? unknown(why, by))
+  const getDiskState = (readDisk: PodDisk) =>
+    isZooKeeper ? getZooKeeperDiskState(readDisk, claim, context, by) : (kafkaState?.state ?? unknown(why, by))
   const state = disk === undefined ? getStateFromBacking(backing, why, snapshot) : getDiskState(disk)
 
   return {
@@ -341,6 +355,7 @@ const buildVolume = (
   }
 }
 
+/** Returns whether a disk has the files that mark it as a node's: meta.properties, or ZooKeeper's folder. */
 const hasIdentity = ({ meta, zooKeeper }: PodDisk): boolean => meta !== null || zooKeeper !== null
 
 const listDiskPaths = (disks: Known<readonly PodDisk[]>, predicate: (disk: PodDisk) => boolean): readonly string[] =>
@@ -356,20 +371,22 @@ export const buildPodVolumes = (
   snapshot: KubeSnapshot,
   namespace: string,
 ): readonly NodeVolume[] => {
-  const [identified, unreadable] = [
+  const [pathsWithIdentity, unreadablePaths] = [
     listDiskPaths(disks, hasIdentity),
     listDiskPaths(disks, ({ readable }) => !readable),
   ]
-  const relevant = listDataMounts(entry).filter(
+  const dataMounts = listDataMounts(entry).filter(
     ({ claim, path }) =>
-      identified.includes(path) || (claim !== null && (identified.length === 0 || unreadable.includes(path))),
+      pathsWithIdentity.includes(path) ||
+      (claim !== null && (pathsWithIdentity.length === 0 || unreadablePaths.includes(path))),
   )
+
   const contents = disks.known ? disks.value.flatMap(({ zooKeeper }) => zooKeeper ?? []) : []
-  const context = { disks, kafka: getKafkaDiskStates(entry, relevant, disks, snapshot), contents, snapshot }
-  const isJbodController = entry.strimzi !== undefined && entry.roles.includes('controller') && relevant.length > 1
+  const context = { disks, kafka: getKafkaDiskStates(entry, dataMounts, disks, snapshot), contents, snapshot }
+  const isJbodController = entry.strimzi !== undefined && entry.roles.includes('controller') && dataMounts.length > 1
   const metadataDir = isJbodController ? getContainerEnv(entry.container, 'KAFKA_METADATA_LOG_DIR') : undefined
 
-  return relevant.map((mount) => {
+  return dataMounts.map((mount) => {
     const backing = mount.claim === null ? null : getClaimBacking(entry, mount.claim, namespace, snapshot)
     const volume = buildVolume(mount, entry.roles.includes('zookeeper'), context, backing)
     const state = mentionReleasedVolumes(volume.state, backing, namespace, snapshot)

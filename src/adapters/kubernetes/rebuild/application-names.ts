@@ -38,8 +38,10 @@ export const parseWorkloadName = (text: string, defaultNamespace: string): KubeW
   const parts = text.split('/')
   const name = parts.pop() ?? ''
   const kind = KIND_ALIASES[parts.pop()?.toLowerCase() ?? 'deployment']
-  const [namespace = defaultNamespace, ...more] = parts
-  return name === '' || namespace === '' || kind === undefined || more.length > 0 ? null : { namespace, kind, name }
+  const [namespace = defaultNamespace, ...extraParts] = parts
+  return name === '' || namespace === '' || kind === undefined || extraParts.length > 0
+    ? null
+    : { namespace, kind, name }
 }
 
 /** Returns the other namespaces that these names refer to, and for each whether a StatefulSet is named there. */

@@ -50,15 +50,15 @@ const detectKeda = (
   namespace: string,
 ): ManagingTool | null => {
   for (const { metadata, spec } of scalers) {
-    const scaled = metadata?.ownerReferences?.find((each) => each.kind === 'ScaledObject')
+    const scaledObject = metadata?.ownerReferences?.find((each) => each.kind === 'ScaledObject')
     if (
-      scaled === undefined ||
+      scaledObject === undefined ||
       spec?.scaleTargetRef.kind !== kind ||
       spec.scaleTargetRef.name !== object.metadata?.name
     )
       continue
-    const pause = `kubectl -n ${namespace} annotate scaledobject ${scaled.name} autoscaling.keda.sh/paused=true`
-    return { name: `KEDA (ScaledObject ${scaled.name})`, reconciles: 'spec', instead: pause, pause }
+    const pause = `kubectl -n ${namespace} annotate scaledobject ${scaledObject.name} autoscaling.keda.sh/paused=true`
+    return { name: `KEDA (ScaledObject ${scaledObject.name})`, reconciles: 'spec', instead: pause, pause }
   }
   return null
 }
@@ -97,7 +97,7 @@ const ADDRESS_PATTERN = /([A-Za-z0-9][\w.-]*):(\d{2,5})\b/g
 /** Ports of a service in front of brokers that no client of Kafka uses. */
 const NON_CLIENT_PORT_PATTERN = /jmx|metric|prom|jolokia|agent|health|http|admin|controller/i
 
-/** The environment, command and arguments of a pod's containers. */
+/** Lists the values of the variables, the command and the arguments of a pod's containers. */
 const listPodSettings = ({ initContainers = [], containers }: V1PodSpec): readonly string[] =>
   [...initContainers, ...containers].flatMap(({ env = [], command = [], args = [] }) => [
     ...env.flatMap(({ value }) => value ?? []),
@@ -141,15 +141,15 @@ interface BrokerPodLabels {
  */
 const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPodLabels, signal: AbortSignal) => {
   const { namespace } = client
-  const services = new Map<string, Promise<boolean>>()
+  const isBrokerByService = new Map<string, Promise<boolean>>()
 
   const isBrokerService = async (name: string, port: number): Promise<boolean> => {
     const service = await nullIfNotFound(getResource(client, 'services', name, signal))
     const selector = service?.spec?.selector ?? {}
-    const ours =
+    const selectsBrokers =
       labels.some((each) => isLabelSubset(selector, each)) ||
       getPodRoles(selector, undefined, selectors).includes('broker')
-    return service !== null && ours && hasClientPort(service, port)
+    return service !== null && selectsBrokers && hasClientPort(service, port)
   }
 
   const isClusterAddress = async (host: string, port: number): Promise<boolean> => {
@@ -158,16 +158,18 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
       const name = target.kind === 'pod' ? target.subdomain : target.service
       if (name === null || target.namespace !== namespace) continue
       const key = `${name}:${port}`
-      const known = services.get(key) ?? isBrokerService(name, port)
-      services.set(key, known)
-      if (await known) return true
+      const isBroker = isBrokerByService.get(key) ?? isBrokerService(name, port)
+      isBrokerByService.set(key, isBroker)
+      if (await isBroker) return true
     }
     return false
   }
 
   const findAddress = async (texts: readonly string[]): Promise<string | null> => {
-    const found = new Set(texts.flatMap((text) => Array.from(text.matchAll(ADDRESS_PATTERN), ([address]) => address)))
-    for (const address of found) {
+    const addresses = new Set(
+      texts.flatMap((text) => Array.from(text.matchAll(ADDRESS_PATTERN), ([address]) => address)),
+    )
+    for (const address of addresses) {
       const colon = address.lastIndexOf(':')
       if (await isClusterAddress(address.slice(0, colon), Number(address.slice(colon + 1)))) return address
     }
@@ -205,6 +207,7 @@ const isSwitchedOff = ({ object }: ScalableKubeWorkload): boolean =>
 const isPartOfKafka = ({ object }: ScalableKubeWorkload): boolean =>
   object.metadata?.labels?.['strimzi.io/kind'] === 'Kafka'
 
+/** The Deployments and StatefulSets (`all`) of one namespace, with its pods and autoscalers. */
 interface NamespaceWorkloads {
   readonly client: KubeClient
   readonly all: readonly ScalableKubeWorkload[]
@@ -239,10 +242,10 @@ const countActivePods = (
   pods: readonly V1Pod[],
 ): Known<number> => {
   if ((spec?.replicas ?? 1) === 0) {
-    const left = pods.filter(
+    const stopping = pods.filter(
       (pod) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}) && !hasPodEnded(pod),
     )
-    return known(left.length, 'Pods')
+    return known(stopping.length, 'Pods')
   }
   const isCurrent = (status?.observedGeneration ?? 0) >= (metadata?.generation ?? 0)
   return known(isCurrent ? (status?.readyReplicas ?? 0) : 0, 'its status')
@@ -277,11 +280,13 @@ const formatWorkloadName = ({ kind, object }: ScalableKubeWorkload): string =>
   `${kind.toLowerCase()}/${object.metadata?.name ?? ''}`
 
 interface NamedWorkload extends Pick<KafkaApplication, 'name' | 'selectedBy'> {
+  /** The namespace that has the workload. */
   readonly space: NamespaceWorkloads
 }
 
 /**
- * The Deployments that a pattern such as `shop/*` selects, apart from those that the configuration names one by one.
+ * Returns the Deployments that a pattern such as `shop/*` selects, apart from those that the configuration names one by
+ * one. `leftOut` names those that the pattern does not select, each with the reason.
  */
 const selectDeployments = (
   space: NamespaceWorkloads,
@@ -299,21 +304,22 @@ const selectDeployments = (
 }
 
 /**
- * Finds the workloads that the configuration names, also in other namespaces. One that is named directly keeps that
- * spelling.
+ * Finds the workloads that the configuration names, also in other namespaces. One that is named directly, and not by a
+ * pattern, keeps the name as the configuration writes it.
  */
 const findNamedWorkloads = async (
-  own: NamespaceWorkloads,
-  named: readonly string[],
+  ownSpace: NamespaceWorkloads,
+  configuredNames: readonly string[],
   selectors: RoleSelectors,
   signal: AbortSignal,
 ): Promise<ReadonlyMap<ScalableKubeWorkload, NamedWorkload>> => {
-  const others = listOtherNamespaces(named, own.client.namespace).map(({ namespace, hasStatefulSets }) =>
-    readNamespaceWorkloads({ ...own.client, namespace }, hasStatefulSets, signal),
+  const otherSpaces = listOtherNamespaces(configuredNames, ownSpace.client.namespace).map(
+    ({ namespace, hasStatefulSets }) =>
+      readNamespaceWorkloads({ ...ownSpace.client, namespace }, hasStatefulSets, signal),
   )
-  const spaces = [own, ...(await Promise.all(others))]
-  const entries = named.flatMap((text) => {
-    const parsed = parseWorkloadName(text, own.client.namespace)
+  const spaces = [ownSpace, ...(await Promise.all(otherSpaces))]
+  const entries = configuredNames.flatMap((text) => {
+    const parsed = parseWorkloadName(text, ownSpace.client.namespace)
     const space = spaces.find(({ client }) => client.namespace === parsed?.namespace)
     return parsed === null || space === undefined ? [] : [{ ...parsed, text, space }]
   })
@@ -326,7 +332,7 @@ const findNamedWorkloads = async (
 
   for (const { space, namespace, text } of entries.filter(({ name }) => name === ALL_DEPLOYMENTS)) {
     const { workloads, ...selectedBy } = selectDeployments(space, text, found, selectors)
-    const prefix = space === own ? '' : `${namespace}/`
+    const prefix = space === ownSpace ? '' : `${namespace}/`
     for (const workload of workloads)
       found.set(workload, { space, name: `${prefix}${formatWorkloadName(workload)}`, selectedBy })
   }
@@ -340,33 +346,42 @@ const findNamedWorkloads = async (
 export const listKubeApplications = async (
   client: KubeClient,
   selectors: RoleSelectors,
-  named: readonly string[],
+  configuredNames: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly KafkaApplication[]> => {
-  const own = await readNamespaceWorkloads(client, true, signal)
-  const given = await findNamedWorkloads(own, named, selectors, signal)
-  const brokers = own.all.filter(({ object }) => getTemplateRoles(object, selectors).includes('broker'))
+  const ownSpace = await readNamespaceWorkloads(client, true, signal)
+  const configured = await findNamedWorkloads(ownSpace, configuredNames, selectors, signal)
+
+  const brokers = ownSpace.all.filter(({ object }) => getTemplateRoles(object, selectors).includes('broker'))
   const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
   const findAddress = createAddressFinder(client, { labels, selectors }, signal)
-  const found = own.all.filter(
+
+  const candidates = ownSpace.all.filter(
     (each) =>
-      !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each) && !isPartOfKafka(each),
+      !configured.has(each) &&
+      !isClusterWorkload(each.object, selectors) &&
+      !isSwitchedOff(each) &&
+      !isPartOfKafka(each),
   )
   const findServiceRole = ({ object }: ScalableKubeWorkload) =>
     SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
-  const others = found.map(async (workload): Promise<readonly KafkaApplication[]> => {
+
+  const detected = candidates.map(async (workload): Promise<readonly KafkaApplication[]> => {
     const name = formatWorkloadName(workload)
     const role = findServiceRole(workload)
-    if (role !== undefined) return [toApplication(own, workload, { name, role, because: 'it keeps its data in Kafka' })]
+    if (role !== undefined)
+      return [toApplication(ownSpace, workload, { name, role, because: 'it keeps its data in Kafka' })]
     if (getSavedReplicas(workload.object) !== null)
-      return [toApplication(own, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
+      return [toApplication(ownSpace, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
     const spec = workload.object.spec?.template.spec
-    const address = named.length > 0 || spec === undefined ? null : await findAddress(spec)
+    // If the configuration names applications, kdr does not look for further ones by their settings.
+    const address = configuredNames.length > 0 || spec === undefined ? null : await findAddress(spec)
     return address === null
       ? []
-      : [toApplication(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
+      : [toApplication(ownSpace, workload, { name, role: 'application', because: `its settings name ${address}` })]
   })
-  const chosen = [...given].map(([workload, { space, name, selectedBy }]) => ({
+
+  const configuredApplications = [...configured].map(([workload, { space, name, selectedBy }]) => ({
     ...toApplication(space, workload, {
       name,
       role: findServiceRole(workload) ?? 'application',
@@ -376,9 +391,9 @@ export const listKubeApplications = async (
   }))
 
   return [
-    ...chosen,
-    ...(await Promise.all(others)).flat(),
-    ...(await listStrimziApplications(client, own.pods, signal)),
+    ...configuredApplications,
+    ...(await Promise.all(detected)).flat(),
+    ...(await listStrimziApplications(client, ownSpace.pods, signal)),
   ]
 }
 
@@ -389,8 +404,10 @@ type KubeApplicationRef = Pick<KafkaApplication, 'name' | 'version'>
 interface KubeScaleChange {
   /** The new number of replicas, or null to keep the current one. */
   readonly replicas: number | null
-  /** Returns null where there is nothing to write. An annotation with null is removed. */
-  readonly annotate: (now: KubeWorkloadObject) => Readonly<Record<string, string | null>> | null
+  /**
+   * Returns the annotations to write, or null to write nothing at all. An annotation with the value null is removed.
+   */
+  readonly annotate: (current: KubeWorkloadObject) => Readonly<Record<string, string | null>> | null
 }
 
 /** Changes a workload's replicas and annotations in one write. Throws `workload-changed`. */
@@ -403,8 +420,8 @@ export const scaleAndAnnotate = async (
   const { apps, namespace } = client
   const { kind, name } = workload
   const spec = change.replicas === null ? null : { replicas: change.replicas }
-  await updateKubeWorkload(client, workload, spec, signal, async (resourceVersion, now) => {
-    const annotations = change.annotate(now)
+  await updateKubeWorkload(client, workload, spec, signal, async (resourceVersion, current) => {
+    const annotations = change.annotate(current)
     if (annotations === null) return
     const body = { metadata: { resourceVersion, annotations }, ...(spec && { spec }) }
     const params = { name, namespace, body, fieldManager: KDR_FIELD_MANAGER }
@@ -427,8 +444,8 @@ const scaleApplication = async (
   change: KubeScaleChange,
   signal: AbortSignal,
 ): Promise<void> => {
-  const found = parseWorkloadName(name, client.namespace)
-  if (found === null)
+  const workload = parseWorkloadName(name, client.namespace)
+  if (workload === null)
     throw new KdrError(`${name} is not the name of a Deployment or StatefulSet`, {
       code: 'no-such-application',
       exit: 'usage',
@@ -436,8 +453,8 @@ const scaleApplication = async (
 
   try {
     await scaleAndAnnotate(
-      { ...client, namespace: found.namespace },
-      { kind: found.kind, name: found.name, version },
+      { ...client, namespace: workload.namespace },
+      { kind: workload.kind, name: workload.name, version },
       change,
       signal,
     )
@@ -455,8 +472,8 @@ const scaleApplication = async (
 /** Scales to 0 and records the former replicas. A workload that was already at 0 is left unchanged. */
 const HOLD_AT_ZERO: KubeScaleChange = {
   replicas: 0,
-  annotate: (now) => {
-    const count = getSavedReplicas(now) ?? now.spec?.replicas ?? 1
+  annotate: (current) => {
+    const count = getSavedReplicas(current) ?? current.spec?.replicas ?? 1
     return count === 0 ? null : { [SAVED_REPLICAS_ANNOTATION]: String(count) }
   },
 }

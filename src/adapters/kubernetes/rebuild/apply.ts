@@ -67,6 +67,7 @@ const getPropertyField = (field: OpenApiField, key: string): OpenApiField => ({
 const hasStrategy = ({ schema }: OpenApiField, strategy: string): boolean =>
   schema['x-kubernetes-patch-strategy']?.split(',').includes(strategy) === true
 
+/** The three versions of a field: as it was applied last, as the manifest wants it, and as it is now (`live`). */
 interface ThreeWayVersions<T> {
   /** The field in the manifest that was applied last, or undefined if that did not have it. */
   readonly last: unknown
@@ -113,10 +114,12 @@ const buildItemsPatch = (
   const keysOf = (items: readonly KubeJsonObject[]) => items.map((item) => item[key])
   const [desiredKeys, liveKeys] = [keysOf(desired), keysOf(live)]
   const itemField = { ...field, schema: field.schema.items ?? {} }
+
   const changed = desired.flatMap((item, at) => {
-    const repeats = desiredKeys.slice(0, at).filter((each) => each === item[key]).length
+    // If a key occurs twice, the second desired item is compared with the second one of the other versions.
+    const earlierWithSameKey = desiredKeys.slice(0, at).filter((each) => each === item[key]).length
     const [lastItem, liveItem] = [lastItems, live].map(
-      (items) => items.filter((each) => each[key] === item[key])[repeats],
+      (items) => items.filter((each) => each[key] === item[key])[earlierWithSameKey],
     )
     if (liveItem === undefined) return [removeNulls(item)]
     const patch = buildMappingPatch(
@@ -126,6 +129,7 @@ const buildItemsPatch = (
     )
     return isEmpty(patch) ? [] : [{ [key]: item[key], ...patch }]
   })
+
   const removed = keysOf(lastItems).filter((each) => !desiredKeys.includes(each) && liveKeys.includes(each))
   const isInOrder = toKubectlJson(liveKeys.filter((each) => desiredKeys.includes(each))) === toKubectlJson(desiredKeys)
   if (changed.length + removed.length === 0 && isInOrder) return {}
@@ -141,7 +145,7 @@ const buildItemsPatch = (
   }
 }
 
-/** The entries that one field adds to the patch of its mapping. */
+/** Returns the entries that one field adds to the patch of its mapping. In a patch, null removes a field. */
 const buildFieldPatch = (
   name: string,
   { last, desired, live }: ThreeWayVersions<unknown>,
@@ -170,19 +174,22 @@ const buildMappingPatch = (
   field: OpenApiField,
   retainKeys: boolean,
 ): KubeJsonObject => {
-  const before = isKubeJsonObject(last) ? last : {}
-  const entries = Object.keys({ ...before, ...desired }).flatMap((name) => {
+  const lastMapping = isKubeJsonObject(last) ? last : {}
+  const entries = Object.keys({ ...lastMapping, ...desired }).flatMap((name) => {
     const versions = {
-      last: getOwnValue(before, name),
+      last: getOwnValue(lastMapping, name),
       desired: getOwnValue(desired, name),
       live: getOwnValue(live, name),
     }
     return Object.entries(buildFieldPatch(name, versions, getPropertyField(field, name)))
   })
-  const kept = Object.keys(desired).filter((name) => desired[name] !== null)
-  const retains =
-    retainKeys && kept.length > 0 && (entries.length > 0 || Object.keys(live).some((name) => !kept.includes(name)))
-  return { ...Object.fromEntries(entries), ...(retains ? { $retainKeys: kept.sort() } : {}) }
+
+  const desiredNames = Object.keys(desired).filter((name) => desired[name] !== null)
+  const needsRetainKeys =
+    retainKeys &&
+    desiredNames.length > 0 &&
+    (entries.length > 0 || Object.keys(live).some((name) => !desiredNames.includes(name)))
+  return { ...Object.fromEntries(entries), ...(needsRetainKeys ? { $retainKeys: desiredNames.sort() } : {}) }
 }
 
 const openApiCache = new WeakMap<KubeClient['config'], Map<string, Promise<OpenApiDocument>>>()
@@ -257,7 +264,7 @@ interface ScalableManifest extends KubeManifest {
 
 /**
  * Changes an application's manifest so that applying it starts no pod. An existing workload keeps its scale, and a new
- * one is created at 0. kdr scales them up later.
+ * one is created at 0. An annotation records the saved replicas, to which kdr scales the application up later.
  */
 const keepScaledDown = (desired: ScalableManifest, live: KubeManifest | null): KubeManifest => {
   const savedReplicas = live === null ? (desired.spec?.replicas ?? 1) : getSavedReplicas(live)

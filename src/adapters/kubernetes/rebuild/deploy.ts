@@ -51,16 +51,18 @@ const VOLUMES_SOURCE = 'PersistentVolumes'
  * The name stays on the volume, so that no other claim gets it.
  */
 const formatRebindCommand = ({ metadata, spec }: V1PersistentVolume): string => {
-  const kept = spec?.persistentVolumeReclaimPolicy === 'Retain' ? '' : '"persistentVolumeReclaimPolicy":"Retain",'
+  const retainField =
+    spec?.persistentVolumeReclaimPolicy === 'Retain' ? '' : '"persistentVolumeReclaimPolicy":"Retain",'
   return (
     `kubectl patch pv ${metadata?.name} --type merge -p ` +
-    `'{"spec":{${kept}"claimRef":{"uid":null,"resourceVersion":null}}}'`
+    `'{"spec":{${retainField}"claimRef":{"uid":null,"resourceVersion":null}}}'`
   )
 }
 
 type UnboundVolume = UnusedVolume & { readonly claim: string }
 
-const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnboundVolume => {
+/** Describes a volume without a claim. `isOurs` says that its former claim belonged to a StatefulSet of the cluster. */
+const toUnboundVolume = (volume: V1PersistentVolume, isOurs: boolean): UnboundVolume => {
   const { metadata, spec, status } = volume
   const claim = spec?.claimRef?.name ?? ''
   const what =
@@ -102,15 +104,18 @@ export const listUnboundVolumes = async (
   return unbound.flatMap((volume) => {
     const claim = volume.spec?.claimRef?.name ?? ''
     const isOurs = statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, claim))
-    return isOurs || statefulSets.length === 0 ? [toLooseVolume(volume, isOurs)] : []
+    // If no StatefulSet is left, kdr cannot tell whose claim it was, so every such volume of the namespace counts.
+    return isOurs || statefulSets.length === 0 ? [toUnboundVolume(volume, isOurs)] : []
   })
 }
 
-// Keeps old brokers out of a new cluster: they would not find their topics there, and would delete the last copies.
+// The code below keeps old brokers out of a new cluster. They would not find their topics there, and would delete the
+// last copies.
 
 const oldDataError = (message: string, hint: Message): KdrError =>
   new KdrError(message, { code: 'old-data', exit: 'refused', hint })
 
+/** Throws the refusal `old-data` if a volume has data, or if it exists and kdr could not read it. */
 const refuseOldVolume = (
   { name }: ClusterNode,
   { state, backing, path }: NodeVolume,
@@ -141,13 +146,14 @@ const refuseUnboundVolumes = async (
   lost: readonly string[],
   signal: AbortSignal,
 ): Promise<void> => {
-  const loose = (await listUnboundVolumes(client, selectors, signal)).find(
+  // If the user has declared a volume lost, that counts only if kdr cannot tell that the volume is this cluster's.
+  const blocking = (await listUnboundVolumes(client, selectors, signal)).find(
     ({ name, state }) => state.known || !lost.includes(name),
   )
-  if (loose !== undefined)
+  if (blocking !== undefined)
     throw oldDataError(
-      `volume ${loose.name} may hold data: ${loose.what}`,
-      `give the volume back to its claim: ${loose.giveBack}`,
+      `volume ${blocking.name} may hold data: ${blocking.what}`,
+      `give the volume back to its claim: ${blocking.giveBack}`,
     )
 }
 
@@ -197,7 +203,9 @@ const updateRebuildMarks = async (
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal)
 }
 
-/** Waits until every pod of these StatefulSets is ready. Throws `image-missing`, `start-failed`. */
+/**
+ * Waits until every pod is ready in the StatefulSets that `predicate` selects. Throws `image-missing`, `start-failed`.
+ */
 const waitForStatefulSets = async (
   { client, selectors }: KubeRebuildContext,
   predicate: (statefulSet: V1StatefulSet) => boolean,
@@ -209,6 +217,7 @@ const waitForStatefulSets = async (
     await updateRebuildMarks(client, statefulSets, signal)
     const unready = statefulSets.filter((statefulSet) => predicate(statefulSet) && !isStatefulSetReady(statefulSet))
     if (unready.length === 0) return true
+
     const { items } = await listResourcePage(client, 'pods', signal)
     const isUnready = ({ metadata }: V1Pod) =>
       unready.some(({ spec }) => matchesObjectSelector(spec?.selector, metadata?.labels ?? {}))
@@ -261,6 +270,7 @@ const waitForKindServed = (client: KubeClient, manifest: KubeManifest, signal: A
     signal,
   })
 
+/** Applies the manifests, and scales up the existing StatefulSets. Each StatefulSet of the cluster gets its mark. */
 const applyAndScale = async (
   context: KubeRebuildContext,
   { manifests, statefulSets }: KubeRebuildSource,
@@ -273,27 +283,36 @@ const applyAndScale = async (
       if (!isForbiddenNamespace(manifest, error)) throw error
     })
   }
+
   const scaled = statefulSets.map(({ statefulSet }) => statefulSet)
   const claims = await listStatefulSetClaims(client, scaled, signal)
   for (const { statefulSet, replicas } of statefulSets)
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal, replicas)
 }
 
+/**
+ * Splits a rebuild into the StatefulSets of `brokers` that are not in the quorum, and the rest, which comes `first`.
+ */
 const splitQuorumFromBrokers = (
   parts: KubeRebuildSource,
   selectors: RoleSelectors,
 ): Record<'first' | 'brokers', KubeRebuildSource> => {
-  const isLater = (statefulSet: V1StatefulSet) =>
+  const isBrokersOnly = (statefulSet: V1StatefulSet) =>
     isClusterWorkload(statefulSet, selectors) && !isQuorumStatefulSet(statefulSet, selectors)
-  const later = (manifest: KubeManifest) => manifest.kind === 'StatefulSet' && isLater(manifest as V1StatefulSet)
-  const laterSet = ({ statefulSet }: StatefulSetScale) => isLater(statefulSet)
+  const isBrokerManifest = (manifest: KubeManifest) =>
+    manifest.kind === 'StatefulSet' && isBrokersOnly(manifest as V1StatefulSet)
+  const isBrokerScale = ({ statefulSet }: StatefulSetScale) => isBrokersOnly(statefulSet)
   return {
     first: {
       ...parts,
-      manifests: parts.manifests.filter((each) => !later(each)),
-      statefulSets: parts.statefulSets.filter((each) => !laterSet(each)),
+      manifests: parts.manifests.filter((each) => !isBrokerManifest(each)),
+      statefulSets: parts.statefulSets.filter((each) => !isBrokerScale(each)),
     },
-    brokers: { ...parts, manifests: parts.manifests.filter(later), statefulSets: parts.statefulSets.filter(laterSet) },
+    brokers: {
+      ...parts,
+      manifests: parts.manifests.filter(isBrokerManifest),
+      statefulSets: parts.statefulSets.filter(isBrokerScale),
+    },
   }
 }
 
@@ -320,16 +339,22 @@ export const deployKubeCluster = async (
   // The deletion of a namespace releases its volumes, so it must end before the check for them.
   for (const { metadata } of plan.lostNamespaces) await waitForNamespaceDeletion(client, metadata.name, report, signal)
   await refuseUnboundVolumes(context, lost, signal)
+  // If an earlier rebuild has begun, the data on the claims is that of the new cluster.
   if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
+
   for (const namespace of plan.lostNamespaces) await createLostNamespace(client, namespace, signal)
   const existing = await listClusterStatefulSets(client, selectors, signal)
   for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost))
     await deleteLostClaim(client, claim, signal)
+
   const { first, brokers } = splitQuorumFromBrokers(plan.parts, selectors)
   await applyAndScale(context, first, signal)
   await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), registered, signal)
+
   await applyAndScale(context, brokers, signal)
   await waitForStatefulSets(context, () => true, registered, signal)
+
+  // `registered` asks Kafka whether every broker is registered. Only then is the rebuild finished.
   if (registered !== undefined)
     await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
   for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))

@@ -25,6 +25,7 @@ const NOT_FINITE_PATTERN = /^(?:[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$/
 const parseInteger = (text: string): number | bigint | null => {
   const [, sign, digits] = INTEGER_PATTERN.exec(text) ?? []
   if (digits === undefined) return null
+  // A leading 0 means octal, which BigInt writes as 0o.
   const value = BigInt(digits.replace(/^0(?=\d)/, '0o')) * (sign === '-' ? -1n : 1n)
   if (value < -(2n ** 63n) || value >= 2n ** (sign === '' ? 64n : 63n)) return null
   return Number.isSafeInteger(Number(value)) ? Number(value) : value
@@ -34,6 +35,7 @@ const parseInteger = (text: string): number | bigint | null => {
 const parsePlainScalar = (text: string): unknown => {
   if (YAML_KEYWORDS.has(text)) return YAML_KEYWORDS.get(text)
   if (NOT_FINITE_PATTERN.test(text)) return Number.NaN
+  // A number begins with a sign, a digit, or a dot and a digit. It may have underscores, as in 1_000.
   if (!/^(?:[-+\d]|\.\d+(?:_\d+)*(?:e.*)?$)/i.test(text)) return text
   const digits = text.replaceAll('_', '')
   return parseInteger(digits) ?? (FLOAT_PATTERN.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text)
@@ -94,14 +96,16 @@ const expandAliases = (document: unknown): unknown => {
     if (typeof value === 'string') return value.startsWith(MERGE_KEY_MARKER) ? '<<' : value
     if (Array.isArray(value)) return value.map(copy)
     if (!isKubeJsonObject(value)) return value
+    // The parser turns a key that is a mapping into the text `[object Object]`.
     if (Object.hasOwn(value, String({})))
       throw new Error('a key is itself a mapping, as in a template with {{ }} that was not rendered')
-    const own = Object.entries(value).map(([key, each]) => [key, copy(each)] as const)
+
+    const entries = Object.entries(value).map(([key, each]) => [key, copy(each)] as const)
     // JavaScript moves numeric keys to the front of an object. kdr assumes that they were written below `<<`, as is
     // usual.
-    const numbered = own.filter(([key]) => /^\d+$/.test(key))
+    const numbered = entries.filter(([key]) => /^\d+$/.test(key))
     return Object.fromEntries([
-      ...own.flatMap(([key, each]) =>
+      ...entries.flatMap(([key, each]) =>
         key.startsWith(MERGE_KEY_MARKER) ? mergedEntries(each) : [[key, each] as const],
       ),
       ...numbered,
@@ -116,6 +120,7 @@ const decodeText = (bytes: Buffer): string => {
   const mark = bytes.subarray(0, 2).toString('hex')
   if (mark === 'fffe') return new TextDecoder('utf-16le').decode(bytes)
   if (mark === 'feff')
+    // Big-endian text is swapped into little-endian. `& ~1` drops an odd last byte, on which `swap16` would throw.
     return new TextDecoder('utf-16le').decode(Buffer.from(bytes.subarray(0, bytes.length & ~1)).swap16())
   return new TextDecoder().decode(bytes)
 }
@@ -124,6 +129,7 @@ const decodeText = (bytes: Buffer): string => {
 const splitJsonDocuments = (text: string): readonly string[] => {
   const starts = [0]
   let depth = 0
+  // The pattern also matches whole strings, so that the braces inside them are not counted.
   for (const { 0: token, index } of text.matchAll(/"(?:[^"\\]|\\.)*"|\}\s*(?=\{)|[{}]/g)) {
     if (token === '{') depth += 1
     if (token.startsWith('}')) depth -= 1
@@ -171,6 +177,7 @@ const RENDER_COMMANDS: Readonly<Record<string, (folder: string) => string>> = {
   'Chart.yaml': (folder) => `helm template RELEASE ${shellQuote(folder)} > kafka.yaml`,
 }
 
+/** Returns the file itself, or the YAML and JSON files directly in a folder. Throws `bad-deployment`. */
 const listManifestFiles = (path: string): readonly string[] => {
   if (!existsSync(path))
     throw badDeploymentError(`${path} does not exist`, 'name existing files or folders: --deployment PATH')
@@ -240,14 +247,15 @@ const APPLY_STAGES = [
 ]
 
 /**
- * Groups in the order to apply them: an object needs only objects of earlier groups. Each group keeps the order of the
- * files.
+ * Groups manifests in the order in which to apply them, so that an object needs only objects of earlier groups. Each
+ * group keeps the order of the files.
  */
 export const groupByApplyStage = (manifests: readonly KubeManifest[]): readonly (readonly KubeManifest[])[] => [
   ...APPLY_STAGES.map((kinds) => manifests.filter(({ kind }) => kinds.includes(kind))),
   manifests.filter(({ kind }) => !APPLY_STAGES.flat().includes(kind)),
 ]
 
+/** Identifies an object by its API group, kind, namespace and name. The version of the API does not count. */
 const getObjectKey = ({ apiVersion, kind, metadata }: KubeManifest): string =>
   [apiVersion.split('/').at(-2), kind, metadata.namespace, metadata.name].join(' ')
 
@@ -256,12 +264,14 @@ const getObjectKey = ({ apiVersion, kind, metadata }: KubeManifest): string =>
  * the last counts. Throws `bad-deployment`.
  */
 export const readKubeManifests = (paths: readonly string[], namespace: string): readonly KubeManifest[] => {
-  const read = paths
+  const manifests = paths
     .flatMap(listManifestFiles)
     .flatMap(readManifestFile)
     .map((object) => ({
       ...object,
       metadata: { ...object.metadata, namespace: object.metadata.namespace || namespace },
     }))
-  return groupByApplyStage([...new Map(read.map((manifest) => [getObjectKey(manifest), manifest])).values()]).flat()
+  return groupByApplyStage([
+    ...new Map(manifests.map((manifest) => [getObjectKey(manifest), manifest])).values(),
+  ]).flat()
 }

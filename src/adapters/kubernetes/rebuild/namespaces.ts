@@ -32,7 +32,10 @@ export const toNamespaceManifest = (name: string, manifests: readonly KubeManife
   return { apiVersion: 'v1', kind: 'Namespace', metadata }
 }
 
-/** The namespaces of these objects that are gone or being deleted. One that kdr may not read counts as present. */
+/**
+ * Returns a manifest for each namespace of these objects that is lost, which means gone or being deleted. One that kdr
+ * may not read counts as present.
+ */
 export const listLostNamespaces = async (
   client: KubeClient,
   manifests: readonly KubeManifest[],
@@ -56,6 +59,8 @@ export const createLostNamespace = async (
   dryRun = false,
 ): Promise<void> => {
   const { name, annotations } = namespace.metadata
+  // This annotation stands in for the namespace's UID, so that the run keeps the identity and the lock that it began
+  // with.
   const identity = name === client.namespace && { [IDENTITY_ANNOTATION]: toLostNamespaceId(client) }
   const metadata = { ...namespace.metadata, annotations: { ...annotations, ...identity } }
   await createKubeObject(client, { ...namespace, metadata }, signal, { dryRun }).catch((cause: unknown) => {

@@ -21,11 +21,11 @@ interface PodObjectReference {
 const nameIfRequired = (kind: string, { name, optional }: PodObjectReference): string | null =>
   name && optional !== true ? `${kind} ${name}` : null
 
-/** The objects without which the pod does not start. In a manifest, any field may be null. */
+/** Lists the objects without which the pod does not start. In a manifest, any field may be null. */
 const listRequiredObjects = (spec: V1PodSpec): readonly string[] => {
   const containers = [...(spec.initContainers ?? []), ...(spec.containers ?? [])]
   const volumes = spec.volumes ?? []
-  const pairs = [
+  const secretsAndConfigMaps = [
     ...containers.flatMap(({ env, envFrom }) => [
       ...(env ?? []).map(({ valueFrom }) => [valueFrom?.secretKeyRef, valueFrom?.configMapKeyRef]),
       ...(envFrom ?? []).map(({ secretRef, configMapRef }) => [secretRef, configMapRef]),
@@ -38,9 +38,9 @@ const listRequiredObjects = (spec: V1PodSpec): readonly string[] => {
 
   return compact([
     nameIfRequired('ServiceAccount', { name: spec.serviceAccountName }),
-    ...pairs.flatMap(([secret, map]) => [
+    ...secretsAndConfigMaps.flatMap(([secret, configMap]) => [
       nameIfRequired('Secret', secret ?? {}),
-      nameIfRequired('ConfigMap', map ?? {}),
+      nameIfRequired('ConfigMap', configMap ?? {}),
     ]),
     ...volumes.map((each) => nameIfRequired('PersistentVolumeClaim', { name: each.persistentVolumeClaim?.claimName })),
   ])
@@ -53,11 +53,13 @@ interface SecretSourceManifest extends KubeManifest {
 /** The kinds whose controllers create a Secret. */
 const SECRET_SOURCE_KINDS = ['Certificate', 'ExternalSecret', 'SealedSecret']
 
+/** Names the object that applying a manifest brings into being. For a Certificate, for example, that is its Secret. */
 const nameCreatedObject = ({ kind, metadata, spec }: SecretSourceManifest): string =>
   SECRET_SOURCE_KINDS.includes(kind)
     ? `Secret ${spec?.secretName ?? spec?.target?.name ?? metadata.name}`
     : `${kind} ${metadata.name}`
 
+/** Returns an obstacle for each workload whose pods need an object that no manifest creates. */
 export const findMissingObjects = (manifests: readonly KubeManifest[]): readonly RebuildObstacle[] =>
   manifests.flatMap((manifest) => {
     const { kind, metadata } = manifest
@@ -72,6 +74,7 @@ export const findMissingObjects = (manifests: readonly KubeManifest[]): readonly
     return [{ why, fix: 'add the missing objects to the deployment files' }]
   })
 
+/** Returns all obstacles: the missing objects, and a namespace that kdr may not create, which a dry run shows. */
 export const findKubeObstacles = async (
   client: KubeClient,
   files: readonly string[],

@@ -42,15 +42,15 @@ const refuseOtherBrokers = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const kafka = listSavedObjects(source, 'Kafka')[0]?.metadata.name
-  const other = (await listResources(client, 'pods', signal)).find(
+  const otherBroker = (await listResources(client, 'pods', signal)).find(
     (pod) =>
       pod.metadata?.deletionTimestamp === undefined &&
       pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] !== kafka &&
       getRolesOfPod(pod, selectors).includes('broker'),
   )
-  if (other === undefined) return
+  if (otherBroker === undefined) return
   throw badDeploymentError(
-    `${source.name} is a backup of Kafka ${kafka}, but broker ${other.metadata?.name} belongs to another cluster`,
+    `${source.name} is a backup of Kafka ${kafka}, but broker ${otherBroker.metadata?.name} belongs to another cluster`,
     advise`to rebuild ${kafka} beside it, set selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${kafka} } in the configuration.
       To restore into that cluster: ${kdr('backup', 'restore', source.name, 'all')}`,
   )
@@ -65,12 +65,16 @@ const noNamespaceError = (name: string): KdrError =>
 export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspector): KubeRebuild => {
   const { client, selectors } = context
   const { namespace: name } = client
+  // These two change during a run: `source` is the backup that `saved.use` has chosen, and `allowLostNamespace` sets
+  // `mayBeLost`.
   let source: SavedDeploymentSource | null = null
   let mayBeLost = false
 
   return {
     readNamespaceId: async (signal) => {
       const namespace = await readNamespace(client, name, signal)
+      // A run that will create the namespace uses a made-up id. It then stores that id in the annotation that is read
+      // below.
       if ((mayBeLost || source !== null) && isNamespaceLost(namespace)) return toLostNamespaceId(client)
       if (namespace === null) throw noNamespaceError(name)
       return namespace.metadata?.annotations?.[IDENTITY_ANNOTATION] ?? namespace.metadata?.uid
@@ -97,8 +101,8 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
         listReads: (encrypted, signal) => listBackupReads(client, encrypted, signal),
         support: (signal) => readStrimziSupport(client, source, signal),
         isOwn: (brokers, saved) => isBackupOfNamespace(name, brokers, saved),
-        use: (given) => {
-          source = given
+        use: (chosenSource) => {
+          source = chosenSource
         },
       },
     },

@@ -1,4 +1,5 @@
-// What a rebuild of the cluster would create and change: from its manifests, or from its remaining StatefulSets.
+// Plans what a rebuild of the cluster would create and change, from its manifests or from its remaining StatefulSets. A
+// rebuild mark is the annotation that each StatefulSet has while a rebuild is unfinished.
 
 import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
@@ -47,10 +48,11 @@ const HIDDEN_VALUE = '(hidden)'
 /** An empty mapping has a meaning: as a rule of a NetworkPolicy, it admits everything. */
 const EMPTY_MAPPING = '{}'
 
-/** Items with a name are compared by that name, so that a new item at the front does not change all others. */
+/** Returns the key of a list's item: its name if it has one, so that a new first item does not change all others. */
 const getItemKey = (value: unknown, at: number): string =>
   isKubeJsonObject(value) && typeof value['name'] === 'string' ? value['name'] : String(at)
 
+/** Lists the values in an object with their paths, such as `spec.replicas`. A text gives one entry for each line. */
 const flattenSettings = (value: unknown, path: string): readonly (readonly [string, string])[] => {
   if (Array.isArray(value))
     return value.flatMap((each, at) => flattenSettings(each, `${path}[${getItemKey(each, at)}]`))
@@ -81,12 +83,12 @@ const toSettingsMap = (object: unknown): ReadonlyMap<string, string> => {
 }
 
 /**
- * The difference between two versions of an object, one line for each setting, without secrets and without the API
- * server's own fields. Empty: no difference.
+ * Returns the difference between two versions of an object, one line for each setting. It hides secrets, and leaves out
+ * the API server's own fields. The list is empty if nothing differs.
  */
 export const diffKubeObjects = (before: unknown, after: unknown): readonly string[] => {
-  const [old, now] = [toSettingsMap(before), toSettingsMap(after)]
-  const isSecret = old.get('kind') === 'Secret'
+  const [oldSettings, newSettings] = [toSettingsMap(before), toSettingsMap(after)]
+  const isSecret = oldSettings.get('kind') === 'Secret'
 
   const formatSetting = (path: string, value: string): string => {
     const hides =
@@ -94,15 +96,15 @@ export const diffKubeObjects = (before: unknown, after: unknown): readonly strin
     return `${path}: ${hides ? HIDDEN_VALUE : value}`
   }
 
-  const paths = [...new Set([...old.keys(), ...now.keys()])]
+  const paths = [...new Set([...oldSettings.keys(), ...newSettings.keys()])]
   return paths.flatMap((path) => {
-    const [was, is] = [old.get(path), now.get(path)]
-    if (was === is) return []
+    const [oldValue, newValue] = [oldSettings.get(path), newSettings.get(path)]
+    if (oldValue === newValue) return []
     // If an empty mapping was filled or emptied, the lines for its fields already show that.
-    if ((was ?? is) === EMPTY_MAPPING && paths.some((other) => other.startsWith(`${path}.`))) return []
+    if ((oldValue ?? newValue) === EMPTY_MAPPING && paths.some((other) => other.startsWith(`${path}.`))) return []
     return compact([
-      was !== undefined && `- ${formatSetting(path, was)}`,
-      is !== undefined && `+ ${formatSetting(path, is)}`,
+      oldValue !== undefined && `- ${formatSetting(path, oldValue)}`,
+      newValue !== undefined && `+ ${formatSetting(path, newValue)}`,
     ])
   })
 }
@@ -114,6 +116,7 @@ export interface KubeRebuildContext {
 
 /** What a rebuild works from: either manifests to apply, or existing StatefulSets to scale. */
 export interface KubeRebuildSource extends Pick<DeploymentPlan, 'createsTopics'> {
+  /** Names the source for the user. */
   readonly source: string
   readonly manifests: readonly KubeManifest[]
   readonly statefulSets: readonly StatefulSetScale[]
@@ -143,10 +146,12 @@ const resolveRebuildSource = async (
   signal: AbortSignal,
 ): Promise<KubeRebuildSource> => {
   const { namespace } = context.client
+
   const broker = files.length === 0 ? await findOperatorBroker(context, signal) : undefined
   const isStrimzi = broker?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] !== undefined
   if (broker !== undefined)
     return { source: 'their operator', manifests: [], statefulSets: [], ...(isStrimzi && { createsTopics: true }) }
+
   if (files.length === 0)
     return {
       source: `the StatefulSets of namespace ${namespace}`,
@@ -220,6 +225,7 @@ interface PlannedManifest {
   readonly live?: KubeManifest
 }
 
+/** Lists the manifests' other workloads, such as applications, that should run but have no ready pod. */
 const findStoppedServices = (
   context: KubeRebuildContext,
   planned: readonly PlannedManifest[],
@@ -268,9 +274,10 @@ const planManifest = async (
 ): Promise<PlannedManifest> => {
   const what = `${manifest.kind} ${manifest.metadata.name}`
   const live = await readLiveObject(client, manifest, signal)
-  const isPending = ({ manifest: other, change }: PlannedManifest) =>
+
+  const isNotAppliedYet = ({ manifest: other, change }: PlannedManifest) =>
     change?.change === 'create' || (change !== null && other.kind === 'CustomResourceDefinition')
-  if (earlier.some((other) => isPending(other) && dependsOn(manifest, other.manifest)))
+  if (earlier.some((other) => isNotAppliedYet(other) && dependsOn(manifest, other.manifest)))
     return { manifest, change: { what, change: live === null ? 'create' : 'change', diff: [] } }
 
   const result = await applyLikeKubectl(
@@ -280,6 +287,7 @@ const planManifest = async (
     signal,
   )
   if (live === null) return { manifest, change: { what, change: 'create', diff: [] } }
+  // Each line of the diff begins with `+ ` or `- `. The object's name goes after that sign.
   const diff = diffKubeObjects(live, result).map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`)
   return { manifest, live, change: diff.length === 0 ? null : { what, change: 'change', diff } }
 }
@@ -290,9 +298,9 @@ const planManifests = async (
   lostNamespaces: readonly KubeManifest[],
   signal: AbortSignal,
 ): Promise<readonly PlannedManifest[]> => {
-  const planAll = (some: readonly KubeManifest[], earlier: readonly PlannedManifest[]) =>
+  const planAll = (stage: readonly KubeManifest[], earlier: readonly PlannedManifest[]) =>
     Promise.all(
-      some.map((manifest) =>
+      stage.map((manifest) =>
         planManifest(context, manifest, earlier, signal).catch((error: unknown): PlannedManifest => {
           if (!isForbiddenNamespace(manifest, error)) throw error
           return { manifest, change: null, isSkipped: true }
@@ -315,14 +323,23 @@ const planManifests = async (
 }
 
 const planScaling = ({ statefulSet, replicas }: StatefulSetScale): readonly DeploymentChange[] => {
-  const now = statefulSet.spec?.replicas ?? 1
+  const current = statefulSet.spec?.replicas ?? 1
   const what = `StatefulSet ${statefulSet.metadata?.name}`
-  return now === replicas
+  return current === replicas
     ? []
-    : [{ what, change: 'change', diff: [`- ${what} spec.replicas: ${now}`, `+ ${what} spec.replicas: ${replicas}`] }]
+    : [
+        {
+          what,
+          change: 'change',
+          diff: [`- ${what} spec.replicas: ${current}`, `+ ${what} spec.replicas: ${replicas}`],
+        },
+      ]
 }
 
-/** Returns what a rebuild would create and change. It changes nothing itself. */
+/**
+ * Returns what a rebuild would create and change. It changes nothing itself. `parts` has the manifests or StatefulSets
+ * to work from, and `begun` is set if the rebuild continues an interrupted one.
+ */
 export const planKubeRebuild = async (
   context: KubeRebuildContext,
   files: readonly string[],
@@ -332,29 +349,32 @@ export const planKubeRebuild = async (
 > => {
   const existing = await listClusterStatefulSets(context.client, context.selectors, signal)
   const parts = await resolveRebuildSource(context, files, existing, signal)
-  const created = parts.manifests.filter(
+  const newStatefulSets = parts.manifests.filter(
     (each) =>
       isClusterManifest(each, context) && !existing.some(({ metadata }) => metadata?.name === each.metadata.name),
   )
-  await refuseOrphanedClaims(context.client, created as readonly V1StatefulSet[], signal)
+  await refuseOrphanedClaims(context.client, newStatefulSets as readonly V1StatefulSet[], signal)
+
   const claims = await listStatefulSetClaims(context.client, existing, signal)
-  const lost = claims.filter(isClaimLost).map(
+  const lostClaimChanges = claims.filter(isClaimLost).map(
     ({ metadata }): DeploymentChange => ({
       what: `volume claim ${metadata?.name}, whose volume is gone`,
       change: 'create',
       diff: [],
     }),
   )
+
   const lostNamespaces = await listLostNamespaces(context.client, parts.manifests, signal)
-  const applied = await planManifests(context, parts.manifests, lostNamespaces, signal)
-  const skipped = applied
+  const planned = await planManifests(context, parts.manifests, lostNamespaces, signal)
+  const skipped = planned
     .filter(({ isSkipped }) => isSkipped)
     .map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
   const changes = [
-    ...lost,
-    ...applied.flatMap(({ change }) => change ?? []),
+    ...lostClaimChanges,
+    ...planned.flatMap(({ change }) => change ?? []),
     ...parts.statefulSets.flatMap(planScaling),
   ]
+
   const begun = isRebuildResumable(
     existing,
     claims,
@@ -365,7 +385,7 @@ export const planKubeRebuild = async (
 
   // If nothing else is left to do, kdr was interrupted before it saw the brokers registered. The only remaining change
   // is to wait for that, and then to remove the rebuild marks.
-  const end: DeploymentChange = {
+  const finishRebuild: DeploymentChange = {
     what: `the record of the rebuild on ${marked.join(', ')}: it is finished once every broker is registered`,
     change: 'change',
     diff: [],
@@ -376,9 +396,9 @@ export const planKubeRebuild = async (
     digest: computeDigest(parts),
     parts,
     lostNamespaces,
-    ...findStoppedServices(context, applied),
-    ...planHelmAdoptions(context, files, applied),
-    changes: changes.length === 0 && begun ? [end] : changes,
+    ...findStoppedServices(context, planned),
+    ...planHelmAdoptions(context, files, planned),
+    changes: changes.length === 0 && begun ? [finishRebuild] : changes,
     ...(skipped.length === 0 ? {} : { skipped }),
     ...(begun ? { begun: true as const } : {}),
     ...(parts.createsTopics && { createsTopics: true }),

@@ -1,5 +1,5 @@
-// The cluster's StatefulSets during a rebuild: which they are, how many pods each needs, their volume claims, and the
-// mark that lets an interrupted rebuild continue.
+// Handles the cluster's StatefulSets during a rebuild. It finds them and their volume claims, works out how many pods
+// each needs, and reads the mark that lets an interrupted rebuild continue.
 import type { V1Deployment, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
@@ -26,11 +26,11 @@ export type ScalableKubeWorkload =
 export const isClusterWorkload = (object: V1Deployment | V1StatefulSet, selectors: RoleSelectors): boolean =>
   hasStatefulRole(getTemplateRoles(object, selectors))
 
-/** Whether the StatefulSet is the quorum: kdr starts brokers after it is ready. */
+/** Returns whether the StatefulSet runs the quorum. kdr starts the brokers only after it is ready. */
 export const isQuorumStatefulSet = (statefulSet: V1StatefulSet, selectors: RoleSelectors): boolean =>
   getTemplateRoles(statefulSet, selectors).some((role) => role === 'controller' || role === 'zookeeper')
 
-/** StatefulSets of the cluster itself, sorted by name. */
+/** Lists the StatefulSets of brokers, controllers and ZooKeeper servers. */
 export const listClusterStatefulSets = async (
   client: KubeClient,
   selectors: RoleSelectors,
@@ -100,13 +100,13 @@ export const planStatefulSetScales = (
   })
 }
 
-// Finds the volume claims of the cluster's StatefulSets, and deletes claims whose volume is gone: no pod
-// can start on such a claim, and the StatefulSet creates a new one only after that.
+// The code below finds the volume claims of the cluster's StatefulSets, and deletes those whose volume is gone. No pod
+// can start on such a claim, and the StatefulSet creates a new one only once it is deleted.
 
 /** Kubernetes calls a claim `Lost` when its volume object no longer exists. */
 export const isClaimLost = ({ status }: V1PersistentVolumeClaim): boolean => status?.phase === 'Lost'
 
-/** Claims that these StatefulSets created, or would use. */
+/** Lists the existing claims that these StatefulSets have created, or would use. */
 export const listStatefulSetClaims = async (
   client: KubeClient,
   statefulSets: readonly V1StatefulSet[],
@@ -125,6 +125,7 @@ export const countFormerPods = async (client: KubeClient, statefulSet: V1Statefu
   const peers = listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet))
   const claims = peers.length > 0 ? [] : await listStatefulSetClaims(client, [statefulSet], signal)
   const { first } = getOrdinalRange(statefulSet)
+  // If the first ordinal is 3 and the highest one found is 5, there were 3 pods.
   return Math.max(first, ...peers, ...claims.map(({ metadata }) => parsePodOrdinal(metadata?.name ?? ''))) + 1 - first
 }
 
@@ -142,6 +143,7 @@ export const deleteLostClaim = async (
   await client.call(signal, action, (options) =>
     core.deleteNamespacedPersistentVolumeClaim({ name, namespace, body: { preconditions: { uid } } }, options),
   )
+
   const { items } = await listResourcePage(client, 'pods', signal)
   for (const pod of items) {
     if (pod.spec?.volumes?.some(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName === name) !== true)
@@ -174,14 +176,15 @@ export const refuseOrphanedClaims = async (
   )
 }
 
-// The mark on the StatefulSets of a cluster that is being rebuilt. It names the claims that hold the new cluster's
-// data. An interrupted rebuild continues with those, however old they are; any other disk belongs to the old cluster.
+// The code below handles the mark, an annotation on the StatefulSets of a cluster that is being rebuilt. It names the
+// claims that have the new cluster's data. An interrupted rebuild continues with those, however old they are. Any other
+// disk belongs to the old cluster.
 
 export const REBUILD_ANNOTATION = 'kdr.dev/rebuilding'
 
 /**
- * How long a mark is valid if it names no claim of the quorum. An older kdr wrote such a mark, or one that was stopped
- * early. After this time, the cluster may already be in use.
+ * How long a mark is valid if it names no claim of the quorum. Such a mark comes from an older kdr, or from a rebuild
+ * that was stopped early. After this time, the cluster may already be in use.
  */
 const EMPTY_MARK_TTL_MS: Millis = hours(24)
 
@@ -215,7 +218,7 @@ export const hasRebuildMark = (statefulSet: V1StatefulSet): boolean => parseRebu
 const isClaimInMark = (statefulSet: V1StatefulSet, claim: KubeVolumeClaim): boolean =>
   parseRebuildMark(statefulSet)?.claims.includes(getClaimUid(claim)) === true
 
-/** Whether the StatefulSet has claims with a volume that its mark does not name yet. */
+/** Returns whether the StatefulSet has bound claims that its mark does not name yet. */
 export const isRebuildMarkStale = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): boolean =>
   listBoundClaims(statefulSet, claims).some((claim) => !isClaimInMark(statefulSet, claim))
 
@@ -227,8 +230,8 @@ const isFirstClaimOfVolume = (claim: KubeVolumeClaim): boolean =>
   getClaimUid(claim) !== '' && claim.spec?.volumeName?.includes(getClaimUid(claim)) === true
 
 /**
- * Whether a rebuild was interrupted and every disk is from that rebuild. Brokers' disks belong to the
- * quorum that was built with them: if a claim of that quorum is gone, they are old.
+ * Returns whether a rebuild was interrupted and every disk is from that rebuild. The brokers' disks belong to the
+ * quorum that was built with them, so they count as old if a claim of that quorum is gone.
  */
 export const isRebuildResumable = (
   statefulSets: readonly V1StatefulSet[],
@@ -236,15 +239,18 @@ export const isRebuildResumable = (
   isQuorum: (statefulSet: V1StatefulSet) => boolean,
   now: Instant,
 ): boolean => {
-  const quorum = statefulSets.filter(isQuorum).flatMap((statefulSet) => parseRebuildMark(statefulSet)?.claims ?? [])
-  const isYoung = statefulSets.some(
+  const markedQuorumClaims = statefulSets
+    .filter(isQuorum)
+    .flatMap((statefulSet) => parseRebuildMark(statefulSet)?.claims ?? [])
+  const hasRecentMark = statefulSets.some(
     (statefulSet) => now - (parseRebuildMark(statefulSet)?.since ?? Number.NEGATIVE_INFINITY) < EMPTY_MARK_TTL_MS,
   )
-  if (quorum.length === 0 && !isYoung) return false
-  const bound = claims.filter(isClaimBound).map(getClaimUid)
-  const isOwn = (statefulSet: V1StatefulSet) =>
+  if (markedQuorumClaims.length === 0 && !hasRecentMark) return false
+
+  const boundUids = claims.filter(isClaimBound).map(getClaimUid)
+  const hasOnlyNewDisks = (statefulSet: V1StatefulSet) =>
     listBoundClaims(statefulSet, claims).every(
       (claim) => hasRebuildMark(statefulSet) && (isClaimInMark(statefulSet, claim) || isFirstClaimOfVolume(claim)),
     )
-  return quorum.every((uid) => bound.includes(uid)) && statefulSets.every(isOwn)
+  return markedQuorumClaims.every((uid) => boundUids.includes(uid)) && statefulSets.every(hasOnlyNewDisks)
 }

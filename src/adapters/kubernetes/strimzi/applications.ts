@@ -20,20 +20,20 @@ const isWorker = (pod: V1Pod): boolean =>
 const UNREAD_RESOURCE_NOTE = 'if Argo CD or Flux deploys that resource, pause it first'
 
 /**
- * Returns the tools that manage these workers: Strimzi, and any tool that deploys their resource and would undo a
- * scale-down.
+ * Returns the tools that manage the workers of this pod: Strimzi, and any tool that deploys their resource and would
+ * undo a scale-down. `pause` is the command with which the user stops the workers.
  */
 const findWorkerTools = async (client: KubeClient, pod: V1Pod, pause: string, signal: AbortSignal) => {
   const kind = getKind(pod) === 'kafkaconnect' ? 'KafkaConnect' : 'KafkaMirrorMaker2'
-  const all = await listStrimziResources(client, kind, signal).catch(onCode(null, 'forbidden'))
-  const resource = all?.find(({ metadata }) => metadata.name === pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL])
+  const resources = await listStrimziResources(client, kind, signal).catch(onCode(null, 'forbidden'))
+  const resource = resources?.find(({ metadata }) => metadata.name === pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL])
   return combineManagingTools([
     {
       name: 'Strimzi',
       reconciles: 'spec',
       instead: pause,
       pause,
-      ...(all === null && { pauseNote: UNREAD_RESOURCE_NOTE }),
+      ...(resources === null && { pauseNote: UNREAD_RESOURCE_NOTE }),
     },
     detectDeployingTool([toOwnerChainLink(kind, (resource ?? pod).metadata)], client.namespace),
   ])
@@ -43,17 +43,17 @@ export const listStrimziApplications = (client: KubeClient, pods: readonly V1Pod
   Promise.all(
     Array.from(
       groupBy(pods.filter(isWorker), (pod) => `${getKind(pod)}/${pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}`),
-      async ([name, own]): Promise<KafkaApplication> => {
-        const pause = `kubectl -n ${client.namespace} scale ${name} --replicas=0; afterwards scale it back to ${own.length}`
+      async ([name, workers]): Promise<KafkaApplication> => {
+        const pause = `kubectl -n ${client.namespace} scale ${name} --replicas=0; afterwards scale it back to ${workers.length}`
         return {
           name,
           role: 'application',
           version: '',
-          replicas: own.length,
-          ready: known(own.filter(isPodReady).length, 'Pods'),
+          replicas: workers.length,
+          ready: known(workers.filter(isPodReady).length, 'Pods'),
           savedReplicas: null,
           because: 'it keeps its data in Kafka',
-          owner: known(await findWorkerTools(client, own[0] ?? {}, pause, signal), 'labels and owner references'),
+          owner: known(await findWorkerTools(client, workers[0] ?? {}, pause, signal), 'labels and owner references'),
           isUnscalable: true,
         }
       },

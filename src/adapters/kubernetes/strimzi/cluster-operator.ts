@@ -1,5 +1,5 @@
-// Strimzi's Cluster Operator: finds it, says what it does with a node, and restarts it. Only a restart ends a
-// reconciliation that waits for a sick broker.
+// Finds Strimzi's Cluster Operator, describes what it does with a node, and restarts it. Only a restart ends a
+// reconciliation that waits for a failing broker.
 import type { V1Deployment, V1Pod } from '@kubernetes/client-node'
 import { KdrError, onCode } from '../../../errors.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
@@ -20,6 +20,7 @@ const OPERATOR_SELECTOR = 'strimzi.io/kind=cluster-operator'
 const DEPLOYMENT_SELECTORS = ['app=strimzi', 'olm.owner']
 const START_TIMEOUT_MS = minutes(4)
 
+/** Returns whether a Deployment is a Cluster Operator that watches this namespace. An empty value or `*` means all. */
 const watchesNamespace = ({ metadata, spec }: V1Deployment, namespace: string): boolean => {
   const { metadata: pod, spec: podSpec } = spec?.template ?? {}
   if (pod?.labels?.['strimzi.io/kind'] !== 'cluster-operator') return false
@@ -40,17 +41,18 @@ export const findClusterOperators = async (
   local: Known<readonly V1Deployment[]>,
   signal: AbortSignal,
 ): Promise<readonly V1Deployment[]> => {
-  const select = (all: readonly V1Deployment[]) => all.filter((each) => watchesNamespace(each, client.namespace))
-  let found = select(valueOr(local, []))
+  const selectWatching = (all: readonly V1Deployment[]) =>
+    all.filter((each) => watchesNamespace(each, client.namespace))
+  let operators = selectWatching(valueOr(local, []))
   for (const labelSelector of DEPLOYMENT_SELECTORS) {
-    if (found.some(isScaledUp)) break
+    if (operators.some(isScaledUp)) break
     const listing = client.call(signal, { verb: 'list', resource: 'deployments.apps', namespace: null }, (options) =>
       client.apps.listDeploymentForAllNamespaces({ labelSelector }, options),
     )
-    const listed = select((await listing.catch(onCode(null, 'forbidden')))?.items ?? [])
-    if (found.length === 0 || listed.some(isScaledUp)) found = listed
+    const listed = selectWatching((await listing.catch(onCode(null, 'forbidden')))?.items ?? [])
+    if (operators.length === 0 || listed.some(isScaledUp)) operators = listed
   }
-  return found.some(isScaledUp) ? found.filter(isScaledUp) : found
+  return operators.some(isScaledUp) ? operators.filter(isScaledUp) : operators
 }
 
 export const isOperatorRunning = ({ operators }: StrimziSnapshot): Known<boolean> => {
@@ -80,8 +82,12 @@ export const describeNodeOperator = (
   kubectl: NamespacedKubectl,
 ): NodeOperator | undefined => {
   const { kafka, listing } = node
+  // A node is `unproven` if only a pod or a volume claim names it, so it may be left from an old scale-down.
   if (kafka === undefined || !strimzi.podSets.known || listing === 'unproven') return undefined
+
   const { name } = kafka.metadata
+  // A node is held down if it is kept stopped. If kdr has `saved` its entry of the pod set, kdr can start it alone.
+  // Otherwise only the end of the pause starts it, together with all other held nodes.
   const howHeld = listing === 'saved' ? 'alone' : 'together'
 
   return {
@@ -103,17 +109,20 @@ export const describeNodeOperator = (
  */
 export const restartClusterOperator = async (client: KubeClient, operator: V1Deployment, signal: AbortSignal) => {
   const { name, namespace = client.namespace } = operator.metadata ?? {}
-  const there = { ...client, namespace }
+  const operatorClient = { ...client, namespace }
 
   const listPods = async (): Promise<readonly V1Pod[]> =>
-    (await listResources(there, 'pods', signal, { labelSelector: OPERATOR_SELECTOR })).filter((pod) =>
+    (await listResources(operatorClient, 'pods', signal, { labelSelector: OPERATOR_SELECTOR })).filter((pod) =>
       getPodName(pod).startsWith(`${name}-`),
     )
 
-  const old = await listPods()
-  if (operator.spec?.replicas === 0) await scaleKubeWorkload(there, toWorkloadRef('Deployment', operator), 1, signal)
-  for (const pod of old) await requestPodDeletion(there, getPodName(pod), {}, signal).catch(onCode(null, 'not-found'))
-  const isOld = (pod: V1Pod) => old.some(({ metadata }) => metadata?.uid === pod.metadata?.uid)
+  const oldPods = await listPods()
+  if (operator.spec?.replicas === 0)
+    await scaleKubeWorkload(operatorClient, toWorkloadRef('Deployment', operator), 1, signal)
+  for (const pod of oldPods)
+    await requestPodDeletion(operatorClient, getPodName(pod), {}, signal).catch(onCode(null, 'not-found'))
+
+  const isOld = (pod: V1Pod) => oldPods.some(({ metadata }) => metadata?.uid === pod.metadata?.uid)
   const isReplaced = (pods: readonly V1Pod[]) => !pods.some(isOld) && pods.some(isPodReady)
   const schedule = { until: isReplaced, every: seconds(1), timeout: START_TIMEOUT_MS, signal }
   if (isReplaced(await poll(systemClock, listPods, schedule))) return

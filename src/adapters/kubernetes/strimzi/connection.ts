@@ -91,7 +91,7 @@ const findConfiguredListener = (kafka: KafkaWithListeners, bootstrap: readonly s
 
 /**
  * Returns the authentication types that accept kdr's login, the best first. `undefined` stands for a listener without
- * one.
+ * authentication. `user` is the login of the configured KafkaUser, if there is one.
  */
 const listFittingTypes = ({ tls, sasl }: ListenerRequest, user: ToolLogin | null): readonly (string | undefined)[] => {
   if (user?.sasl !== undefined || sasl?.mechanism === 'scram-sha-512') return ['scram-sha-512', 'custom']
@@ -120,7 +120,7 @@ const chooseListener = (
 
 /**
  * Returns where the certificate or password is in a Secret with these `keys`, or null if it has neither. Strimzi names
- * a certificate `user.crt`, and cert-manager names it `tls.crt`.
+ * a certificate `user.crt`, and cert-manager names it `tls.crt`. The result has only names, and no secret value.
  */
 const locateLogin = (secret: string, keys: readonly string[], username: string): ToolLogin | null => {
   const prefix = ['user', 'tls'].find((each) => keys.includes(`${each}.crt`) && keys.includes(`${each}.key`))
@@ -164,6 +164,10 @@ const listUserNames = ({ users }: StrimziLookup, types = Object.keys(SECRET_KEYS
     .filter(({ spec }) => types.includes(spec?.authentication?.type ?? ''))
     .map(({ metadata }) => metadata.name)
 
+/**
+ * Finds the login of the configured user. `login` says where it is in the user's Secret, `data` is the content of that
+ * Secret, and `problem` says why it cannot be used. kdr reads the Secret only if the user was named as `kafkaUser`.
+ */
 const readUser = async (lookup: StrimziLookup) => {
   const { request, kafka, users } = lookup
   const name = request.kafkaUser ?? getConfiguredUserName(request)
@@ -173,6 +177,7 @@ const readUser = async (lookup: StrimziLookup) => {
   // Without such a KafkaUser, the name is that of a Secret.
   const prefix = users !== null && user === undefined ? '' : kafka.spec?.entityOperator?.userOperator?.secretPrefix
   const secret = user?.status?.secret ?? `${prefix ?? ''}${name}`
+
   const data = request.kafkaUser === undefined ? null : await lookup.readSecret(secret)
   const keys = data === null ? (SECRET_KEYS_BY_TYPE[user?.spec?.authentication?.type ?? ''] ?? []) : Object.keys(data)
   const login = locateLogin(secret, keys, user?.metadata.name ?? data?.['username'] ?? name)
@@ -192,16 +197,22 @@ const readUser = async (lookup: StrimziLookup) => {
  * that is trusted instead.
  */
 const readListenerCa = async ({ request, kafka, readSecret }: StrimziLookup, listener: StrimziListenerSpec) => {
-  const own = listener.configuration?.brokerCertChainAndKey
-  const location = own
-    ? { secret: own.secretName, key: own.certificate }
+  const ownCertificate = listener.configuration?.brokerCertChainAndKey
+  const location = ownCertificate
+    ? { secret: ownCertificate.secretName, key: ownCertificate.certificate }
     : { secret: `${kafka.metadata.name}-cluster-ca-cert`, key: 'ca.crt' }
+
   if (listener.tls !== true) return { ca: null, location: undefined }
-  if (request.tls !== null && (request.tls.ca !== null || own !== undefined)) return { ca: null, location }
-  const published = getListenerStatus(kafka, listener)?.certificates ?? []
-  const data = own !== undefined && published.length > 0 ? null : await readSecret(location.secret)
-  const stored = Object.entries(data ?? {}).filter(([key]) => (own ? key === own.certificate : key.endsWith('.crt')))
-  const ca = [...stored.map(([, text]) => text), ...published].join('\n')
+  // The user's TLS settings win if they name a CA, or if the listener's certificate is not from the cluster's CA.
+  if (request.tls !== null && (request.tls.ca !== null || ownCertificate !== undefined)) return { ca: null, location }
+
+  const inStatus = getListenerStatus(kafka, listener)?.certificates ?? []
+  const data = ownCertificate !== undefined && inStatus.length > 0 ? null : await readSecret(location.secret)
+  const inSecret = Object.entries(data ?? {}).filter(([key]) =>
+    ownCertificate ? key === ownCertificate.certificate : key.endsWith('.crt'),
+  )
+  const ca = [...inSecret.map(([, text]) => text), ...inStatus].join('\n')
+
   const hint = `wait until the operator has created it: kubectl -n ${kafka.metadata.namespace} get kafka`
   const problem = loginMissingError(`Secret ${location.secret} with the CA does not exist`, hint)
   return ca === '' ? { ca: null, location, problem } : { ca, location }
@@ -230,9 +241,14 @@ const explainNoListener = (lookup: StrimziLookup, listeners: readonly StrimziLis
   )
 }
 
+/**
+ * Chooses the listener, and reads its CA and kdr's login. If no listener fits, the result describes the first one, and
+ * its `problem` says why kdr cannot use it.
+ */
 const resolveListener = async (lookup: StrimziLookup): Promise<KubeListener> => {
   const { request, kafka } = lookup
   const configured = findConfiguredListener(kafka, request.bootstrap)
+  // The user has configured an address that belongs to no listener of this Kafka, and so needs nothing from it.
   if (request.bootstrap.length > 0 && configured === undefined && request.kafkaUser === undefined) return NO_LISTENER
 
   const listeners = configured === undefined ? (kafka.spec?.kafka?.listeners ?? []) : [configured]
@@ -242,22 +258,29 @@ const resolveListener = async (lookup: StrimziLookup): Promise<KubeListener> => 
   if (listener === undefined) return NO_LISTENER
 
   const trust = await readListenerCa(lookup, listener)
-  const read = (location: { readonly key: string } | undefined) => data?.[location?.key ?? ''] ?? null
-  const [password, tls, isOpen] = [read(login?.sasl?.password), listener.tls === true, !listener.authentication]
+  const readFromSecret = (location: { readonly key: string } | undefined) => data?.[location?.key ?? ''] ?? null
+  const [password, tls, needsNoLogin] = [
+    readFromSecret(login?.sasl?.password),
+    listener.tls === true,
+    !listener.authentication,
+  ]
   const authorization = kafka.spec?.kafka?.authorization
-  const isRestricted = isOpen && authorization !== undefined && !authorization.superUsers?.includes('ANONYMOUS')
+  const isRestricted = needsNoLogin && authorization !== undefined && !authorization.superUsers?.includes('ANONYMOUS')
 
   return {
     ...NO_LISTENER,
     port: listener.port,
     services: listServiceAddresses(kafka, listener),
     isExternal: listener.type !== 'internal' || listener.configuration?.brokerCertChainAndKey !== undefined,
-    tls: tls ? { ca: trust.ca, cert: read(login?.certificate?.chain), key: read(login?.certificate?.key) } : null,
+    tls: tls
+      ? { ca: trust.ca, cert: readFromSecret(login?.certificate?.chain), key: readFromSecret(login?.certificate?.key) }
+      : null,
     sasl:
       login?.sasl === undefined || password === null
         ? null
         : { mechanism: 'scram-sha-512', username: login.sasl.username, password, spelling: 'secret' },
-    toolLogin: (isOpen ? tls : login !== null) ? { ...(!isOpen && login), tls, ca: trust.location } : null,
+    // `toolLogin` is for the Kafka commands that kdr prints. Without a login, they need it only for TLS.
+    toolLogin: (needsNoLogin ? tls : login !== null) ? { ...(!needsNoLogin && login), tls, ca: trust.location } : null,
     problem: problem ?? (fitting === undefined ? explainNoListener(lookup, listeners) : (trust.problem ?? null)),
     grantAdvice:
       "add them to spec.authorization.acls of kdr's KafkaUser; the User Operator removes ACLs that no KafkaUser has",
@@ -286,9 +309,10 @@ export const readStrimziListener = async (
 ): Promise<KubeListener | null> => {
   const isExpected = clusters.length > 0 || request.kafkaUser !== undefined
   if (!isExpected && !(await isStrimziInstalled(client, signal))) return null
+
   const refusals: KdrError[] = []
 
-  const tolerate = <T>(work: Promise<T>): Promise<T | null> =>
+  const nullIfForbidden = <T>(work: Promise<T>): Promise<T | null> =>
     work.catch(
       onKdrError(signal, (error) => {
         if (!hasCode(error, 'forbidden')) throw error
@@ -297,21 +321,24 @@ export const readStrimziListener = async (
       }),
     )
 
-  const kafkas = (await tolerate(listStrimziResources(client, 'Kafka', signal))) as KafkaWithListeners[] | null
+  const kafkas = (await nullIfForbidden(listStrimziResources(client, 'Kafka', signal))) as KafkaWithListeners[] | null
   const [kafka, ...others] = (kafkas ?? []).filter(
     ({ metadata }) => clusters.length === 0 || clusters.includes(metadata.name),
   )
-  const secrets: string[] = []
 
+  const secretNames: string[] = []
+
+  /** Adds the permissions that this search needs, so that kdr can check them and print their Role. */
   const withReads = (listener: KubeListener): KubeListener => ({
     ...listener,
-    reads: [...LIST_PERMISSIONS, ...secrets.map((name) => ({ verb: 'get', resource: 'secrets', name }))],
+    reads: [...LIST_PERMISSIONS, ...secretNames.map((name) => ({ verb: 'get', resource: 'secrets', name }))],
   })
 
   if (kafka === undefined) {
     if (!isExpected) return NO_LISTENER
     if (request.kafkaUser !== undefined)
-      secrets.push(...clusters.map((name) => `${name}-cluster-ca-cert`), request.kafkaUser)
+      secretNames.push(...clusters.map((name) => `${name}-cluster-ca-cert`), request.kafkaUser)
+    // The Kafka is missing or unreadable. That is no problem if the user's own settings say how to connect.
     const isConfigured = request.kafkaUser === undefined && (request.bootstrap.length > 0 || request.tls !== null)
     return isConfigured ? NO_LISTENER : withReads({ ...NO_LISTENER, problem: refusals[0] ?? null })
   }
@@ -327,13 +354,13 @@ export const readStrimziListener = async (
   )
 
   const readSecret = (name: string) => {
-    secrets.push(name)
-    return tolerate(readSecretData(client, name, signal))
+    secretNames.push(name)
+    return nullIfForbidden(readSecretData(client, name, signal))
   }
 
-  const found = await resolveListener({ request, kafka, users: users as KafkaUserWithLogin[] | null, readSecret })
+  const resolved = await resolveListener({ request, kafka, users: users as KafkaUserWithLogin[] | null, readSecret })
   // A Secret that kdr may not read looks like a missing one, so the refusal is reported instead.
   return withReads(
-    hasCode(found.problem, 'no-kafka-login') ? { ...found, problem: refusals[0] ?? found.problem } : found,
+    hasCode(resolved.problem, 'no-kafka-login') ? { ...resolved, problem: refusals[0] ?? resolved.problem } : resolved,
   )
 }

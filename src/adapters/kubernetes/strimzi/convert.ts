@@ -27,6 +27,7 @@ const convertSpec = ({ kind, spec = {} }: StrimziObject, kafka: StrimziObject): 
 export const convertResource = (saved: StrimziObject, kafka: StrimziObject, apiVersion: string): StrimziObject =>
   apiVersion === saved.apiVersion ? saved : { ...saved, apiVersion, spec: convertSpec(saved, kafka) }
 
+/** Returns a saved object as it can be created again, without its status and the metadata of the lost object. */
 export const toCreatableObject = (
   { status: _, metadata: { name, labels, annotations }, ...rest }: StrimziObject,
   moreAnnotations: Readonly<Record<string, string>> = {},
@@ -63,9 +64,9 @@ export const listSchemaErrors = async (
   hasNamespace: boolean,
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
-  const asked = hasNamespace ? client : { ...client, namespace: 'default' }
+  const dryRunClient = hasNamespace ? client : { ...client, namespace: 'default' }
   const errors = await mapConcurrently(resources, PARALLEL_DRY_RUNS, (resource) =>
-    dryRunCreation(asked, resource, signal).then(
+    dryRunCreation(dryRunClient, resource, signal).then(
       () => null,
       (error: unknown) => {
         if (!hasCode(error, 'invalid', 'kubernetes-error', 'forbidden', 'not-found')) throw error

@@ -52,6 +52,7 @@ const PARALLEL_PATCHES = 8
 const getInterval = ({ reconciliationIntervalMs: ms, reconciliationIntervalSeconds: s }: EntityOperatorSpec = {}) =>
   ms ?? (s === undefined ? DEFAULT_INTERVAL_MS : seconds(s))
 
+/** Returns whether a Strimzi older than `release` has last reconciled the Kafka. It is false if no version is shown. */
 const isReconciledBefore = ({ status }: KafkaWithEntityOperator, release: string): boolean =>
   isStrimziBefore(status?.operatorLastSuccessfulVersion ?? release, release)
 
@@ -84,8 +85,8 @@ const findBrokersKafka = async (client: KubeClient, [name, ...others]: readonly 
       code: 'several-kafkas',
       hint: `choose one in the configuration: selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${name} }`,
     })
-  const all: readonly KafkaWithEntityOperator[] = await listStrimziResources(client, 'Kafka', signal)
-  return all.find(({ metadata }) => metadata.name === name) ?? null
+  const kafkas: readonly KafkaWithEntityOperator[] = await listStrimziResources(client, 'Kafka', signal)
+  return kafkas.find(({ metadata }) => metadata.name === name) ?? null
 }
 
 const readEntityOperator = async (client: KubeClient, cluster: string, signal: AbortSignal) => {
@@ -108,6 +109,7 @@ const BIDIRECTIONAL_LIMIT = {
   instead: 'use the unidirectional one (Strimzi 0.39 and later), or restore the topics under other names',
 }
 
+/** Returns the state of the entity operator. One without a Deployment may be standalone, and counts as running. */
 const getOperatorState = (deployment: V1Deployment | undefined) => {
   if (deployment?.spec?.replicas === 0) return 'stopped'
   return deployment === undefined || (deployment.status?.readyReplicas ?? 0) > 0 ? 'running' : 'starting'
@@ -115,7 +117,7 @@ const getOperatorState = (deployment: V1Deployment | undefined) => {
 
 /**
  * Returns the functions that read and change KafkaTopics and KafkaUsers. The caller must call the returned `onRoster`
- * whenever it has listed the cluster's pods. `readRoster` triggers such a listing.
+ * whenever it has listed the cluster's pods, the roster. `readRoster` triggers such a listing.
  */
 export const openStrimziDeclarations = (
   client: KubeClient,
@@ -142,6 +144,7 @@ export const openStrimziDeclarations = (
     if (clusters === null) await readRoster(signal)
     const kafka = await findBrokersKafka(client, clusters ?? [], signal).catch(throwWithRoleHint)
     if (kafka === null) return null
+
     const spec = kafka.spec?.entityOperator?.[kind === 'KafkaTopic' ? 'topicOperator' : 'userOperator']
     const namespace = spec?.watchedNamespace ?? client.namespace
     const all = await listStrimziResources({ ...client, namespace }, kind, signal, kafka.metadata.name).catch(
@@ -152,7 +155,7 @@ export const openStrimziDeclarations = (
     return { kafka, spec, namespace, kubectl, isDeployed, resources: all as readonly Resource[] }
   }
 
-  const timeTurn = createTurnTimer(() => performance.now())
+  const observeByTime = createTurnTimer(() => performance.now())
 
   const topics = async (signal: AbortSignal): Promise<DeclaredTopics | null> => {
     const watched = await listWatched<KafkaTopicResource>('KafkaTopic', signal)
@@ -161,17 +164,19 @@ export const openStrimziDeclarations = (
     const annotate = kubectl('annotate kafkatopic')
     const deployment = isDeployed ? await readEntityOperator(client, kafka.metadata.name, signal) : undefined
     const state = isDeployed ? getOperatorState(deployment) : 'stopped'
+
     // Before 0.44, the operator does not confirm that a topic is unmanaged. A paused Kafka shows no version, and then
     // counts as that old, unless it is served as v1, which came much later.
-    const isSilent =
+    const confirmsNothing =
       kafka.apiVersion.endsWith('/v1beta2') &&
       isStrimziBefore(kafka.status?.operatorLastSuccessfulVersion ?? '0', '0.44')
     // A change starts a turn at once, so a longer interval need not be waited out.
-    const turn = Math.min(getInterval(spec), DEFAULT_INTERVAL_MS)
+    const turnMs = Math.min(getInterval(spec), DEFAULT_INTERVAL_MS)
     const declared = Array.from(
       toDeclaredTopics(resources),
-      ([name, topic]) => [name, isSilent ? timeTurn(name, topic, turn) : topic] as const,
+      ([name, topic]) => [name, confirmsNothing ? observeByTime(name, topic, turnMs) : topic] as const,
     )
+
     return {
       operator: 'the Topic Operator',
       kind: 'KafkaTopic',
@@ -185,6 +190,9 @@ export const openStrimziDeclarations = (
     }
   }
 
+  /**
+   * Predicts which of the restored ACLs, quotas and logins the User Operator would remove. Null if none is deployed.
+   */
   const forecastAccess: DeclarationReader['forecastAccess'] = async (access, signal) => {
     const watched = await listWatched<KafkaUserResource>('KafkaUser', signal)
     if (watched === null || !watched.isDeployed) return null

@@ -21,6 +21,7 @@ newest=$(ls -t /var/lib/kafka/data*/kafka-log*/${METADATA_LOG_DIR}/*.log 2>/dev/
 
 interface HangSigns {
   readonly isFrozen: boolean
+  /** The time since the node last wrote to its metadata log. It is omitted if the probe found no such log. */
   readonly metadataLogIdle?: Millis
 }
 
@@ -46,8 +47,8 @@ export const writesMetadataWhenIdle = (node: Pick<StrimziNode, 'kafka'> | undefi
  * Runs the probe in a node's pod. If that fails, it reports no sign of a hang. Rejects only with the signal's reason.
  */
 export const probeHang = (client: KubeClient, { name, container }: ExpectedPod, signal: AbortSignal) => {
-  const limit = AbortSignal.any([signal, AbortSignal.timeout(PROBE_TIMEOUT_MS)])
-  return execInPod(client, name, container?.name ?? '', ['sh', '-c', PROBE_SCRIPT], limit)
+  const signalWithTimeout = AbortSignal.any([signal, AbortSignal.timeout(PROBE_TIMEOUT_MS)])
+  return execInPod(client, name, container?.name ?? '', ['sh', '-c', PROBE_SCRIPT], signalWithTimeout)
     .then(({ stdout }) => stdout)
     .catch(unlessAborted(signal, () => ''))
     .then(parseHangProbe)

@@ -13,6 +13,7 @@ import { isPauseInEffect, isPauseRequested, pauseKafka, unpauseKafka } from './p
 import { movePodSetEntry, touchPodSet } from './pod-set-writes.ts'
 import { isHeldDown } from './pod-sets.ts'
 
+/** A node's entry in the list of expected pods, and the snapshot of the namespace from which it was just read. */
 interface FreshEntry {
   readonly entry: ExpectedPod
   readonly snapshot: KubeSnapshot
@@ -24,10 +25,13 @@ const refusedError = (message: string): KdrError =>
 /** Makes the operator create the pod of a node that is about to start. Throws `workload-changed`. */
 export const prepareStrimziStart = async (client: KubeClient, { entry, snapshot }: FreshEntry, signal: AbortSignal) => {
   const { strimzi: node, pod } = entry
+  // There is nothing to do if Strimzi does not run the node, or if its container is already running.
   if (node?.kafka === undefined || snapshot.strimzi === undefined || getPodIncarnation(pod) !== null) return
   // Without a running operator, kdr would delete the node's pod, and nothing would create it again.
   if (isKnownFalse(isOperatorRunning(snapshot.strimzi)))
     throw refusedError(`kdr cannot start ${node.name}: Strimzi's Cluster Operator does not run`)
+
+  // kdr puts back an entry that it took out of the pod set (`saved`). Any other held node starts when the pause ends.
   if (node.listing === 'saved') await movePodSetEntry(client, node, 'listed', signal)
   else if (isHeldDown(node)) await unpauseKafka(client, node.kafka.metadata.name, signal)
 }
@@ -36,7 +40,7 @@ export const createStrimziWriter = (
   client: KubeClient,
   readEntry: (name: string, signal: AbortSignal) => Promise<FreshEntry>,
 ): OperatorWriter => {
-  const read = async (name: string, signal: AbortSignal) => {
+  const readNode = async (name: string, signal: AbortSignal) => {
     const { entry, snapshot } = await readEntry(name, signal)
     const [node, { strimzi }] = [entry.strimzi, snapshot]
     if (node?.kafka === undefined || strimzi === undefined)
@@ -45,19 +49,21 @@ export const createStrimziWriter = (
   }
 
   return {
-    pause: async (name, run, signal) => pauseKafka(client, (await read(name, signal)).kafka.metadata.name, run, signal),
-    unpause: async (name, signal) => unpauseKafka(client, (await read(name, signal)).kafka.metadata.name, signal),
+    pause: async (name, run, signal) =>
+      pauseKafka(client, (await readNode(name, signal)).kafka.metadata.name, run, signal),
+    unpause: async (name, signal) => unpauseKafka(client, (await readNode(name, signal)).kafka.metadata.name, signal),
     restart: async (name, signal) => {
-      const { strimzi } = await read(name, signal)
+      const { strimzi } = await readNode(name, signal)
       for (const operator of strimzi.operators) await restartClusterOperator(client, operator, signal)
       for (const podSet of valueOr(strimzi.podSets, [])) await touchPodSet(client, podSet, signal)
     },
     hold: async (name, saveManifest, signal) => {
-      const { node, strimzi, kafka } = await read(name, signal)
+      const { node, strimzi, kafka } = await readNode(name, signal)
       // A pause that is only requested is enough if the operator is down, because it reads the pause first when it
       // starts.
       if (!isPauseInEffect(kafka) && !(isPauseRequested(kafka) && isKnownFalse(isOperatorRunning(strimzi))))
         throw refusedError(`kdr cannot hold ${name} down: Kafka ${kafka.metadata.name} is not paused`)
+      // A node that is not `listed` in its pod set is already held.
       if (node.listing !== 'listed') return
       saveManifest(`${JSON.stringify(node.template, null, 2)}\n`)
       await movePodSetEntry(client, node, 'saved', signal)

@@ -25,9 +25,11 @@ export const isPauseInEffect = (kafka: StrimziResource): boolean =>
  * show that someone else has set the current pause.
  */
 export const findPausingRun = ({ metadata: { annotations, managedFields = [] } }: StrimziResource): string | null => {
-  const writers = managedFields.filter(({ fieldsV1 }) => JSON.stringify(fieldsV1 ?? {}).includes(PAUSE_ANNOTATION))
-  const isOwn = writers.length === 0 || writers.some(({ manager }) => manager === KDR_FIELD_MANAGER)
-  return isOwn ? (annotations?.[PAUSED_BY_ANNOTATION] ?? null) : null
+  const pauseManagers = managedFields.filter(({ fieldsV1 }) =>
+    JSON.stringify(fieldsV1 ?? {}).includes(PAUSE_ANNOTATION),
+  )
+  const isSetByKdr = pauseManagers.length === 0 || pauseManagers.some(({ manager }) => manager === KDR_FIELD_MANAGER)
+  return isSetByKdr ? (annotations?.[PAUSED_BY_ANNOTATION] ?? null) : null
 }
 
 /** Reads a Kafka resource by name. Throws `not-found`. */

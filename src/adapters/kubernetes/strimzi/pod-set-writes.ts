@@ -42,15 +42,18 @@ export const movePodSetEntry = (
     const podSets: readonly StrimziPodSet[] = await listStrimziResources(client, 'StrimziPodSet', signal)
     const podSet = podSets.find(({ metadata }) => metadata.name === setName)
     const before = { listed: podSet?.spec?.pods ?? [], saved: listSavedPods(podSet) }
-    const isOwn = (pod: V1Pod) => getPodName(pod) === name
-    const entry = before[to === 'saved' ? 'listed' : 'saved'].find(isOwn)
+    const isThisNode = (pod: V1Pod) => getPodName(pod) === name
+    const entry = before[to === 'saved' ? 'listed' : 'saved'].find(isThisNode)
     if (podSet === undefined || entry === undefined) return
+
     const [listed, saved] = (['listed', 'saved'] as const).map((list) =>
-      [...before[list].filter((pod) => !isOwn(pod)), ...(list === to ? [entry] : [])].sort((a, b) =>
+      [...before[list].filter((pod) => !isThisNode(pod)), ...(list === to ? [entry] : [])].sort((a, b) =>
         getPodName(a).localeCompare(getPodName(b), 'en', { numeric: true }),
       ),
     )
+
     const { resourceVersion, generation = 0 } = podSet.metadata
+    // This write raises the generation by 1. A later generation then shows that someone else has changed the pod set.
     const annotation = saved?.length === 0 ? null : JSON.stringify({ generation: generation + 1, pods: saved })
     const body = {
       metadata: { resourceVersion, annotations: { [HELD_PODS_ANNOTATION]: annotation } },
@@ -106,9 +109,9 @@ export const replaceLostClaims = async (
     const name = `${volumeName}-${node.name}`
     if (!claims.includes(name)) continue
     const {
-      items: [old],
+      items: [existing],
     } = await listResourcePage(client, 'persistentvolumeclaims', signal, { fieldSelector: `metadata.name=${name}` })
-    if (old?.status?.phase === 'Lost') await deleteVolumeClaim(client, old, signal)
+    if (existing?.status?.phase === 'Lost') await deleteVolumeClaim(client, existing, signal)
     await createKubeObject(client, buildClaim(name, node, volume), signal).catch(onCode(null, 'conflict'))
   }
 }
@@ -124,10 +127,15 @@ export const findClaimPool = async (client: KubeClient, { metadata }: V1Persiste
     metadata?.name?.startsWith(name + prefix),
   )?.[1]
   if (pool === undefined || volume === undefined) return null
-  const at = pool.spec?.storage?.volumes?.indexOf(volume)
-  return { pool, size: volume.size ?? '', path: `/spec/storage${at === undefined ? '' : `/volumes/${at}`}/size` }
+  const volumeIndex = pool.spec?.storage?.volumes?.indexOf(volume)
+  return {
+    pool,
+    size: volume.size ?? '',
+    path: `/spec/storage${volumeIndex === undefined ? '' : `/volumes/${volumeIndex}`}/size`,
+  }
 }
 
+/** Sets a volume's size in its node pool to `bytes`. The write fails if the size has changed since kdr read it. */
 export const raisePoolSize = async (
   client: KubeClient,
   { pool, size, path }: NonNullable<Awaited<ReturnType<typeof findClaimPool>>>,

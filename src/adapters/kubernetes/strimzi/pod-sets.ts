@@ -116,6 +116,7 @@ export const listPoolVolumes = ({ pool, podSet }: Pick<PoolObjects, 'pool' | 'po
   return new Map<string, StrimziVolume>(named.filter(([, { type }]) => type === 'persistent-claim'))
 }
 
+/** Returns the volume and the pod in the name of a claim of this pod set, as a list of one. Otherwise it is empty. */
 const parseClaimName = ({ metadata }: V1PersistentVolumeClaim, setName: string) => {
   const [, volume = '', pod = ''] = /^(data(?:-\d+)?)-(.+-\d+)$/.exec(metadata?.name ?? '') ?? []
   return pod === `${setName}-${parsePodOrdinal(pod)}` ? [{ volume, pod }] : []
@@ -190,15 +191,20 @@ interface NamespaceObjects {
   readonly strimzi?: StrimziSnapshot
 }
 
+/**
+ * Lists the nodes of one pool: those in its pod set, those that kdr took out, those with a pod, and those that the pool
+ * names. If the pool is not known, its volume claims name the nodes instead.
+ */
 const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): readonly StrimziNode[] => {
   const { kafkas, pools, podSets } = snapshot.strimzi
   const podSet = findByName(podSets, setName)
   const pool = valueOr(pools, []).find((each) => getPoolSetName(each) === setName)
   const [listed, saved] = [podSet?.spec?.pods ?? [], listSavedPods(podSet)]
   const pods = snapshot.pods.filter((pod) => getPodSetName(pod) === setName)
-  const [sibling] = [...listed, ...saved, ...pods]
-  const cluster = (sibling ?? podSet ?? pool)?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? ''
-  const labels = sibling?.metadata?.labels ?? {
+
+  const [samplePod] = [...listed, ...saved, ...pods]
+  const cluster = (samplePod ?? podSet ?? pool)?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? ''
+  const labels = samplePod?.metadata?.labels ?? {
     'strimzi.io/kind': 'Kafka',
     'strimzi.io/name': `${cluster}-kafka`,
     [STRIMZI_CLUSTER_LABEL]: cluster,
@@ -207,21 +213,26 @@ const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): r
 
   const objects = { setName, labels, kafka: findByName(kafkas, cluster), pool, podSet }
   const claims = valueOr(snapshot.claims, []).flatMap((claim) => parseClaimName(claim, setName))
-  const pooled = pool?.status?.nodeIds?.map((id) => `${setName}-${id}`)
+  const namesInPool = pool?.status?.nodeIds?.map((id) => `${setName}-${id}`)
+
   const relatives = snapshot.pods.filter(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL] === cluster)
-  const donor = sibling ?? relatives.find(getPodSetName) ?? buildDeclaredPod(objects, snapshot.strimzi, relatives[0])
+  // The donor is the pod from which a node that has neither an entry nor a pod gets its image, user and scheduling
+  // rules.
+  const donor = samplePod ?? relatives.find(getPodSetName) ?? buildDeclaredPod(objects, snapshot.strimzi, relatives[0])
 
   const toNode = (name: string): StrimziNode => {
     const find = (all: readonly V1Pod[]) => all.find((pod) => getPodName(pod) === name)
     const entry = find(listed) ?? find(saved)
     if (entry !== undefined) return { ...objects, name, template: entry, listing: find(listed) ? 'listed' : 'saved' }
-    const claimed = claims.filter(({ pod }) => pod === name).map(({ volume }) => volume)
-    const declared = [...listPoolVolumes(objects).keys()]
-    const template = find(pods) ?? buildTemplate(name, objects, declared.length > 0 ? declared : claimed, donor)
-    return { ...objects, name, template, listing: pooled?.includes(name) ? 'unlisted' : 'unproven' }
+
+    const claimedVolumes = claims.filter(({ pod }) => pod === name).map(({ volume }) => volume)
+    const declaredVolumes = [...listPoolVolumes(objects).keys()]
+    const template =
+      find(pods) ?? buildTemplate(name, objects, declaredVolumes.length > 0 ? declaredVolumes : claimedVolumes, donor)
+    return { ...objects, name, template, listing: namesInPool?.includes(name) ? 'unlisted' : 'unproven' }
   }
 
-  const names = [...[...listed, ...saved, ...pods].map(getPodName), ...(pooled ?? claims.map(({ pod }) => pod))]
+  const names = [...[...listed, ...saved, ...pods].map(getPodName), ...(namesInPool ?? claims.map(({ pod }) => pod))]
   return unique(names).map(toNode)
 }
 
@@ -242,28 +253,34 @@ export const listStrimziNodes = ({ pods, claims, strimzi }: NamespaceObjects): r
 export const isHeldDown = ({ kafka, listing }: StrimziNode): boolean =>
   kafka !== undefined && isPauseRequested(kafka) && (listing === 'saved' || listing === 'unlisted')
 
+/** Explains why a node has no pod. `ScaledDown` means that it stays away, and `NotCreated` that it should exist. */
 export const describeMissingPod = (node: StrimziNode): PodWaitReason => {
   const { name, setName, kafka, podSet, listing } = node
-  const set = `StrimziPodSet ${setName}`
+  const podSetText = `StrimziPodSet ${setName}`
   if (listing === 'unproven')
     return { reason: 'ScaledDown', message: `${name} has volume claims but no pod, and kdr sees no node pool with it` }
   if (isHeldDown(node))
-    return { reason: 'ScaledDown', message: `${name} is not in ${set}, and Kafka ${kafka?.metadata.name} is paused` }
-  if (listing !== 'listed') return { reason: 'NotCreated', message: `Strimzi has not put ${name} back into ${set}` }
+    return {
+      reason: 'ScaledDown',
+      message: `${name} is not in ${podSetText}, and Kafka ${kafka?.metadata.name} is paused`,
+    }
+  if (listing !== 'listed')
+    return { reason: 'NotCreated', message: `Strimzi has not put ${name} back into ${podSetText}` }
 
   const error = podSet?.status?.conditions?.find(({ type }) => type === 'Error')?.message
   const cause = error === undefined ? '' : `; FailedCreate: ${error}`
   return {
     reason: 'NotCreated',
-    message: `${set} has ${name}, but Strimzi has not created its pod${cause}`,
+    message: `${podSetText} has ${name}, but Strimzi has not created its pod${cause}`,
     isRefused: error !== undefined,
   }
 }
 
+/** The settings that kdr takes unchanged from the `config` of the Kafka resource. */
 const FORWARDED_SETTINGS = ['unclean.leader.election.enable', 'min.insync.replicas', 'broker.session.timeout.ms']
 
-const formatVoters = ({ kafka }: StrimziNode, all: readonly StrimziNode[]): string =>
-  all
+const formatVoters = ({ kafka }: StrimziNode, nodes: readonly StrimziNode[]): string =>
+  nodes
     .filter((node) => node.kafka === kafka && node.listing !== 'unproven')
     .filter(({ template }) => template.metadata?.labels?.['strimzi.io/controller-role'] === 'true')
     .map(({ name, template }) => `${parsePodOrdinal(name)}@${name}.${template.spec?.subdomain}:9090`)
@@ -274,7 +291,7 @@ const formatVoters = ({ kafka }: StrimziNode, all: readonly StrimziNode[]): stri
  * Returns the container with the node's settings added as the KAFKA_ variables of other images, where kdr looks for
  * them. Strimzi itself keeps them in a ConfigMap, and derives them from its resources by the same fixed rules.
  */
-export const withSettingsAsEnv = (container: V1Container, node: StrimziNode, all: readonly StrimziNode[]) => {
+export const withSettingsAsEnv = (container: V1Container, node: StrimziNode, nodes: readonly StrimziNode[]) => {
   const { name, kafka, listing, labels } = node
   if (kafka === undefined || listing === 'unproven' || labels['strimzi.io/name']?.endsWith('-zookeeper'))
     return container
@@ -285,12 +302,14 @@ export const withSettingsAsEnv = (container: V1Container, node: StrimziNode, all
     .filter((mount) => mount.mountPath === `${DATA_ROOT}/${mount.name}`)
     .map((mount) => mount.name)
     .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-  const metadata = [...listPoolVolumes(node)].find(([, volume]) => volume.kraftMetadata === 'shared')?.[0] ?? volumes[0]
+  // The metadata log is on the volume that is marked for it, or else on the one with the lowest id.
+  const metadataVolume =
+    [...listPoolVolumes(node)].find(([, volume]) => volume.kraftMetadata === 'shared')?.[0] ?? volumes[0]
   const settings = {
     'node.id': id,
     'log.dirs': volumes.map(toLogDir).join(','),
-    'metadata.log.dir': metadata && toLogDir(metadata),
-    'controller.quorum.voters': formatVoters(node, all),
+    'metadata.log.dir': metadataVolume && toLogDir(metadataVolume),
+    'controller.quorum.voters': formatVoters(node, nodes),
     ...Object.fromEntries(FORWARDED_SETTINGS.map((key) => [key, kafka.spec?.kafka?.config?.[key]])),
   }
 

@@ -33,7 +33,7 @@ export const REBUILD_MARK_ANNOTATION = 'kdr.dev/rebuilding'
 
 const RESOURCE_KINDS = ['Kafka', 'KafkaNodePool', 'KafkaUser', 'KafkaTopic'] as const
 
-/** `<cluster>-<pool>-<node id>` */
+/** Lists the names of the pods of these pools, which are `<cluster>-<pool>-<node id>`. */
 export const listPoolPods = (cluster: string, pools: readonly StrimziObject[]): readonly string[] =>
   pools.flatMap(({ metadata, status }) => (status?.nodeIds ?? []).map((id) => `${cluster}-${metadata.name}-${id}`))
 
@@ -52,8 +52,10 @@ const chooseApiVersion = async (client: KubeClient, kafka: StrimziObject, signal
  * applied again gets new keys, which no client trusts.
  */
 const hasOtherCas = async (client: KubeClient, source: SavedDeploymentSource, name: string, signal: AbortSignal) => {
-  const keys = (['cluster', 'clients'] as const).map((ca) => listCaSecrets(name, ca)[0]?.metadata.name)
-  for (const saved of listSavedObjects(source, 'Secret').filter(({ metadata }) => keys.includes(metadata.name))) {
+  const keySecretNames = (['cluster', 'clients'] as const).map((ca) => listCaSecrets(name, ca)[0]?.metadata.name)
+  for (const saved of listSavedObjects(source, 'Secret').filter(({ metadata }) =>
+    keySecretNames.includes(metadata.name),
+  )) {
     const live = await findObject(client, saved, signal)
     if (live !== null && live.data?.['ca.key'] !== saved.data?.['ca.key']) return true
   }
@@ -72,54 +74,66 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     findObject(client, toCoreObject('Namespace', client.namespace), signal),
     listClusterVolumes(client, source, signal),
   ])
-  const isActive = namespace !== null && namespace.metadata.deletionTimestamp === undefined
-  const [allClaims, ...lists] = await Promise.all([
-    isActive ? listResources(client, 'persistentvolumeclaims', signal) : [],
-    ...RESOURCE_KINDS.map((kind) => (isActive ? listClusterObjects(client, kind, signal) : [])),
+
+  const hasNamespace = namespace !== null && namespace.metadata.deletionTimestamp === undefined
+  const [allClaims, ...resourcesByKind] = await Promise.all([
+    hasNamespace ? listResources(client, 'persistentvolumeclaims', signal) : [],
+    ...RESOURCE_KINDS.map((kind) => (hasNamespace ? listClusterObjects(client, kind, signal) : [])),
   ])
-  const all = lists.flat()
-  const kafka = all.find((each) => formatObjectName(each) === formatObjectName(saved))
+
+  const existing = resourcesByKind.flat()
+  const kafka = existing.find((each) => formatObjectName(each) === formatObjectName(saved))
   const isPaused = kafka !== undefined && isPauseRequested(kafka)
-  const deletedTopics = all.filter(
+  const deletedTopics = existing.filter(
     ({ kind, metadata }) =>
       kind === 'KafkaTopic' &&
       metadata.deletionTimestamp !== undefined &&
       metadata.labels?.[STRIMZI_CLUSTER_LABEL] === name &&
       (kafka === undefined || isPaused),
   )
-  const live = new Map(
-    all.filter((each) => !deletedTopics.includes(each)).map((each) => [formatObjectName(each), each]),
+  const liveByName = new Map(
+    existing.filter((each) => !deletedTopics.includes(each)).map((each) => [formatObjectName(each), each]),
   )
+
   const mark = kafka?.metadata.annotations?.[REBUILD_MARK_ANNOTATION]
   const savedPools = listSavedObjects(source, 'KafkaNodePool')
-  const pools = savedPools.flatMap((pool) => live.get(formatObjectName(pool)) ?? [])
+  const pools = savedPools.flatMap((pool) => liveByName.get(formatObjectName(pool)) ?? [])
+
   const claims = allClaims.filter((claim) => isClusterClaim(claim, name))
+  // A volume that the existing Kafka uses is not a leftover of the old cluster. The mark `kept` is the exception: an
+  // interrupted rebuild has then bound the old volumes itself.
   const isInUse = (volume: (typeof volumes)[number]) =>
     kafka !== undefined && mark !== 'kept' && claims.some(({ spec }) => spec?.volumeName === volume.metadata?.name)
   const kept = volumes.filter((volume) => !isInUse(volume))
-  const resources = RESOURCE_KINDS.flatMap((kind) => listSavedObjects(source, kind))
-    .filter((each) => !live.has(formatObjectName(each)))
+
+  const missingResources = RESOURCE_KINDS.flatMap((kind) => listSavedObjects(source, kind))
+    .filter((each) => !liveByName.has(formatObjectName(each)))
     // If a Kafka already runs, no pool is added, because its pools may have been applied again under other names.
     .filter(({ kind }) => kind !== 'KafkaNodePool' || kafka?.status?.clusterId === undefined)
     .map((each) => convertResource(each, saved, apiVersion))
 
   // An existing user keeps its Secret: the User Operator creates a missing one within seconds.
   const userSecrets = listSavedObjects(source, 'KafkaUser')
-    .filter((user) => live.has(formatObjectName(user)))
+    .filter((user) => liveByName.has(formatObjectName(user)))
     .flatMap(listUserSecrets)
     .map(formatObjectName)
-  const wanted = [...listSavedObjects(source, 'ConfigMap'), ...listSavedObjects(source, 'Secret')].filter(
+  const savedCoreObjects = [...listSavedObjects(source, 'ConfigMap'), ...listSavedObjects(source, 'Secret')].filter(
     (each) => !userSecrets.includes(formatObjectName(each)),
   )
-  const found = isActive ? await Promise.all(wanted.map((each) => findObject(client, each, signal))) : []
+  const liveCoreObjects = hasNamespace
+    ? await Promise.all(savedCoreObjects.map((each) => findObject(client, each, signal)))
+    : []
+
   const pods = listPoolPods(name, pools)
   const savedClaims = listSavedObjects(source, 'PersistentVolumeClaim')
   const clusterId = kafka?.status?.clusterId
 
   return {
     name,
+    /** The Kafka resource in the backup. */
     saved,
     savedPools,
+    /** The Kafka resource in the namespace, or undefined if it is gone. */
     kafka,
     mark,
     isPaused,
@@ -131,9 +145,11 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
       kafka === undefined ||
       (isPaused && (clusterId === undefined || pools.some(({ status }) => status?.nodeIds === undefined))),
     namespace,
-    hasNamespace: isActive,
-    missingResources: resources,
+    hasNamespace,
+    missingResources,
+    /** The volumes that have outlived the old cluster. */
     kept,
+    /** Says whether the cluster can start on the kept volumes. It is null if there are none. */
     keptVolumes:
       kept.length === 0
         ? null
@@ -141,6 +157,7 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
             kept,
             wanted: savedClaims.map(({ metadata }) => metadata.name),
             claims,
+            // The Kafka has another id than the volumes, or has none and is not paused, so that it will get a new one.
             isForeign:
               kafka !== undefined && (clusterId === undefined ? !isPaused : clusterId !== saved.status?.clusterId),
             cluster: name,
@@ -161,7 +178,8 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     /**
      * The objects to create, in order. Secrets come first, because a KafkaUser without its Secret would get a new one.
      */
-    missing: [...wanted.filter((_, at) => (found[at] ?? null) === null), ...resources],
+    missing: [...savedCoreObjects.filter((_, at) => (liveCoreObjects[at] ?? null) === null), ...missingResources],
+    /** True if the Kafka was recreated with new CAs and no volume is kept, so that kdr must put the saved CAs back. */
     replacesCas:
       mark === 'certificates' ||
       (kept.length === 0 &&
@@ -206,12 +224,14 @@ const listChanges = (state: StrimziRebuildState, namespaceName: string): readonl
 
   return compact([
     ...changes,
+    // A person's pause is ended only if the rebuild has something else to change.
     isPaused && (isOwnPause || changes.length > 0) && toChange('change', `Kafka ${name}: end its pause`),
     mark !== undefined &&
       toChange('change', `the record of the rebuild on Kafka ${name}: it is finished once every broker is registered`),
   ])
 }
 
+/** Turns the state into the plan that the user sees and approves. `begun` means that a rebuild was interrupted. */
 export const toStrimziPlan = (
   state: StrimziRebuildState,
   source: SavedDeploymentSource,

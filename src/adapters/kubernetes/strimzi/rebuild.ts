@@ -111,16 +111,17 @@ const removeTopicFinalizer = async (rebuild: StrimziRebuild, topic: StrimziObjec
   if (finalizers.includes(TOPIC_FINALIZER)) await nullIfNotFound(mergeInto(rebuild, topic, { metadata }))
 }
 
+/** Lets the deleted KafkaTopics of the old cluster go. Otherwise the new Topic Operator would delete their topics. */
 const releaseDeletedTopics = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, state, signal } = rebuild
   if (state.deletedTopics.length === 0) return
   for (const topic of state.deletedTopics) await removeTopicFinalizer(rebuild, topic)
   await waitFor(rebuild, async () => {
     const topics = await listClusterObjects(client, 'KafkaTopic', signal, state.name)
-    const left = topics.find(({ metadata }) => metadata.deletionTimestamp !== undefined)?.metadata
-    return left === undefined
+    const stillDeleting = topics.find(({ metadata }) => metadata.deletionTimestamp !== undefined)?.metadata
+    return stillDeleting === undefined
       ? null
-      : `KafkaTopic ${left.name} waits for its finalizers: ${left.finalizers?.join(', ')}`
+      : `KafkaTopic ${stillDeleting.name} waits for its finalizers: ${stillDeleting.finalizers?.join(', ')}`
   })
 }
 
@@ -133,6 +134,7 @@ const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
       await removeTopicFinalizer(rebuild, topic)
     return `namespace ${client.namespace} is Terminating: kubectl describe namespace shows what is left`
   })
+
   const [saved = namespace] = listSavedObjects(source, 'Namespace')
   const { uid: _, ...metadata } = saved.metadata
   await createLostNamespace(client, { ...namespace, metadata: { ...metadata, ...namespace.metadata } }, signal)
@@ -145,9 +147,12 @@ const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
 const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, state, signal } = rebuild
 
-  const create = (claim: StrimziObject, volume?: V1PersistentVolume) => {
-    const ofVolume = volume && { storageClassName: volume.spec?.storageClassName ?? '' }
-    return createSaved(rebuild, { ...claim, spec: { ...claim.spec, ...ofVolume, volumeName: volume?.metadata?.name } })
+  const createClaim = (claim: StrimziObject, volume?: V1PersistentVolume) => {
+    const classOfVolume = volume && { storageClassName: volume.spec?.storageClassName ?? '' }
+    return createSaved(rebuild, {
+      ...claim,
+      spec: { ...claim.spec, ...classOfVolume, volumeName: volume?.metadata?.name },
+    })
   }
 
   for (const lost of state.lostClaims) {
@@ -159,13 +164,13 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
         ? `volume claim ${name} is being deleted`
         : null,
     )
-    await create({ ...claim, spec: lost.spec as KubeJsonObject })
+    await createClaim({ ...claim, spec: lost.spec as KubeJsonObject })
   }
 
   for (const claim of state.missingClaims) {
     const volume = state.kept.find((each) => getVolumeClaim(each) === claim.metadata.name)
     if (volume !== undefined) await retainVolume(client, volume, true, signal)
-    await create(claim, volume)
+    await createClaim(claim, volume)
   }
 
   await waitFor(rebuild, async () => {
@@ -213,6 +218,7 @@ const copySecret = async (rebuild: StrimziRebuild, secret: StrimziObject): Promi
   }
 }
 
+/** Returns the backup's Secrets of the two CAs and of the users. */
 const listSavedLogins = (source: SavedDeploymentSource, name: string): readonly StrimziObject[] => {
   const users = listSavedObjects(source, 'KafkaUser').flatMap(listUserSecrets)
   const names = [...listCaSecrets(name, 'cluster'), ...listCaSecrets(name, 'clients'), ...users].map(
@@ -229,6 +235,7 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, source, state, signal } = rebuild
   const { name } = state
   const remove = (object: KubeManifest) => nullIfNotFound(deleteKubeObject(client, object, signal))
+
   for (const suffix of DEPLOYMENT_SUFFIXES)
     await remove({ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: `${name}-${suffix}` } })
   for (const podSet of await listClusterObjects(client, 'StrimziPodSet', signal, name)) await remove(podSet)
@@ -237,6 +244,7 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
     const [pod] = await listResources(client, 'pods', signal, { labelSelector })
     return pod === undefined ? null : `pod ${pod.metadata?.name} is stopping`
   })
+
   for (const saved of listSavedLogins(source, name)) {
     const live = await findObject(client, saved, signal)
     if (live !== null) {
@@ -314,9 +322,10 @@ export const rebuildStrimziCluster = async (
   if (keptVolumes?.problem)
     throw new KdrError(keptVolumes.problem.why, { code: 'old-data', exit: 'refused', hint: keptVolumes.problem.hint })
 
+  // The Kafka has this mark until the rebuild is finished. It says whether the nodes start on new or on kept volumes.
   const mark = keptVolumes === null ? 'new' : 'kept'
 
-  const setMark = async (value: string | null) =>
+  const setRebuildMark = async (value: string | null) =>
     annotateStrimziResource(
       client,
       await readKafkaResource(client, name, signal),
@@ -324,25 +333,28 @@ export const rebuildStrimziCluster = async (
       signal,
     )
 
+  // The kept volumes get the policy Retain first, so that nothing that follows can delete them.
   for (const volume of kept) await retainVolume(client, volume, false, signal)
   if (!state.hasNamespace) await createNamespace(rebuild)
+
   // The dry runs come before any claim, pod or Secret is deleted, so that a refusal loses nothing.
   await dryRunCreations(client, [...state.missing, ...(replacesCas ? listSavedLogins(source, name) : [])], signal)
-  if (kafka !== undefined) await setMark(replacesCas ? 'certificates' : mark)
+  if (kafka !== undefined) await setRebuildMark(replacesCas ? 'certificates' : mark)
   await releaseDeletedTopics(rebuild)
   await createClaims(rebuild)
   if (replacesCas) {
     await pauseKafka(client, name, run, signal)
     await waitForPause(rebuild)
     await restoreCertificates(rebuild)
-    await setMark(mark)
+    await setRebuildMark(mark)
   }
 
-  const paused = { [PAUSE_ANNOTATION]: 'true', [PAUSED_BY_ANNOTATION]: run, [REBUILD_MARK_ANNOTATION]: mark }
+  const pausedAnnotations = { [PAUSE_ANNOTATION]: 'true', [PAUSED_BY_ANNOTATION]: run, [REBUILD_MARK_ANNOTATION]: mark }
+  // The KafkaTopics are created unmanaged, so that the Topic Operator leaves their topics to the restore.
   for (const object of state.missing) {
     const isManaged = object.kind === 'KafkaTopic' && object.metadata.annotations?.[MANAGED_ANNOTATION] !== 'false'
-    const unmanaged = isManaged ? UNMANAGED_BY_KDR : {}
-    await createSaved(rebuild, object, object.kind === 'Kafka' ? paused : unmanaged)
+    const topicAnnotations = isManaged ? UNMANAGED_BY_KDR : {}
+    await createSaved(rebuild, object, object.kind === 'Kafka' ? pausedAnnotations : topicAnnotations)
   }
 
   if (state.needsIds) {
@@ -353,5 +365,5 @@ export const rebuildStrimziCluster = async (
 
   await unpauseKafka(client, name, signal)
   await waitForCluster(rebuild, registered)
-  await setMark(null)
+  await setRebuildMark(null)
 }

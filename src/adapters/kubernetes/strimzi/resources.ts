@@ -54,9 +54,9 @@ export const listStrimziResources = async <Spec = unknown, Status = unknown>(
   const group = GROUP_BY_KIND[kind]
   for (const version of versions) {
     const apiVersion = `${group}/${version}`
-    const found = await findApiResource(client, { apiVersion, kind, metadata: { name: '' } }, signal)
-    if (found === null) continue
-    const path = `${buildApiPath(apiVersion)}/namespaces/${encodeURIComponent(client.namespace)}/${found.name}`
+    const apiResource = await findApiResource(client, { apiVersion, kind, metadata: { name: '' } }, signal)
+    if (apiResource === null) continue
+    const path = `${buildApiPath(apiVersion)}/namespaces/${encodeURIComponent(client.namespace)}/${apiResource.name}`
     const labelSelector = cluster === undefined ? undefined : `${STRIMZI_CLUSTER_LABEL}=${cluster}`
     return readAllPages(async ({ limit, _continue }) => {
       const { items, metadata } = await client.request<{
@@ -64,7 +64,7 @@ export const listStrimziResources = async <Spec = unknown, Status = unknown>(
         readonly metadata?: { readonly continue?: string }
       }>(
         signal,
-        { verb: 'list', resource: `${found.name}.${group}` },
+        { verb: 'list', resource: `${apiResource.name}.${group}` },
         { method: 'GET', path, query: omitUndefined({ limit: String(limit), continue: _continue, labelSelector }) },
       )
       return { items, metadata: omitUndefined({ _continue: metadata?.continue }) }

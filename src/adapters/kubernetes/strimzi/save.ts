@@ -97,10 +97,14 @@ const REFERENCE_FIELDS = new Map([
   ['persistentVolumeClaim', ['PersistentVolumeClaim', 'claimName']],
 ])
 
-/** Everything that a spec refers to: certificates of listeners, passwords, metrics, logging, additional volumes. */
+/**
+ * Lists the objects that a spec refers to, such as the certificates of listeners, passwords, and the ConfigMaps for
+ * metrics and logging. `field` is the name of the field that has `value`.
+ */
 const listReferences = (value: unknown, field = ''): readonly StrimziObject[] => {
   if (Array.isArray(value)) return value.flatMap((each) => listReferences(each, field))
   if (!isKubeJsonObject(value) || field === 'config') return []
+  // In any other field, `secretName` names a Secret.
   const [kind = 'Secret', key = 'secretName'] = REFERENCE_FIELDS.get(field) ?? []
   const name = value[key]
   if (typeof name === 'string') return [toCoreObject(kind, name)]
@@ -111,8 +115,8 @@ const listReferences = (value: unknown, field = ''): readonly StrimziObject[] =>
  * Returns the objects that a resource refers to. A name with a placeholder, as in `templatedVolumes`, stands for one
  * object for each node of the pool or cluster.
  */
-const listNodeReferences = (owner: StrimziObject, all: readonly StrimziObject[]): readonly StrimziObject[] => {
-  const nodes = all.flatMap((pool) => {
+const listNodeReferences = (owner: StrimziObject, resources: readonly StrimziObject[]): readonly StrimziObject[] => {
+  const nodes = resources.flatMap((pool) => {
     const cluster = pool.metadata.labels?.[STRIMZI_CLUSTER_LABEL]
     const ids =
       pool === owner || (owner.kind === 'Kafka' && cluster === owner.metadata.name) ? pool.status?.nodeIds : []
@@ -164,14 +168,14 @@ const isInlineSecret = (name: string, value: unknown): boolean =>
 
 /**
  * Removes the secrets that a spec has in its settings or variables, as for tiered storage, and adds their names to
- * `names`.
+ * `omittedNames`.
  */
-const omitInlineSecrets = (resource: StrimziObject, names: string[]): StrimziObject => {
-  const before = names.length
+const omitInlineSecrets = (resource: StrimziObject, omittedNames: string[]): StrimziObject => {
+  const countBefore = omittedNames.length
 
   const keeps = (name: string, value: unknown): boolean => {
     const isSecret = isInlineSecret(name, value)
-    if (isSecret) names.push(name)
+    if (isSecret) omittedNames.push(name)
     return !isSecret
   }
 
@@ -180,18 +184,22 @@ const omitInlineSecrets = (resource: StrimziObject, names: string[]): StrimziObj
     if (!SETTINGS_FIELDS.includes(field) || !isKubeJsonObject(value)) return value
     return Object.fromEntries(Object.entries(value).filter(([name, each]) => keeps(name, each)))
   })
-  if (names.length === before) return resource
+
+  if (omittedNames.length === countBefore) return resource
+  // kubectl's annotation has a copy of the whole spec, with the secrets.
   const { [LAST_APPLIED_ANNOTATION]: _, ...annotations } = resource.metadata.annotations ?? {}
   return { ...resource, metadata: { ...resource.metadata, annotations }, spec }
 }
 
+/** Returns the Kafka resource that has this cluster id. Throws `not-found`. */
 const findOwnKafka = async (client: KubeClient, clusterId: string | null, signal: AbortSignal) => {
   const kafkas = await listClusterObjects(client, 'Kafka', signal)
-  const own = kafkas.find(({ status }) => status?.clusterId === clusterId)
-  // Strimzi writes the id only at the end of its first reconciliation.
-  const [only] = kafkas.length === 1 ? kafkas.filter(({ status }) => status?.clusterId === undefined) : []
-  if (own !== undefined) return own
-  if (only !== undefined) return { ...only, status: omitUndefined({ clusterId: clusterId ?? undefined }) }
+  const matching = kafkas.find(({ status }) => status?.clusterId === clusterId)
+  // Strimzi writes the id only at the end of its first reconciliation, so a single Kafka without an id counts too.
+  const [onlyWithoutId] = kafkas.length === 1 ? kafkas.filter(({ status }) => status?.clusterId === undefined) : []
+  if (matching !== undefined) return matching
+  if (onlyWithoutId !== undefined)
+    return { ...onlyWithoutId, status: omitUndefined({ clusterId: clusterId ?? undefined }) }
   throw new KdrError(`no Kafka resource of namespace ${client.namespace} has the cluster id ${clusterId}`, {
     code: 'not-found',
   })
@@ -259,10 +267,11 @@ export const saveStrimziDeployment = async (
   const pods = await listResourcePage(client, 'pods', signal, { labelSelector: 'strimzi.io/kind=Kafka' })
   if (pods.items.length === 0) return null
   const kafka = await findOwnKafka(client, await getId(), signal)
+
   const { name } = kafka.metadata
   const lacks: string[] = []
 
-  const listOrNote = (kind: StrimziKind) =>
+  const listOrReportLack = (kind: StrimziKind) =>
     listClusterObjects(client, kind, signal, name).catch(
       onKdrError(signal, (error) => {
         lacks.push(`the ${kind} resources; apply them after a rebuild: ${errorMessage(error)}`)
@@ -270,42 +279,49 @@ export const saveStrimziDeployment = async (
       }),
     )
 
-  const readOrNote = async (wanted: readonly StrimziObject[], consequence: string) => {
-    const read = await mapConcurrently(wanted, MAX_PARALLEL_READS, (each) =>
+  const readOrReportLack = async (wanted: readonly StrimziObject[], consequence: string) => {
+    // Each result is the object, or the text of the error that reading it gave.
+    const results = await mapConcurrently(wanted, MAX_PARALLEL_READS, (each) =>
       readKubeObject<StrimziObject>(client, each, signal).catch(onKdrError(signal, errorMessage)),
     )
-    const failed = wanted.filter((_, at) => typeof read[at] === 'string')
+    const failed = wanted.filter((_, at) => typeof results[at] === 'string')
     if (failed.length > 0)
-      lacks.push(`${formatObjectNames(failed)}; ${consequence}: ${read.find((each) => typeof each === 'string')}`)
-    return read.filter((each) => typeof each !== 'string')
+      lacks.push(`${formatObjectNames(failed)}; ${consequence}: ${results.find((each) => typeof each === 'string')}`)
+    return results.filter((each) => typeof each !== 'string')
   }
 
   const pools = await listClusterObjects(client, 'KafkaNodePool', signal, name)
-  const [topics, users] = [await listOrNote('KafkaTopic'), await listOrNote('KafkaUser')]
+  const [topics, users] = [await listOrReportLack('KafkaTopic'), await listOrReportLack('KafkaUser')]
   const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/name=${name}-kafka`
   const claims = await listResources(client, 'persistentvolumeclaims', signal, { labelSelector })
   const { logins, referenced, isIncluded } = listNamedObjects([kafka, ...pools, ...users], encrypted)
-  const omitted = referenced.filter((each) => !isIncluded(each))
-  const inline: string[] = []
-  const specs = [kafka, ...pools].map((each) => (encrypted ? each : omitInlineSecrets(each, inline)))
+
+  const omittedObjects = referenced.filter((each) => !isIncluded(each))
+  const secrets: string[] = []
+  const specs = [kafka, ...pools].map((each) => (encrypted ? each : omitInlineSecrets(each, secrets)))
   const unbuildable = findUnbuildableShape(kafka)
   lacks.push(
     ...compact([
       unbuildable !== null && `what a rebuild needs: ${unbuildable}; keep your own copy of the resources`,
       !encrypted && `the Secrets of the CAs and users, because it is not encrypted; ${NEW_LOGINS}`,
-      omitted.length > 0 && `${formatObjectNames(omitted)}, which the resources refer to; ${CREATE_BY_HAND}`,
-      inline.length > 0 &&
-        `${inline.join(', ')} in the resources, because it is not encrypted; add these values again during a rebuild`,
+      omittedObjects.length > 0 &&
+        `${formatObjectNames(omittedObjects)}, which the resources refer to; ${CREATE_BY_HAND}`,
+      secrets.length > 0 &&
+        `${secrets.join(', ')} in the resources, because it is not encrypted; add these values again during a rebuild`,
       ...listWatchedElsewhere(kafka, client.namespace),
     ]),
   )
+
   const objects = [
-    ...(await readOrNote([toCoreObject('Namespace', client.namespace)], 'a rebuild creates it without its labels')),
+    ...(await readOrReportLack(
+      [toCoreObject('Namespace', client.namespace)],
+      'a rebuild creates it without its labels',
+    )),
     ...specs,
     ...topics,
     ...users,
-    ...(await readOrNote(logins.filter(isIncluded), NEW_LOGINS)),
-    ...(await readOrNote(referenced.filter(isIncluded), CREATE_BY_HAND)),
+    ...(await readOrReportLack(logins.filter(isIncluded), NEW_LOGINS)),
+    ...(await readOrReportLack(referenced.filter(isIncluded), CREATE_BY_HAND)),
     ...claims.map(({ metadata, spec }) => ({
       ...toCoreObject('PersistentVolumeClaim', ''),
       metadata: { name: metadata?.name ?? '', labels: metadata?.labels ?? {} },

@@ -27,41 +27,47 @@ const isLeftAlone = (resource: KafkaTopicResource): boolean =>
 
 const findReadyCondition = ({ status }: KafkaTopicResource) => status?.conditions?.find(({ type }) => type === 'Ready')
 
+/** Returns whether a KafkaTopic's status shows that the operator has seen whether it is managed. */
 const isObserved = (resource: KafkaTopicResource): boolean =>
   isManaged(resource) ? findReadyCondition(resource) !== undefined : hasStrimziCondition(resource, 'Unmanaged')
 
 /**
- * Before Strimzi 0.44 the status does not show that the operator has seen a change of `managed`. The returned function
- * counts a change as seen once kdr has watched it for an interval, in which the operator visits every topic.
+ * Returns a function that corrects a topic's `isObserved` for Strimzi before 0.44, whose status does not show that the
+ * operator has seen a change of `managed`. The change counts as seen once kdr has watched it for one interval, in which
+ * the operator has a turn at every topic.
  */
 export const createTurnTimer = (now: () => Millis) => {
-  const seen = new Map<string, { readonly isManaged: boolean; readonly since: Millis }>()
+  const lastChanges = new Map<string, { readonly isManaged: boolean; readonly since: Millis }>()
   return (name: string, topic: DeclaredTopic, interval: Millis): DeclaredTopic => {
     const { isManaged } = topic
-    const before = seen.get(name) ?? { isManaged: true, since: Number.NEGATIVE_INFINITY }
-    const since = before.isManaged === isManaged ? before.since : now()
-    seen.set(name, { isManaged, since })
+    // A topic that is managed when kdr first sees it counts as having always been so, and needs no wait.
+    const lastChange = lastChanges.get(name) ?? { isManaged: true, since: Number.NEGATIVE_INFINITY }
+    const since = lastChange.isManaged === isManaged ? lastChange.since : now()
+    lastChanges.set(name, { isManaged, since })
     const hadTurn = now() - since >= interval
+    // A Ready condition may be older than the change, so a managed topic needs that and a turn. For an unmanaged one,
+    // either is enough.
     return { ...topic, isObserved: isManaged ? topic.isObserved && hadTurn : topic.isObserved || hadTurn }
   }
 }
 
 /** Describes a topic from all its KafkaTopics. If there are several, the operator follows the oldest. */
-const toDeclaredTopic = (all: readonly KafkaTopicResource[]): DeclaredTopic => {
+const toDeclaredTopic = (resources: readonly KafkaTopicResource[]): DeclaredTopic => {
   const getCreation = ({ metadata }: KafkaTopicResource) => new Date(metadata.creationTimestamp ?? 0).getTime()
-  const oldest = all.reduce((first, each) => (getCreation(each) < getCreation(first) ? each : first))
+  const oldest = resources.reduce((first, each) => (getCreation(each) < getCreation(first) ? each : first))
   const ready = findReadyCondition(oldest)
   const configs = Object.entries(oldest.spec?.config ?? {}).filter(([, value]) => value !== null)
   return {
-    resources: all.map(({ metadata }) => metadata.name),
+    resources: resources.map(({ metadata }) => metadata.name),
     // A list is joined with commas, as the operator does.
     configs: Object.fromEntries(configs.map(([key, value]) => [key, String(value)])),
-    isManaged: all.some(isManaged),
-    isObserved: all.every(isObserved),
+    isManaged: resources.some(isManaged),
+    isObserved: resources.every(isObserved),
     problem: ready?.status === 'False' ? (ready.message ?? ready.reason ?? 'it is not ready') : null,
   }
 }
 
+/** Returns the declared topics by name, without those that the user has paused or made unmanaged. */
 export const toDeclaredTopics = (resources: readonly KafkaTopicResource[]): ReadonlyMap<string, DeclaredTopic> => {
   const followed = resources.filter((resource) => !isLeftAlone(resource))
   const byTopic = groupBy(followed, ({ spec, metadata }) => spec?.topicName ?? metadata.name)

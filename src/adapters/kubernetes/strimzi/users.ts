@@ -82,7 +82,7 @@ const toKafkaUserAcl = (acl: AclBinding): KafkaUserAcl => ({
 const getQuotaUser = ({ entity: [first, ...others] }: ClientQuota): string | null =>
   first?.type === 'user' && others.length === 0 ? first.name : null
 
-/** The part of `access` that belongs to this user, and that is of a kind which the operator changes. */
+/** Returns the part of `access` that belongs to this user, and that is of a kind which the operator changes. */
 const selectUserAccess = (access: ClientAccess, user: string, managesAcls: boolean): ClientAccess => ({
   acls: managesAcls ? access.acls.filter(({ principal }) => principal === `User:${user}`) : [],
   quotas: access.quotas.filter((quota) => getQuotaUser(quota) === user),
@@ -95,17 +95,18 @@ const selectUserAccess = (access: ClientAccess, user: string, managesAcls: boole
 const getUserName = ({ metadata, spec }: KafkaUserResource): string =>
   spec?.authentication?.type.startsWith('tls') ? `CN=${metadata.name}` : metadata.name
 
-const omitDeclared = (own: ClientAccess, resource: KafkaUserResource): ClientAccess => {
+/** Returns the part of a user's access that its KafkaUser does not declare, and that the operator would remove. */
+const omitDeclared = (userAccess: ClientAccess, resource: KafkaUserResource): ClientAccess => {
   const { authentication, authorization, quotas = {} } = resource.spec ?? {}
   const bindings = (authorization?.acls ?? []).flatMap((rule) => toBindings(`User:${getUserName(resource)}`, rule))
   const declared = new Set(bindings.map(toAclKey))
   return {
-    acls: own.acls.filter((acl) => !declared.has(toAclKey(acl))),
-    quotas: own.quotas.flatMap(({ entity, values }) => {
-      const others = Object.entries(values).filter(([key, value]) => quotas[toCamelCase(key)] !== value)
-      return others.length === 0 ? [] : [{ entity, values: Object.fromEntries(others) }]
+    acls: userAccess.acls.filter((acl) => !declared.has(toAclKey(acl))),
+    quotas: userAccess.quotas.flatMap(({ entity, values }) => {
+      const undeclared = Object.entries(values).filter(([key, value]) => quotas[toCamelCase(key)] !== value)
+      return undeclared.length === 0 ? [] : [{ entity, values: Object.fromEntries(undeclared) }]
     }),
-    scramUsers: authentication?.type === 'scram-sha-512' ? [] : own.scramUsers,
+    scramUsers: authentication?.type === 'scram-sha-512' ? [] : userAccess.scramUsers,
   }
 }
 
@@ -117,7 +118,9 @@ const chooseAuthentication = (user: string, { scramUsers }: ClientAccess) => {
 
 /** Builds a KafkaUser that declares the `lost` access, by extending the existing one (`old`) if there is one. */
 const buildKafkaUser = (rules: UserOperatorRules, user: string, lost: ClientAccess, old?: KafkaUserResource) => {
-  const quotas = lost.quotas.flatMap(({ values }) => Object.entries(values).map(([key, is]) => [toCamelCase(key), is]))
+  const quotas = lost.quotas.flatMap(({ values }) =>
+    Object.entries(values).map(([key, value]) => [toCamelCase(key), value]),
+  )
   const acls = [...(old?.spec?.authorization?.acls ?? []), ...lost.acls.map(toKafkaUserAcl)]
   return {
     apiVersion: old?.apiVersion ?? rules.apiVersion,
@@ -157,29 +160,36 @@ export const forecastUserOperator = (
     ...access.quotas.map(getQuotaUser),
     ...access.scramUsers.map(({ user }) => user),
   ])
+
   for (const user of unique(users)) {
-    const own = selectUserAccess(access, user, rules.managesAcls)
+    const userAccess = selectUserAccess(access, user, rules.managesAcls)
     const name = user.replace(/^CN=/, '')
     const resource = resources.get(name)
     // For `CN=a,O=b`, the operator looks only at `a` and `CN=a`, so it never touches the access of the whole name.
     const isLongName = user.includes('CN=') && name.includes('=')
+    // The operator leaves a user alone if its KafkaUser is paused, or if it has none and the operator ignores its name.
     if (resource === undefined ? isLongName || rules.ignored?.test(user) : isPauseRequested(resource)) {
-      tolerated.push(own)
+      tolerated.push(userAccess)
       continue
     }
+
+    // `a` and `CN=a` are two users, but would need the same KafkaUser `a`. `owner` is the one for which that stands.
     const owner = userByName.get(name) ?? user
-    const lost = resource !== undefined && owner === user ? omitDeclared(own, resource) : own
+    const lost = resource !== undefined && owner === user ? omitDeclared(userAccess, resource) : userAccess
     if (isEmpty(lost)) continue
     userByName.set(name, owner)
-    const add = (remedy: string, manifest: string | null = null) =>
+
+    const reportRemoved = (remedy: string, manifest: string | null = null) =>
       removed.push({ ...lost, principal: `User:${user}`, remedy, manifest })
-    if (owner !== user) add(`KafkaUser ${name} is for User:${owner}, and cannot be for both`)
+    if (owner !== user) reportRemoved(`KafkaUser ${name} is for User:${owner}, and cannot be for both`)
     else if (!RESOURCE_NAME_PATTERN.test(name))
-      add(`no KafkaUser can have this name: add it to ${IGNORED_USERS_VARIABLE} of the operator, and restore again`)
+      reportRemoved(
+        `no KafkaUser can have this name: add it to ${IGNORED_USERS_VARIABLE} of the operator, and restore again`,
+      )
     else {
       const password = lost.scramUsers.length > 0 ? ', with a new password in its Secret' : ''
       const remedy = `${resource === undefined ? 'a new' : 'a changed'} KafkaUser ${name} keeps this${password}`
-      add(remedy, stringify(buildKafkaUser(rules, user, lost, resource)))
+      reportRemoved(remedy, stringify(buildKafkaUser(rules, user, lost, resource)))
     }
   }
 

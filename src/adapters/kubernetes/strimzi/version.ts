@@ -30,10 +30,10 @@ const findVersion = (operators: readonly V1Deployment[], kafkas: readonly Strimz
   const containers = operators.length === 1 ? (operators[0]?.spec?.template.spec?.containers ?? []) : []
   const [tag] = compact(containers.map(({ image = '' }) => OPERATOR_IMAGE_PATTERN.exec(image)?.[1]))
   if (tag !== undefined) return known(tag, 'the image of the Cluster Operator')
-  const [written] = compact(kafkas.map(({ status }) => status?.operatorLastSuccessfulVersion))
-  return written === undefined
+  const [statusVersion] = compact(kafkas.map(({ status }) => status?.operatorLastSuccessfulVersion))
+  return statusVersion === undefined
     ? unknown('neither the Cluster Operator nor a Kafka resource shows it', 'Kubernetes')
-    : known(written, 'the status of the Kafka resource')
+    : known(statusVersion, 'the status of the Kafka resource')
 }
 
 const RESTORE_BY_HAND = `apply your own resources: on the old volumes if all are kept, else before ${nameCommand('backup restore')}`
@@ -104,8 +104,8 @@ export const readStrimziSupport = async (
   const kafkas = saved === null ? live : listSavedObjects(saved, 'Kafka')
   if (kafkas.length === 0) return null
 
-  const local = await listResources(client, 'deployments.apps', signal).catch(onCode([], 'forbidden'))
-  const operators = await findClusterOperators(client, known(local, 'Deployments'), signal)
+  const localDeployments = await listResources(client, 'deployments.apps', signal).catch(onCode([], 'forbidden'))
+  const operators = await findClusterOperators(client, known(localDeployments, 'Deployments'), signal)
   const version = findVersion(operators, live)
   const isBefore = (release: string) => version.known && isStrimziBefore(version.value, release)
 

@@ -31,8 +31,8 @@ export const isClusterClaim = ({ metadata }: V1PersistentVolumeClaim, cluster: s
   (metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? cluster) === cluster
 
 /**
- * The volumes of the namespace that may have the cluster's records. Left out are released volumes that the user has
- * declared lost, and those that the cluster had already replaced at the time of the backup.
+ * Lists the volumes of the namespace that may have the cluster's records. It leaves out a released volume if the user
+ * has declared it lost, or if the cluster had already replaced it at the time of the backup.
  */
 export const listClusterVolumes = async (client: KubeClient, source: SavedDeploymentSource, signal: AbortSignal) => {
   const { namespace } = client
@@ -41,20 +41,21 @@ export const listClusterVolumes = async (client: KubeClient, source: SavedDeploy
     listResources(client, 'persistentvolumes', signal),
     listResources(client, 'persistentvolumeclaims', signal),
   ])
-  const savedClaims = new Map(
+  const savedClaimByVolume = new Map(
     listSavedObjects(source, 'PersistentVolumeClaim').map(({ metadata, spec }) => [
       spec?.['volumeName'],
       metadata.name,
     ]),
   )
-  const isOlder = ({ metadata }: V1PersistentVolume) =>
+  const isOlderThanBackup = ({ metadata }: V1PersistentVolume) =>
     new Date(metadata?.creationTimestamp ?? 0).getTime() < source.takenAt
-  const isOutdated = (volume: V1PersistentVolume) => !savedClaims.has(getVolumeName(volume)) && isOlder(volume)
+  const wasReplaced = (volume: V1PersistentVolume) =>
+    !savedClaimByVolume.has(getVolumeName(volume)) && isOlderThanBackup(volume)
 
   // Someone may have cleared a volume's claimRef in order to reuse it. The backup still knows its claim.
   const withSavedClaim = (volume: V1PersistentVolume): V1PersistentVolume => {
-    const name = savedClaims.get(getVolumeName(volume))
-    if (name === undefined || getVolumeClaim(volume) !== '' || !isOlder(volume)) return volume
+    const name = savedClaimByVolume.get(getVolumeName(volume))
+    if (name === undefined || getVolumeClaim(volume) !== '' || !isOlderThanBackup(volume)) return volume
     return { ...volume, spec: { ...volume.spec, claimRef: { namespace, name } }, status: { phase: 'Released' } }
   }
 
@@ -65,7 +66,7 @@ export const listClusterVolumes = async (client: KubeClient, source: SavedDeploy
       (volume) =>
         volume.spec?.claimRef?.namespace === namespace &&
         isClusterClaim(getClaim(getVolumeClaim(volume)), cluster) &&
-        !(isReleased(volume) && (isOutdated(volume) || source.lost.includes(getVolumeName(volume)))),
+        !(isReleased(volume) && (wasReplaced(volume) || source.lost.includes(getVolumeName(volume)))),
     )
 }
 
@@ -81,8 +82,8 @@ interface KeptVolumeFacts {
 }
 
 /**
- * A node that starts on an empty volume may become a leader, and the others then truncate their logs. So kdr starts the
- * cluster only if every claim has exactly one kept volume.
+ * Decides whether the cluster can start on the kept volumes. It can only if every claim has exactly one. A node that
+ * starts on an empty volume may become a leader, and the others then truncate their logs.
  */
 export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   const { kept, wanted, claims, isForeign, cluster, namespace } = facts
@@ -90,35 +91,36 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   const refuse = (why: string, hint: Message) => ({ names, problem: { why, hint } })
   const formatGone = (volumes: readonly V1PersistentVolume[]) => `--gone ${volumes.map(getVolumeName).join(',')}`
   const bound = kept.filter((volume) => !isReleased(volume)).map(getVolumeName)
-  const restore =
+  const restoreAdvice =
     'to restore the backup and lose the records after it, ' +
     (bound.length === 0 ? `add ${formatGone(kept)}` : `release ${bound.join(', ')} and add ${formatGone(kept)}`)
+
   const byClaim = groupBy(kept, getVolumeClaim)
-  const missing = wanted.filter((claim) => !byClaim.has(claim))
-  if (missing.length > 0)
+  const unmatched = wanted.filter((claim) => !byClaim.has(claim))
+  if (unmatched.length > 0)
     return refuse(
-      `no volume is kept for ${missing.join(', ')}, and a node on an empty volume can make the others delete records`,
-      advise`if the cluster runs: ${kdr('diagnose')}. Else bring the missing volumes back; or, ${restore}`,
+      `no volume is kept for ${unmatched.join(', ')}, and a node on an empty volume can make the others delete records`,
+      advise`if the cluster runs: ${kdr('diagnose')}. Else bring the missing volumes back; or, ${restoreAdvice}`,
     )
 
-  const extra = kept.filter((volume) => !wanted.includes(getVolumeClaim(volume)))
-  if (extra.length > 0)
+  const extraVolumes = kept.filter((volume) => !wanted.includes(getVolumeClaim(volume)))
+  if (extraVolumes.length > 0)
     return refuse(
-      `the backup knows no node for ${extra.map(getVolumeClaim).join(', ')}`,
-      `name a newer backup with --backup; if these volumes have no data of this cluster: ${formatGone(extra)}`,
+      `the backup knows no node for ${extraVolumes.map(getVolumeClaim).join(', ')}`,
+      `name a newer backup with --backup; if these volumes have no data of this cluster: ${formatGone(extraVolumes)}`,
     )
 
-  const [claim, several] = [...byClaim].find(([, volumes]) => volumes.length > 1) ?? []
-  if (several !== undefined)
+  const [claim, rivalVolumes] = [...byClaim].find(([, volumes]) => volumes.length > 1) ?? []
+  if (rivalVolumes !== undefined)
     return refuse(
-      `${several.map(getVolumeName).join(' and ')} both belonged to ${claim}`,
+      `${rivalVolumes.map(getVolumeName).join(' and ')} both belonged to ${claim}`,
       'kubectl get pv shows their age; name the volume that the node no longer used: --gone VOLUME',
     )
 
-  const taken = claims.filter(({ metadata, spec }) =>
+  const claimsOnOtherVolumes = claims.filter(({ metadata, spec }) =>
     byClaim.get(metadata?.name ?? '')?.some((volume) => getVolumeName(volume) !== (spec?.volumeName ?? '')),
   )
-  if (taken.length === 0 && !isForeign) return { names, problem: null }
+  if (claimsOnOtherVolumes.length === 0 && !isForeign) return { names, problem: null }
 
   const remove = `kubectl -n ${namespace} delete kafkanodepool,pvc`
   return refuse(
@@ -140,9 +142,9 @@ export const listStrimziVolumes = async (
   signal: AbortSignal,
 ): Promise<readonly UnusedVolume[]> => {
   const claims = await listResources(client, 'persistentvolumeclaims', signal)
-  const labelled = claims.filter(({ metadata }) => metadata?.labels?.['strimzi.io/kind'] === 'Kafka')
-  const kafkas = labelled.length === 0 ? [] : await listClusterObjects(client, 'Kafka', signal)
-  const orphans = labelled
+  const kafkaClaims = claims.filter(({ metadata }) => metadata?.labels?.['strimzi.io/kind'] === 'Kafka')
+  const kafkas = kafkaClaims.length === 0 ? [] : await listClusterObjects(client, 'Kafka', signal)
+  const orphans = kafkaClaims
     .filter(({ status }) => status?.phase === 'Bound')
     .filter(({ metadata }) =>
       kafkas.every((kafka) => kafka.metadata.name !== metadata?.labels?.[STRIMZI_CLUSTER_LABEL]),
@@ -156,20 +158,25 @@ export const listStrimziVolumes = async (
         outlivedCluster: true,
       }),
     )
-  const own = source && (await listClusterVolumes(client, source, signal)).map(getVolumeName)
-  const isLeft = (claim: string) =>
+
+  const volumesOfBackup = source && (await listClusterVolumes(client, source, signal)).map(getVolumeName)
+
+  // An unbound volume can be Strimzi's if its claim had a name of Strimzi's form and is gone, and Strimzi is installed.
+  const isDeletedStrimziClaim = (claim: string) =>
     getClaimPod(claim) !== undefined && claims.every(({ metadata }) => metadata?.name !== claim)
   const podSet = { apiVersion: 'core.strimzi.io/v1beta2', kind: 'StrimziPodSet', metadata: { name: '' } }
   const hasStrimzi =
-    unbound.some(({ claim }) => isLeft(claim)) &&
+    unbound.some(({ claim }) => isDeletedStrimziClaim(claim)) &&
     ((await findApiResource(client, podSet, signal)) ??
       (await findApiResource(client, { ...podSet, apiVersion: 'core.strimzi.io/v1' }, signal))) !== null
 
   // A volume with a known state belongs to a StatefulSet, and so not to Strimzi.
   const marked = unbound.map(({ claim, ...volume }) =>
-    hasStrimzi && isLeft(claim) && !volume.state.known ? { ...volume, outlivedCluster: true as const } : volume,
+    hasStrimzi && isDeletedStrimziClaim(claim) && !volume.state.known
+      ? { ...volume, outlivedCluster: true as const }
+      : volume,
   )
-  return [...orphans, ...marked].filter(({ name }) => own?.includes(name) ?? true)
+  return [...orphans, ...marked].filter(({ name }) => volumesOfBackup?.includes(name) ?? true)
 }
 
 /**

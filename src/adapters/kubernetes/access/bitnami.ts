@@ -30,8 +30,10 @@ const findVariable = ({ initContainers = [], containers }: V1PodSpec, name: stri
  * undefined, and the caller assumes the chart's default.
  */
 const readProtocol = async (client: KubeClient, configMap: string, port: number, signal: AbortSignal) => {
-  const found = await getResource(client, 'configmaps', configMap, signal).catch(onCode(null, 'forbidden', 'not-found'))
-  const settings = parseServerProperties(found?.data?.['server.properties'] ?? '')
+  const configMapObject = await getResource(client, 'configmaps', configMap, signal).catch(
+    onCode(null, 'forbidden', 'not-found'),
+  )
+  const settings = parseServerProperties(configMapObject?.data?.['server.properties'] ?? '')
   const listItems = (key: string) => (settings.get(key) ?? '').toLowerCase().split(/\s*,\s*/)
   const [name] = listItems('listeners').flatMap((each) => (each.endsWith(`:${port}`) ? each.split(':', 1) : []))
   const protocol = listItems('listener.security.protocol.map').find((each) => each.startsWith(`${name}:`))
@@ -56,8 +58,8 @@ export const readBitnamiListener = async (
   const port = broker?.container?.ports?.find(({ name }) => name === 'client')?.containerPort
   if (spec === undefined || configMap === undefined || port === undefined) return null
 
-  const isElsewhere = configured.bootstrap.some((address) => !address.endsWith(`:${port}`))
-  if (isElsewhere && kafkaUser === undefined) return null
+  const namesOtherListener = configured.bootstrap.some((address) => !address.endsWith(`:${port}`))
+  if (namesOtherListener && kafkaUser === undefined) return null
 
   const users = findVariable(spec, 'KAFKA_CLIENT_USERS')?.value?.split(',') ?? []
   const { protocol = users.length > 0 ? 'sasl_plaintext' : 'plaintext', mechanism } = await readProtocol(
@@ -66,25 +68,33 @@ export const readBitnamiListener = async (
     port,
     signal,
   )
+
   const [hasTls, hasSasl] = [protocol.endsWith('ssl'), protocol.startsWith('sasl')]
   const caSecret = hasTls ? findVolumeSecret(findVolume(spec, 'kafka-certs')) : undefined
-  const secret =
+  const passwordSecret =
     findVariable(spec, 'KAFKA_CLIENT_PASSWORDS')?.valueFrom?.secretKeyRef?.name ??
     findVolumeSecret(findVolume(spec, 'kafka-sasl')) ??
     ''
-  const ownUser = configured.sasl !== null && 'username' in configured.sasl ? configured.sasl.username : undefined
-  const username = (kafkaUser === secret ? users[0] : (kafkaUser ?? ownUser)) ?? ''
-  const index = hasSasl && secret !== '' ? users.indexOf(username) : -1
-  const [readsCa, readsPassword] = [
+
+  const configuredUser =
+    configured.sasl !== null && 'username' in configured.sasl ? configured.sasl.username : undefined
+  // The user may also name the Secret of the passwords, which stands for the chart's first user.
+  const username = (kafkaUser === passwordSecret ? users[0] : (kafkaUser ?? configuredUser)) ?? ''
+  // The Secret has the passwords as one list, in the order of the users. -1 means that it has none for this user.
+  const passwordIndex = hasSasl && passwordSecret !== '' ? users.indexOf(username) : -1
+
+  // Each of these is the name of a Secret that kdr must read, or false. The user's own settings need no Secret.
+  const [caSecretToRead, passwordSecretToRead] = [
     configured.tls === null && caSecret,
-    index >= 0 && kafkaUser !== undefined && secret,
+    passwordIndex >= 0 && kafkaUser !== undefined && passwordSecret,
   ]
-  const found: KubeListener = {
+
+  const listenerWithoutLogin: KubeListener = {
     ...NO_LISTENER,
     port,
     reads: [
       { verb: 'get', resource: 'configmaps', name: configMap },
-      ...compact([readsCa, readsPassword]).map((name) => ({ verb: 'get', resource: 'secrets', name })),
+      ...compact([caSecretToRead, passwordSecretToRead]).map((name) => ({ verb: 'get', resource: 'secrets', name })),
     ],
   }
 
@@ -93,30 +103,37 @@ export const readBitnamiListener = async (
     if (kafkaUser === undefined)
       return hasSasl && configured.sasl === null ? noKafkaUserError(subject, users, 'set kafka.sasl') : null
     if (!hasSasl) return usageError(`${subject} takes no password`, 'leave out --kafka-user and kafka.user')
-    return index < 0 ? usageError(`${subject} has no user ${kafkaUser}`, `name one of ${formatUsers(users)}`) : null
+    return passwordIndex < 0
+      ? usageError(`${subject} has no user ${kafkaUser}`, `name one of ${formatUsers(users)}`)
+      : null
   }
 
   const readSecrets = async (): Promise<KubeListener> => {
     const [certificates, passwords] = await Promise.all(
-      [readsCa, readsPassword].map((name) => (name ? readSecretData(client, name, signal) : null)),
+      [caSecretToRead, passwordSecretToRead].map((name) => (name ? readSecretData(client, name, signal) : null)),
     )
     const caKey = ['ca.crt', 'kafka-ca.crt'].find((key) => certificates?.[key] !== undefined)
-    const password = passwords?.[PASSWORDS_KEY]?.trim().split(/[,;]/)[index]
-    if (readsPassword && password === undefined)
-      throw new KdrError(`Secret ${secret} does not exist, or has no password for ${username} in ${PASSWORDS_KEY}`, {
-        code: 'no-kafka-login',
-        hint: `kubectl -n ${client.namespace} describe secret ${secret}`,
-      })
+    const password = passwords?.[PASSWORDS_KEY]?.trim().split(/[,;]/)[passwordIndex]
+    if (passwordSecretToRead && password === undefined)
+      throw new KdrError(
+        `Secret ${passwordSecret} does not exist, or has no password for ${username} in ${PASSWORDS_KEY}`,
+        {
+          code: 'no-kafka-login',
+          hint: `kubectl -n ${client.namespace} describe secret ${passwordSecret}`,
+        },
+      )
+
     const ca = caSecret === undefined || caKey === undefined ? undefined : { secret: caSecret, key: caKey }
     const sasl: ToolLogin['sasl'] = {
       mechanism,
       username,
-      password: { secret, key: PASSWORDS_KEY },
-      index: users.length > 1 ? index : undefined,
+      password: { secret: passwordSecret, key: PASSWORDS_KEY },
+      index: users.length > 1 ? passwordIndex : undefined,
     }
-    const isComplete = (!hasSasl || index >= 0) && (hasTls ? ca !== undefined : hasSasl)
+    // The Kafka commands that kdr prints get a login only if they need one, and kdr knows where all its parts are.
+    const isComplete = (!hasSasl || passwordIndex >= 0) && (hasTls ? ca !== undefined : hasSasl)
     return {
-      ...found,
+      ...listenerWithoutLogin,
       tls: hasTls ? { ca: certificates?.[caKey ?? ''] ?? null, cert: null, key: null } : null,
       sasl: password === undefined ? null : { mechanism, username, password, spelling: 'secret' },
       toolLogin: isComplete ? { tls: hasTls, ca, ...(hasSasl && { sasl }) } : null,
@@ -124,5 +141,5 @@ export const readBitnamiListener = async (
     }
   }
 
-  return readSecrets().catch(onKdrError(signal, (problem) => ({ ...found, problem })))
+  return readSecrets().catch(onKdrError(signal, (problem) => ({ ...listenerWithoutLogin, problem })))
 }

@@ -37,8 +37,8 @@ const readListener = async (
   const brokers = roster.filter(({ roles }) => roles.includes('broker'))
   const clusters = listStrimziClusters(roster)
   if (clusters.length > 0 || brokers.length === 0) return readStrimziListener(client, request, clusters, signal)
-  const found = await readBitnamiListener(client, request, brokers, signal)
-  if (found !== null || request.kafkaUser === undefined) return found
+  const bitnamiListener = await readBitnamiListener(client, request, brokers, signal)
+  if (bitnamiListener !== null || request.kafkaUser === undefined) return bitnamiListener
   const why = `kdr knows no Secret of user ${request.kafkaUser}: neither Strimzi nor Bitnami's chart runs these brokers`
   return { ...NO_LISTENER, problem: usageError(why, 'use --command-config, or set kafka.tls and kafka.sasl') }
 }
@@ -58,6 +58,7 @@ export interface KubeListenerSource extends ListenerSource {
   close(): void
 }
 
+/** Serialises a listener to compare it with another. The problem's message is added, because JSON leaves it out. */
 const toText = (listener: KubeListener | null): string => JSON.stringify([listener, listener?.problem?.message])
 
 /**
@@ -74,6 +75,10 @@ const choosePort = (node: ClusterNode, roster: readonly ExpectedPod[], choice: L
   return { ...node, addresses: choice.sort(node.name, listeners) }
 }
 
+/**
+ * Creates the source of the listener. `request` has the user's own connection settings. `listNodes` lists the cluster's
+ * nodes, and must pass them to `setRoster` and `arrange`.
+ */
 export const openListenerSource = (
   client: KubeClient,
   request: ListenerRequest,
@@ -85,11 +90,12 @@ export const openListenerSource = (
   let roster: readonly ExpectedPod[] | null = null
   let nodeAddresses: readonly string[] = []
   let hasListed = false
+  // The latest read of the listener. No new one begins before `until`, which is infinite while that read is under way.
   let reading = { done: Promise.resolve(), until: 0 }
 
-  const read = async (listed: readonly ExpectedPod[]): Promise<void> => {
+  const updateListener = async (currentRoster: readonly ExpectedPod[]): Promise<void> => {
     const signal = AbortSignal.any([closed.signal, AbortSignal.timeout(READ_TIMEOUT_MS)])
-    const next = await readListener(client, request, listed, signal).catch((error: unknown) => {
+    const next = await readListener(client, request, currentRoster, signal).catch((error: unknown) => {
       // A login that kdr has read stays in use while the API server does not answer.
       if (listener !== null && listener.problem === null) return listener
       return error instanceof KdrError ? { ...(listener ?? NO_LISTENER), problem: error } : listener
@@ -101,7 +107,7 @@ export const openListenerSource = (
 
   const refresh = (signal: AbortSignal): Promise<void> => {
     if (roster !== null && performance.now() >= reading.until) {
-      const done = read(roster).finally(() => {
+      const done = updateListener(roster).finally(() => {
         reading = { done, until: performance.now() + MIN_READ_INTERVAL_MS }
       })
       reading = { done, until: Number.POSITIVE_INFINITY }
@@ -110,6 +116,7 @@ export const openListenerSource = (
   }
 
   const isIncomplete = (): boolean => listener?.port == null || listener.problem !== null
+
   // The nodes are listed again until that has worked once. The first attempt may fail, and `kdr protect` runs for
   // months.
   let isListing = false
@@ -132,23 +139,25 @@ export const openListenerSource = (
     listAddresses: () => {
       if (request.bootstrap.length > 0) return []
       if (listener === null) return nodeAddresses
+      // The bootstrap Service is added if no broker is known, or if the pods' own names may not reach this listener.
       return nodeAddresses.length === 0 || listener.isExternal
         ? [...nodeAddresses, ...listener.services]
         : nodeAddresses
     },
-    setRoster: (listed) => {
-      const clusters = listStrimziClusters(listed)
+    setRoster: (newRoster) => {
+      const clusters = listStrimziClusters(newRoster)
       if (clusters.length > 1) throw severalKafkasError(clusters)
-      roster = listed
+      roster = newRoster
       if (isIncomplete()) void suppressUnhandledRejection(refresh(closed.signal))
     },
     arrange: async (listed, signal) => {
       if (isIncomplete()) await raceAbort(reading.done, signal)
-      const ofStrimzi = new Set(
+      const strimziNodeNames = new Set(
         listed.roster.filter((entry) => getStrimziClusterOf(entry) !== null).map(({ name }) => name),
       )
       const members = listed.members.map((node) => {
-        if (ofStrimzi.has(node.name)) return { ...node, addresses: listStrimziAddresses(node, listener?.port ?? null) }
+        if (strimziNodeNames.has(node.name))
+          return { ...node, addresses: listStrimziAddresses(node, listener?.port ?? null) }
         return listener === null && node.roles.includes('broker') ? choosePort(node, listed.roster, choice) : node
       })
       nodeAddresses = members.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses.slice(0, 1) : []))

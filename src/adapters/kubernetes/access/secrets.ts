@@ -22,6 +22,7 @@ export const readSecretData = async (
   return secret && Object.fromEntries(Object.entries(secret.data ?? {}).map(decode))
 }
 
+/** Advises how to name a user. With a single candidate, the advice is the whole command. */
 const adviseUser = (names: readonly string[]): Message =>
   names.length === 1
     ? kdr('diagnose', '--kafka-user', names.join())
@@ -64,7 +65,7 @@ export interface ToolLogin {
   }
 }
 
-/** A line of a client.properties as a format of Go's printf, with its values. */
+/** A line of a client.properties: a format for Go's printf, followed by its values. */
 type PropertyLine = readonly [format: string, ...values: (SecretKey | string)[]]
 
 const listSaslLines = ({ mechanism, username, password }: NonNullable<ToolLogin['sasl']>): readonly PropertyLine[] => {
@@ -88,29 +89,34 @@ const listPropertyLines = ({ tls, ca, certificate, sasl }: ToolLogin): readonly 
   ...(sasl === undefined ? [] : listSaslLines(sasl)),
 ]
 
-/** The command that prints a client.properties and an empty line. The secrets pass through no argument and no file. */
+/**
+ * Builds the command that prints a client.properties and an empty line. kubectl fills in the secrets with a Go
+ * template, so they pass through no argument and no file.
+ */
 export const buildPrintLoginCommand = (login: ToolLogin, kubectl: (command: string) => string): string => {
   const lines = listPropertyLines(login)
   const format = `${lines.map(([text]) => text).join('\n')}\n\n`
-  const values = lines.flatMap(([, ...own]) => own)
-  const names = unique(values.flatMap((value) => (typeof value === 'string' ? [] : value.secret)))
-  if (names.length === 0) return `printf ${shellQuote(format.replaceAll('\n', '\\n'))}`
+  const values = lines.flatMap(([, ...lineValues]) => lineValues)
+  const secretNames = unique(values.flatMap((value) => (typeof value === 'string' ? [] : value.secret)))
+  if (secretNames.length === 0) return `printf ${shellQuote(format.replaceAll('\n', '\\n'))}`
 
   const toArgument = (value: SecretKey | string): string => {
     if (typeof value === 'string') return JSON.stringify(value)
-    const data = names.length === 1 ? '.data' : `.items ${names.indexOf(value.secret)} "data"`
+    // For several names, kubectl returns a list of Secrets instead of a single one.
+    const data = secretNames.length === 1 ? '.data' : `.items ${secretNames.indexOf(value.secret)} "data"`
     return `(index ${data} ${JSON.stringify(value.key)}|base64decode)`
   }
 
   const template = `{{printf ${[format, ...values].map(toArgument).join(' ')}}}`
-  const print = kubectl(`get secret ${names.map(shellQuote).join(' ')} -o go-template=${shellQuote(template)}`)
+  const print = kubectl(`get secret ${secretNames.map(shellQuote).join(' ')} -o go-template=${shellQuote(template)}`)
   const index = login.sasl?.index
+  // If the Secret has a list of passwords, sed keeps only the one at `index`: "a,b,c" becomes "b" for index 1.
   return index === undefined ? print : `${print} | sed -E 's/"([^,;"]*[,;]){${index}}([^,;"]*)[^"]*";$/"\\2";/'`
 }
 
 /**
- * The script that runs a tool in a pod, with the client.properties from its standard input. Some tools take only a
- * regular file, and some images have no mktemp. With `hasInput`, what follows the empty line is left for the tool.
+ * Builds the script that runs a tool in a pod, with the client.properties from its standard input. Some tools take only
+ * a regular file, and some images have no mktemp. With `hasInput`, what follows the empty line is left for the tool.
  */
 export const buildLoginScript = (tool: string, option: string, hasInput: boolean): string => {
   const copy = hasInput ? 'while read -r l && [ -n "$l" ]; do printf "%s\\n" "$l"; done' : 'cat'

@@ -1,6 +1,6 @@
-// A websocket to a pod, as exec and port-forward use it: the first byte of each frame names its channel.
-// The library's own classes lose the end of a connection and have no backpressure (measured with 1.4.0).
-// So this code talks to the API server directly, with the kubeconfig's credentials.
+// Opens a websocket to a pod, as exec and port-forward use it. The first byte of each frame names its channel. The
+// client library's own classes lose the end of a connection and have no backpressure (measured with 1.4.0), so this
+// code talks to the API server directly, with the kubeconfig's credentials.
 import { once } from 'node:events'
 import type { RequestOptions } from 'node:https'
 import { connect } from 'node:net'
@@ -133,6 +133,7 @@ const openWebSocket = async (
       [...protocols],
       options,
     )
+
     const abort = () => fail(signal.reason)
     const fail = (reason: unknown) => {
       signal.removeEventListener('abort', abort)
@@ -141,6 +142,7 @@ const openWebSocket = async (
       socket.terminate()
       reject(reason)
     }
+
     signal.addEventListener('abort', abort, { once: true })
     socket.once('error', fail)
     socket.once('unexpected-response', (_, response) => {

@@ -79,13 +79,22 @@ export const listDnsTargets = (host: string, namespace: string): readonly Cluste
   if (isIP(host) !== 0) return [{ kind: 'address', namespace, ip: host }]
   const labels = splitDnsLabels(host)
   if (!labels.every((label) => DNS_LABEL_PATTERN.test(label))) return []
-  const end = isClusterDnsName(host) ? labels.indexOf('svc') : null
-  const [a = '', b, c, ...more] = end === null ? labels : labels.slice(0, end)
-  if (more.length > 0) return []
-  if (c !== undefined) return end !== null || c === namespace ? [toPodName(c, a, b ?? null)] : []
-  if (b === undefined) return end === null ? [toServiceName(namespace, a), toPodName(namespace, a, null)] : []
-  if (end !== null) return [toServiceName(b, a)]
-  return b === namespace ? [toPodName(namespace, a, b), toServiceName(b, a)] : [toPodName(namespace, a, b)]
+
+  const svcIndex = isClusterDnsName(host) ? labels.indexOf('svc') : null
+  const [first = '', second, third, ...extraLabels] = svcIndex === null ? labels : labels.slice(0, svcIndex)
+  if (extraLabels.length > 0) return []
+
+  // Three labels are `<pod>.<service>.<namespace>`.
+  if (third !== undefined)
+    return svcIndex !== null || third === namespace ? [toPodName(third, first, second ?? null)] : []
+  // One label is a service or a pod.
+  if (second === undefined)
+    return svcIndex === null ? [toServiceName(namespace, first), toPodName(namespace, first, null)] : []
+  // Two labels are `<service>.<namespace>` or, only without `.svc`, `<pod>.<service>`.
+  if (svcIndex !== null) return [toServiceName(second, first)]
+  return second === namespace
+    ? [toPodName(namespace, first, second), toServiceName(second, first)]
+    : [toPodName(namespace, first, second)]
 }
 
 // The code below connects from a pod of the cluster itself, where DNS resolves all its names.
@@ -121,6 +130,9 @@ const LOOKUP_TIMEOUT_MS: Millis = 15_000
 const NO_SUCH_NAME = 'no-such-name'
 
 interface KubeDialer {
+  /**
+   * Returns a stream at once, and connects it. `intake` is a buffer that a direct socket reads into, to save a copy.
+   */
   dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
   /** Ends every tunnel. */
   close(): void
@@ -170,8 +182,9 @@ const noReadyPodError = (name: string, pods: readonly V1Pod[]): KdrError => {
   })
 }
 
-/** Finds the pod that a host name stands for. */
+/** Returns a function that finds the pod which a host name stands for. */
 const createPodResolver = (client: KubeClient) => {
+  // Connections to a service go to its ready pods in turn.
   let turn = 0
 
   const resolvePod = async (
@@ -206,6 +219,7 @@ const createPodResolver = (client: KubeClient) => {
     const labelSelector = formatLabelSelector(service.spec?.selector ?? {})
     const publishesUnready = service.spec?.publishNotReadyAddresses === true
     if (labelSelector === '') throw new KdrError(`service ${name} selects no pods`, { code: 'nobody-ready' })
+
     const { items } = await listResourcePage({ ...client, namespace }, 'pods', signal, { labelSelector })
     const ready = items
       .filter(
@@ -214,6 +228,7 @@ const createPodResolver = (client: KubeClient) => {
           (isPodReady(pod) || (publishesUnready && pod.status?.phase === 'Running')),
       )
       .sort((a, b) => String(a.metadata?.name).localeCompare(String(b.metadata?.name)))
+
     turn += 1
     const chosen = ready[turn % Math.max(1, ready.length)]
     if (chosen === undefined) throw noReadyPodError(name, items)
@@ -243,23 +258,23 @@ const createPodResolver = (client: KubeClient) => {
  * Tracks the open tunnels of each pod. When a pod is replaced, it closes them, because the old pod will never answer.
  */
 const createTunnelRegistry = () => {
-  const open = new Map<string, { readonly uid: string; readonly tunnels: Set<PodTunnel> }>()
+  const tunnelsByPod = new Map<string, { readonly uid: string; readonly tunnels: Set<PodTunnel> }>()
   return {
     add: ({ namespace, pod, uid }: PodPort, tunnel: PodTunnel): void => {
       const key = `${namespace}/${pod}`
-      let entry = open.get(key)
+      let entry = tunnelsByPod.get(key)
       if (entry !== undefined && entry.uid !== uid) {
         for (const old of entry.tunnels)
           old.destroy(tunnelError(`pod ${pod} was replaced by another of the same name`, 'ETUNNEL'))
         entry = undefined
       }
       entry ??= { uid, tunnels: new Set() }
-      open.set(key, entry)
+      tunnelsByPod.set(key, entry)
       const { tunnels } = entry
       tunnels.add(tunnel)
       tunnel.once('close', () => {
         tunnels.delete(tunnel)
-        if (tunnels.size === 0 && open.get(key)?.tunnels === tunnels) open.delete(key)
+        if (tunnels.size === 0 && tunnelsByPod.get(key)?.tunnels === tunnels) tunnelsByPod.delete(key)
       })
     },
   }
@@ -276,9 +291,9 @@ const createTunnelRegistry = () => {
  * Hosts outside the cluster are connected directly, and fail as net.Socket does.
  */
 export const openKubeDialer = (client: KubeClient): KubeDialer => {
-  const find = createPodResolver(client)
-  const pods = createTunnelRegistry()
-  const all = new Set<PodTunnel>()
+  const resolveAddress = createPodResolver(client)
+  const registry = createTunnelRegistry()
+  const openTunnels = new Set<PodTunnel>()
   const lookups = new Map<string, Promise<PodPort | null>>()
 
   /**
@@ -289,17 +304,17 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
     const key = `${host}:${port}`
     const running = lookups.get(key)
     if (running !== undefined) return running
-    const pending = find(host, port, AbortSignal.timeout(LOOKUP_TIMEOUT_MS))
+    const pending = resolveAddress(host, port, AbortSignal.timeout(LOOKUP_TIMEOUT_MS))
     lookups.set(key, pending)
     return pending.finally(() => lookups.delete(key))
   }
 
-  const open = async (tunnel: PodTunnel, host: string, port: number): Promise<void> => {
+  const connectTunnel = async (tunnel: PodTunnel, host: string, port: number): Promise<void> => {
     try {
       const podPort = await resolveShared(host, port)
       if (tunnel.destroyed) return
       if (podPort === null) return await tunnel.connectDirect({ host, port })
-      pods.add(podPort, tunnel)
+      registry.add(podPort, tunnel)
       await tunnel.connect(client, podPort)
     } catch (error) {
       tunnel.destroy(tunnelError(errorMessage(error), hasCode(error, NO_SUCH_NAME) ? 'ENOTFOUND' : 'ETUNNEL'))
@@ -308,16 +323,16 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
 
   const dialTunnel = (host: string, port: number): PodTunnel => {
     const tunnel = new PodTunnel()
-    all.add(tunnel)
-    tunnel.once('close', () => all.delete(tunnel))
-    void open(tunnel, host, port)
+    openTunnels.add(tunnel)
+    tunnel.once('close', () => openTunnels.delete(tunnel))
+    void connectTunnel(tunnel, host, port)
     return tunnel
   }
 
   return {
     dial: client.inCluster ? dialInCluster : dialTunnel,
     close: () => {
-      for (const tunnel of all) tunnel.destroy()
+      for (const tunnel of openTunnels) tunnel.destroy()
     },
   }
 }

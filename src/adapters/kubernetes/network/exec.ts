@@ -66,28 +66,35 @@ const buildExecPath = (
   pod: string,
   container: string,
   argv: readonly string[],
-  input: boolean,
+  hasInput: boolean,
 ): string => {
-  const query = new URLSearchParams({ container, stdout: 'true', stderr: 'true', ...(input ? { stdin: 'true' } : {}) })
+  const query = new URLSearchParams({
+    container,
+    stdout: 'true',
+    stderr: 'true',
+    ...(hasInput ? { stdin: 'true' } : {}),
+  })
   for (const word of [...KAFKA_TOOL_ENV_PREFIX, ...argv]) query.append('command', word)
   return `/api/v1/namespaces/${namespace}/pods/${pod}/exec?${query}`
 }
 
 /** Collects the output. `result` settles when the connection ends, or when there is too much output. */
 const collectOutput = (pod: string) => {
-  const parts: Record<number, Buffer[]> = { [STDOUT_CHANNEL]: [], [STDERR_CHANNEL]: [], [STATUS_CHANNEL]: [] }
+  const chunksByChannel: Record<number, Buffer[]> = { [STDOUT_CHANNEL]: [], [STDERR_CHANNEL]: [], [STATUS_CHANNEL]: [] }
   let length = 0
-  const bytes = (channel: number) => Buffer.concat(parts[channel] ?? [])
+  const bytes = (channel: number) => Buffer.concat(chunksByChannel[channel] ?? [])
+
   let listener!: MultiplexedConnectionListener
   const end = new Promise<ConnectionCloseReason>((ended, fail) => {
     const data = (channel: number, chunk: Buffer): void => {
-      parts[channel]?.push(chunk)
+      chunksByChannel[channel]?.push(chunk)
       length += chunk.length
       if (length > MAX_OUTPUT_BYTES)
         fail(outcomeUnknownError(pod, `it printed more than ${MAX_OUTPUT_BYTES / MIB} MiB, and kdr stopped reading`))
     }
     listener = { data, ended }
   })
+
   const result = end.then(({ why }): PodExecRawResult => {
     const status = String(bytes(STATUS_CHANNEL))
     if (status === '') throw outcomeUnknownError(pod, why)
@@ -103,10 +110,10 @@ const collectOutput = (pod: string) => {
 const STDIN_FRAME_BYTES = 256 * KIB
 
 /** Sends one frame after the other, each when the operating system has accepted the one before. */
-const sendInput = (channels: MultiplexedConnection, input: Buffer, at = 0): void => {
-  if (at >= input.length) return
-  channels.send(STDIN_CHANNEL, input.subarray(at, at + STDIN_FRAME_BYTES), (error) => {
-    if (error == null) sendInput(channels, input, at + STDIN_FRAME_BYTES)
+const sendInput = (channels: MultiplexedConnection, input: Buffer, offset = 0): void => {
+  if (offset >= input.length) return
+  channels.send(STDIN_CHANNEL, input.subarray(offset, offset + STDIN_FRAME_BYTES), (error) => {
+    if (error == null) sendInput(channels, input, offset + STDIN_FRAME_BYTES)
   })
 }
 

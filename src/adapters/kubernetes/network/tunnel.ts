@@ -58,20 +58,22 @@ export class PodTunnel extends Duplex {
   readonly #opening = new AbortController()
   #channels: MultiplexedConnection | null = null
   #closed = false
+  /** A write that came before the connection was open. It is sent once the connection opens. */
   #pendingWrite: (() => void) | null = null
+  /** The text that the kubelet has sent on the error channel. */
   #errorText = ''
   /** The callback of a write that failed while the connection was closing. It is called once the reason is known. */
   #refused: ((error: Error) => void) | null = null
+  /** How many bytes of the port number are still to be skipped, on the data channel and on the error channel. */
   #skip: [number, number] = [PORT_BYTES, PORT_BYTES]
+  /** The timer that closes the tunnel after `LINGER_MS` of silence. It is null until kdr has finished writing. */
   #linger: NodeJS.Timeout | null = null
 
   constructor() {
     super({ allowHalfOpen: false })
   }
 
-  /**
-   * Port-forward over websocket, with one port for each connection: /pods/…/portforward, protocol v4.channel.k8s.io.
-   */
+  /** Opens a port-forward to the pod over a websocket. A failure destroys the stream. */
   async connect(client: KubeClient, podPort: PodPort): Promise<void> {
     const path = `/api/v1/namespaces/${podPort.namespace}/pods/${podPort.pod}/portforward?ports=${podPort.port}`
     const listener = this.#createListener((text) => toPortForwardError(podPort, text))
@@ -93,6 +95,7 @@ export class PodTunnel extends Duplex {
 
   /** Connects directly to a host outside the cluster; fails as net.Socket does. */
   async connectDirect(target: ExternalHostAddress): Promise<void> {
+    // A direct connection does not begin with a port number.
     this.#skip = [0, 0]
     const listener = this.#createListener((text) =>
       tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'),

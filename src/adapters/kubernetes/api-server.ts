@@ -57,9 +57,11 @@ export const findApiServer = (choice: KubeconfigChoice): KubeApiServer | null =>
   try {
     const files = listKubeconfigFiles(choice).map(readRawKubeconfig)
     const context = choice.context ?? files.map((file) => file['current-context']).find((name) => name)
-    const named = files.flatMap(({ contexts }) => contexts ?? []).find(({ name }) => name === context)?.context
-    const cluster = files.flatMap(({ clusters }) => clusters ?? []).find(({ name }) => name === named?.cluster)?.cluster
-    const user = files.flatMap(({ users }) => users ?? []).find(({ name }) => name === named?.user)?.user
+    const contextEntry = files.flatMap(({ contexts }) => contexts ?? []).find(({ name }) => name === context)?.context
+    const cluster = files
+      .flatMap(({ clusters }) => clusters ?? [])
+      .find(({ name }) => name === contextEntry?.cluster)?.cluster
+    const user = files.flatMap(({ users }) => users ?? []).find(({ name }) => name === contextEntry?.user)?.user
     if (!context || cluster === undefined || !URL.canParse(cluster.server)) return null
     const proxied = cluster['proxy-url'] !== undefined || resolveProxyUrl(cluster.server, choice.env) !== null
     return { context, url: cluster.server, loginProgram: user?.exec !== undefined, proxied }
@@ -76,16 +78,16 @@ export const assertApiServerListens = ({ url }: KubeApiServer, signal: AbortSign
       host: hostname.replace(/^\[|\]$/g, ''),
       port: Number(port || (protocol === 'https:' ? 443 : 80)),
     })
-    const end = (then: () => void) => {
+    const closeAnd = (settle: () => void) => {
       socket.destroy()
       signal.removeEventListener('abort', abort)
-      then()
+      settle()
     }
-    const abort = () => end(() => reject(signal.reason))
+    const abort = () => closeAnd(() => reject(signal.reason))
     signal.addEventListener('abort', abort, { once: true })
-    socket.once('connect', () => end(resolve))
+    socket.once('connect', () => closeAnd(resolve))
     socket.once('error', (cause: NodeJS.ErrnoException) =>
-      end(() =>
+      closeAnd(() =>
         reject(
           new KdrError(`the API server ${url} does not answer (${cause.code ?? cause.message})`, {
             code: 'kubernetes-unreachable',

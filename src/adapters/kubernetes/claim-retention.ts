@@ -21,12 +21,12 @@ export const formatRetainCommand = (client: KubeClient, name: string): string =>
   formatClientKubectl(client, `patch statefulset ${shellQuote(name)} -p ${shellQuote(JSON.stringify(RETAIN_PATCH))}`)
 
 /** Throws the refusal `deletes-claims` if scaling the StatefulSet to `desired` would delete volume claims. */
-export const refuseClaimDeletion = (client: KubeClient, now: V1StatefulSet, desired: DesiredPodRange): void => {
-  const [start, count] = [now.spec?.ordinals?.start ?? 0, now.spec?.replicas ?? 1]
-  const { first = start, replicas } = desired
-  const removesPods = count > 0 && (first > start || first + replicas < start + count)
-  if (!removesPods || !deletesClaimsWhenScaled(now)) return
-  const name = now.metadata?.name ?? ''
+export const refuseClaimDeletion = (client: KubeClient, statefulSet: V1StatefulSet, desired: DesiredPodRange): void => {
+  const [currentFirst, currentReplicas] = [statefulSet.spec?.ordinals?.start ?? 0, statefulSet.spec?.replicas ?? 1]
+  const { first = currentFirst, replicas } = desired
+  const removesPods = currentReplicas > 0 && (first > currentFirst || first + replicas < currentFirst + currentReplicas)
+  if (!removesPods || !deletesClaimsWhenScaled(statefulSet)) return
+  const name = statefulSet.metadata?.name ?? ''
   throw new KdrError(
     `kdr does not scale StatefulSet ${name} down: that would delete its volume claims and their data`,
     {

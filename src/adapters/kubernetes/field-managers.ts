@@ -28,10 +28,10 @@ export const releaseManagedFields = async (
   try {
     const object = await readWritten()
     const { uid, managedFields: entries = [] } = object?.metadata ?? {}
-    const own = entries.find(isOwnEntry)
-    if (object === null || own === undefined) return
-    const others = (former ?? entries).filter((entry) => !isOwnEntry(entry))
-    const managedFields = others.length > 0 ? others : [{ ...own, fieldsV1: PLACEHOLDER_FIELDS }]
+    const kdrEntry = entries.find(isOwnEntry)
+    if (object === null || kdrEntry === undefined) return
+    const otherEntries = (former ?? entries).filter((entry) => !isOwnEntry(entry))
+    const managedFields = otherEntries.length > 0 ? otherEntries : [{ ...kdrEntry, fieldsV1: PLACEHOLDER_FIELDS }]
     const body = { metadata: { uid, managedFields } }
     await patchKubeObject(client, object, { type: 'merge-patch+json', body }, signal, {})
   } catch (error) {

@@ -119,12 +119,12 @@ const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: Job
       involvedObject.name === getPodName(pod) && message?.startsWith('Failed to pull image'),
   )
   const why = cleanKubeletMessage(event?.message?.replace(/^Failed to pull image "[^"]*": /, '') ?? waitingMessage)
-  const secured = /unauthorized|denied|forbidden|401|403/i.test(why)
+  const needsLogin = /unauthorized|denied|forbidden|401|403/i.test(why)
 
   return {
     code: 'image-missing',
     message: `the image ${getImage(pod)} cannot be pulled: ${why}`,
-    hint: secured
+    hint: needsLogin
       ? 'let the cluster log in to the registry (kubectl create secret docker-registry), and name that Secret ' +
         `under imagePullSecrets of the service account ${pod.spec?.serviceAccountName ?? 'default'}`
       : 'push the image, or name another one with --image; deploy/image/Dockerfile builds it',
@@ -140,12 +140,12 @@ const describeMissingSecret = (why: string, { kubectl }: JobPodsView): PodStartP
 /** Returns why a worker's pod cannot start, or null if it is starting or running. */
 const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null => {
   const { waiting, terminated } = getWorkerStatus(pod)?.state ?? {}
-  const own = view.events.filter(({ involvedObject }) => involvedObject.name === getPodName(pod))
+  const podEvents = view.events.filter(({ involvedObject }) => involvedObject.name === getPodName(pod))
   const unschedulable = pod.status?.conditions?.find(
     ({ type, status, reason }) => type === 'PodScheduled' && status === 'False' && reason === 'Unschedulable',
   )
   if (unschedulable !== undefined) {
-    if (own.some(({ reason }) => SCALE_UP_PATTERN.test(reason ?? ''))) return null
+    if (podEvents.some(({ reason }) => SCALE_UP_PATTERN.test(reason ?? ''))) return null
     return {
       code: 'no-room',
       message: `no Kubernetes node is free for the workers: ${cleanKubeletMessage(unschedulable.message ?? '')}`,
@@ -155,11 +155,13 @@ const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null =
 
   const waitingMessage = waiting?.message ?? ''
   if (PULL_ERROR_PATTERN.test(waiting?.reason ?? '')) return describePullProblem(pod, waitingMessage, view)
-  const unmounted = own.findLast(
+
+  const failedSecretMount = podEvents.findLast(
     ({ reason, message }) => reason === 'FailedMount' && NO_SECRET_PATTERN.test(message ?? ''),
   )
-  const mounting = waiting?.reason === 'ContainerCreating' ? unmounted?.message : undefined
-  if (mounting !== undefined) return describeMissingSecret(cleanKubeletMessage(mounting), view)
+  // The event stays after the Secret was created, so it counts only while the container is still being created.
+  const mountMessage = waiting?.reason === 'ContainerCreating' ? failedSecretMount?.message : undefined
+  if (mountMessage !== undefined) return describeMissingSecret(cleanKubeletMessage(mountMessage), view)
   if (NO_SECRET_PATTERN.test(waitingMessage)) return describeMissingSecret(cleanKubeletMessage(waitingMessage), view)
   if (!CANNOT_START_PATTERN.test(waiting?.reason ?? '') && !hasStartError(pod)) return null
 
@@ -213,10 +215,11 @@ const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartPro
 /** Returns one problem for each worker that cannot start. A pod that is only slow has none. */
 export const findWorkerStartProblems = (view: JobPodsView): readonly WorkerStartProblem[] => {
   const livePods = view.pods.filter(({ metadata }) => metadata?.deletionTimestamp === undefined)
-  const found = livePods.flatMap((pod): readonly WorkerStartProblem[] => {
+  const podProblems = livePods.flatMap((pod): readonly WorkerStartProblem[] => {
     const problem = findPodProblem(pod, view)
     return problem === null ? [] : [{ ...problem, worker: getPodWorkerNumber(pod) }]
   })
-  const missing = new Set(livePods.map(getPodWorkerNumber)).size < view.workers ? findCreationProblem(view) : null
-  return missing === null ? found : [...found, { worker: null, ...missing }]
+  const creationProblem =
+    new Set(livePods.map(getPodWorkerNumber)).size < view.workers ? findCreationProblem(view) : null
+  return creationProblem === null ? podProblems : [...podProblems, { worker: null, ...creationProblem }]
 }

@@ -48,7 +48,9 @@ interface PodLogCursor {
   stamp: string
   /** How many lines have exactly that timestamp. */
   same: number
+  /** When kdr last requested the log. */
   at: Millis
+  /** True if the pod had already ended at that request, so that no further lines can come. */
   complete: boolean
 }
 
@@ -56,13 +58,13 @@ interface PodLogCursor {
 export const takeNewLogLines = (text: string, cursor: Pick<PodLogCursor, 'stamp' | 'same'>): readonly string[] => {
   const lines = text.split('\n').filter((line) => line !== '')
   let skipped = 0
-  const { stamp: last, same: alreadyReturned } = cursor
+  const { stamp: lastStamp, same: alreadyReturned } = cursor
 
   return lines.flatMap((line) => {
-    const end = line.indexOf(' ')
-    const [stamp, content] = [line.slice(0, end), line.slice(end + 1)]
-    if (stamp < last) return []
-    if (stamp === last && skipped < alreadyReturned) {
+    const stampEnd = line.indexOf(' ')
+    const [stamp, content] = [line.slice(0, stampEnd), line.slice(stampEnd + 1)]
+    if (stamp < lastStamp) return []
+    if (stamp === lastStamp && skipped < alreadyReturned) {
       skipped += 1
       return []
     }
@@ -82,17 +84,18 @@ const openLogTail = (client: KubeClient): PodLogTail => {
   const cursors = new Map<string, PodLogCursor>()
   return async (pod, signal) => {
     const name = getPodName(pod)
-    const before = cursors.get(name)
-    if (!hasWorkerRun(pod) || before?.complete === true) return []
+    const lastCursor = cursors.get(name)
+    if (!hasWorkerRun(pod) || lastCursor?.complete === true) return []
     const now = performance.now()
-    const bounds = before === undefined ? {} : { sinceSeconds: Math.ceil((now - before.at + LOG_OVERLAP_MS) / 1000) }
+    const bounds =
+      lastCursor === undefined ? {} : { sinceSeconds: Math.ceil((now - lastCursor.at + LOG_OVERLAP_MS) / 1000) }
     try {
       const text = await requestPodLog(
         client,
         { name, container: KDR_CONTAINER_NAME, timestamps: true, ...bounds },
         signal,
       )
-      const cursor: PodLogCursor = { stamp: '', same: 0, ...before, at: now, complete: hasPodEnded(pod) }
+      const cursor: PodLogCursor = { stamp: '', same: 0, ...lastCursor, at: now, complete: hasPodEnded(pod) }
       const lines = takeNewLogLines(text ?? '', cursor)
       cursors.set(name, cursor)
       return lines
@@ -139,10 +142,10 @@ const readJobSnapshot = async (client: KubeClient, name: string, signal: AbortSi
   const starting = pods.filter((pod) => !hasWorkerRun(pod) && !hasPodEnded(pod)).length
   if (starting === 0 && pods.length >= (job.spec?.completions ?? 1)) return { job, pods, events: [] }
   const events = await listResources(client, 'events', signal)
-  const own = events.filter(
+  const jobEvents = events.filter(
     ({ involvedObject }) => involvedObject.name === name || involvedObject.name?.startsWith(`${name}-`) === true,
   )
-  return { job, pods, events: own.sort((one, other) => getEventTime(one) - getEventTime(other)) }
+  return { job, pods, events: jobEvents.sort((one, other) => getEventTime(one) - getEventTime(other)) }
 }
 
 /** The state that `followKubeJob` keeps from one poll to the next. */
@@ -153,7 +156,9 @@ export class KubeJobFollower {
   readonly #kubectl: KubectlFormatter
   /** When each problem was first seen. */
   readonly #firstSeenAt = new Map<string, Millis>()
+  /** The keys of the notes that the user has already got. Each note is reported only once. */
   readonly #reported = new Set<string>()
+  /** The numbers of the workers that are running or have run. */
   readonly #ran = new Set<number | null>()
   /** Since when kdr cannot read the log of a worker. */
   readonly #unreadableSince = new Map<number | null, Millis>()
@@ -189,40 +194,43 @@ export class KubeJobFollower {
    * Handles a log that cannot be read, as happens when its Kubernetes node is down. It reports a lasting failure, and
    * throws if the Job has `ended` and the log stays unreadable.
    */
-  #checkLogFailure(worker: number | null, why: unknown, ended: boolean): void {
-    if (!isTransientKubeError(why)) throw why
+  #checkLogFailure(worker: number | null, error: unknown, ended: boolean): void {
+    if (!isTransientKubeError(error)) throw error
     const since = this.#unreadableSince.get(worker) ?? performance.now()
     this.#unreadableSince.set(worker, since)
     const silentMs = performance.now() - since
-    const text = `kdr cannot read the log of worker ${worker ?? 1}: ${errorMessage(why)}`
+    const text = `kdr cannot read the log of worker ${worker ?? 1}: ${errorMessage(error)}`
     if (silentMs >= PROBLEM_GRACE_MS) this.#note(`log ${worker}`, `${text}; its Kubernetes node may be down`)
     if (!ended || silentMs <= UNREACHABLE_TIMEOUT_MS) return
     throw kubeOutcomeUnknownError(
       `Job ${this.#name} has ended, but ${text}`,
       this.#kubectl(`get pods -l ${JOB_NAME_LABEL}=${this.#name} -o wide`),
-      why,
+      error,
     )
   }
 
   /** Reports new log lines and problems. Returns the Job's result, or null while it is still running. */
   async update({ job, pods, events }: KubeJobSnapshot, signal: AbortSignal): Promise<JobResult | null> {
     const logs = await Promise.allSettled(pods.map((pod) => this.#tail(pod, signal)))
-    for (const [at, pod] of pods.entries()) {
+    for (const [index, pod] of pods.entries()) {
       const worker = getPodWorkerNumber(pod)
       if (hasWorkerRun(pod)) this.#ran.add(worker)
-      const log = logs[at]
+      const log = logs[index]
       if (log?.status === 'fulfilled')
         for (const text of log.value) this.#report({ type: 'line', worker: worker ?? 1, text })
     }
+
     const end = getJobEnd(job) ?? findEndBehindSidecars(pods, job.spec?.completions ?? 1)
     // This may throw, so it comes after the lines of the other logs were reported.
-    for (const [at, pod] of pods.entries()) {
-      const log = logs[at]
+    for (const [index, pod] of pods.entries()) {
+      const log = logs[index]
       if (log?.status === 'rejected') this.#checkLogFailure(getPodWorkerNumber(pod), log.reason, end !== null)
       else this.#unreadableSince.delete(getPodWorkerNumber(pod))
     }
+
     // The result may be in a log that kdr has yet to read.
     if (end !== null) return logs.some(({ status }) => status === 'rejected') ? null : end
+
     for (const pod of pods) {
       const failure = hasWorkerRun(pod) ? describeWorkerFailure(pod) : null
       if (failure !== null)
@@ -231,10 +239,13 @@ export class KubeJobFollower {
           `worker ${getPodWorkerNumber(pod)} ended before its work was done (${failure}); Kubernetes starts it again`,
         )
     }
+
     const workers = job.spec?.completions ?? 1
     const problems = findWorkerStartProblems({ job: this.#name, pods, events, workers, kubectl: this.#kubectl })
     const currentKeys = new Set(problems.map(({ worker, code }) => `${worker} ${code}`))
+    // A problem that has gone away must last the whole grace period again if it comes back.
     for (const key of this.#firstSeenAt.keys()) if (!currentKeys.has(key)) this.#firstSeenAt.delete(key)
+
     for (const problem of problems) this.#checkProblem(problem)
     return null
   }
@@ -259,6 +270,7 @@ const followKubeJob = async (
   let workers = 1
 
   const update = async (): Promise<JobResult | null> => {
+    // The number of workers sets the time until the next poll. If this poll fails, the next one comes soon.
     workers = 1
     try {
       const timeout = withRequestTimeout(signal)
@@ -336,6 +348,7 @@ const ifDenied =
     return fallback
   }
 
+/** Reads what the namespace demands of a worker's pod, and whether the brokers are in a service mesh. */
 const readNamespacePolicy = async (
   client: KubeClient,
   { selectors }: KubernetesSettings,
@@ -354,11 +367,13 @@ const readNamespacePolicy = async (
   const containers = pods
     .filter((pod) => getRolesOfPod(pod, roleSelectors).includes('broker'))
     .flatMap(({ spec }) => [...(spec?.containers ?? []), ...(spec?.initContainers ?? [])])
-  const hasDefault = ranges.some(({ spec }) => spec?.limits.some((limit) => limit._default?.['cpu'] !== undefined))
+  const hasDefaultCpuLimit = ranges.some(({ spec }) =>
+    spec?.limits.some((limit) => limit._default?.['cpu'] !== undefined),
+  )
 
   return {
     assignsUsers: namespace?.metadata?.annotations?.['openshift.io/sa.scc.uid-range'] !== undefined,
-    needsCpuLimit: !hasDefault && quotas.some(({ spec }) => spec?.hard?.['limits.cpu'] !== undefined),
+    needsCpuLimit: !hasDefaultCpuLimit && quotas.some(({ spec }) => spec?.hard?.['limits.cpu'] !== undefined),
     hasMesh: containers.some((container) => MESH_CONTAINER_NAMES.includes(container.name)),
   }
 }
@@ -374,8 +389,8 @@ export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
     policy: (signal) => readNamespacePolicy(client, settings, signal),
     claimModes: async (claim, signal) => {
       const claims = await listResources(client, 'persistentvolumeclaims', signal)
-      const found = claims.find(({ metadata }) => metadata?.name === claim)
-      return found === undefined ? null : (found.spec?.accessModes ?? [])
+      const claimObject = claims.find(({ metadata }) => metadata?.name === claim)
+      return claimObject === undefined ? null : (claimObject.spec?.accessModes ?? [])
     },
     state: (name, signal) => nullIfNotFound(getResource(client, 'jobs.batch', name, signal).then(getJobState)),
     list: async (signal) => {

@@ -61,16 +61,20 @@ const listKafkaNamespaces = async (
     )
 
   const [statefulSets, ...pods] = await Promise.all([listStatefulSets(), ...KAFKA_LABEL_SELECTORS.map(listPods)])
-  const brokers = new Map(pods.flat().map((pod) => [pod.metadata?.uid ?? pod.metadata?.name ?? '', pod] as const))
+  // A pod may match several selectors, and must count only once.
+  const podsByUid = new Map(pods.flat().map((pod) => [pod.metadata?.uid ?? pod.metadata?.name ?? '', pod] as const))
+
   const podCounts = new Map<string, number>()
-  const count = (where: string | undefined, more: number) =>
-    podCounts.set(where ?? '', (podCounts.get(where ?? '') ?? 0) + more)
+  const addPods = (podNamespace: string | undefined, added: number) =>
+    podCounts.set(podNamespace ?? '', (podCounts.get(podNamespace ?? '') ?? 0) + added)
+  // A StatefulSet adds 0 pods, so that its namespace is listed even if it has none.
   for (const each of statefulSets)
-    if (hasKafkaRole(getTemplateRoles(each, DEFAULT_ROLE_SELECTORS))) count(each.metadata?.namespace, 0)
-  for (const pod of brokers.values())
-    if (hasKafkaRole(getRolesOfPod(pod, DEFAULT_ROLE_SELECTORS))) count(pod.metadata?.namespace, 1)
+    if (hasKafkaRole(getTemplateRoles(each, DEFAULT_ROLE_SELECTORS))) addPods(each.metadata?.namespace, 0)
+  for (const pod of podsByUid.values())
+    if (hasKafkaRole(getRolesOfPod(pod, DEFAULT_ROLE_SELECTORS))) addPods(pod.metadata?.namespace, 1)
+
   return [...podCounts]
-    .map(([name, found]) => ({ namespace: name, pods: found }))
+    .map(([name, podCount]) => ({ namespace: name, pods: podCount }))
     .sort((a, b) => a.namespace.localeCompare(b.namespace))
 }
 
@@ -88,8 +92,8 @@ export const findKafkaNamespaces = async (
     return { context, namespaces: await listKafkaNamespaces(client, null, signal), only: null }
   } catch (error) {
     if (!hasCode(error, 'forbidden')) throw error
-    const own = config.getContextObject(context)?.namespace || 'default'
-    return { context, namespaces: await listKafkaNamespaces(client, own, signal), only: own }
+    const contextNamespace = config.getContextObject(context)?.namespace || 'default'
+    return { context, namespaces: await listKafkaNamespaces(client, contextNamespace, signal), only: contextNamespace }
   } finally {
     client.close()
   }

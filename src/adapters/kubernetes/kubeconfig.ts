@@ -80,9 +80,9 @@ const runExecPlugin = async (entry: ExecPluginConfig, context: ExecPluginContext
   const interactive = interactiveMode !== 'Never' && context.atTerminal
   if (interactiveMode === 'Always' && !interactive) throw execPluginError(entry, 'needs a terminal, and there is none')
   const program = command.includes('/') ? path.resolve(context.base, command) : command
-  const own = Object.fromEntries((env ?? []).map(({ name, value }) => [name, value]))
+  const pluginEnv = Object.fromEntries((env ?? []).map(({ name, value }) => [name, value]))
   const { code, signal, error, stdout } = await runProgram(program, args ?? [], {
-    env: { ...context.env, ...own, KUBERNETES_EXEC_INFO: buildExecInfo(entry, interactive, context) },
+    env: { ...context.env, ...pluginEnv, KUBERNETES_EXEC_INFO: buildExecInfo(entry, interactive, context) },
     stdin: interactive ? 'inherit' : 'ignore',
     stderr: 'inherit',
   })
@@ -111,7 +111,8 @@ interface KubeLogin {
 }
 
 /**
- * Absolute paths of `tokenFile`, by user. The library reads only `token-file`, a spelling that kubeconfigs do not use.
+ * Returns the absolute path of each user's `tokenFile`. The library reads only `token-file`, a spelling that
+ * kubeconfigs do not use.
  */
 const listTokenFiles = (file: string): ReadonlyMap<string, string> => {
   const { users } = readRawKubeconfig(file)
@@ -141,25 +142,26 @@ const readTokenFile = (file: string): string => {
  * at once. Credentials without an expiry are kept until the API server rejects them.
  */
 const cacheCredentials = (run: () => Promise<KubeCredentials>) => {
-  let running: Promise<KubeCredentials> | null = null
-  let until = Number.POSITIVE_INFINITY
+  let latestLogin: Promise<KubeCredentials> | null = null
+  let expiresAt = Number.POSITIVE_INFINITY
 
   const get = (): Promise<KubeCredentials> => {
-    if (running !== null && until > Date.now()) return running
-    until = Number.POSITIVE_INFINITY
-    const begun = run().then((credentials) => {
-      const end = Date.parse(credentials.expirationTimestamp ?? '')
-      until = Number.isNaN(end) ? Number.POSITIVE_INFINITY : end
+    if (latestLogin !== null && expiresAt > Date.now()) return latestLogin
+    // A login that is still under way does not expire, so that other callers wait for it and start no second one.
+    expiresAt = Number.POSITIVE_INFINITY
+    const login = run().then((credentials) => {
+      const expiry = Date.parse(credentials.expirationTimestamp ?? '')
+      expiresAt = Number.isNaN(expiry) ? Number.POSITIVE_INFINITY : expiry
       return credentials
     })
-    running = begun
-    begun.catch(() => forget(begun))
-    return begun
+    latestLogin = login
+    login.catch(() => forget(login))
+    return login
   }
 
   /** Drops these credentials unless newer ones exist: a dozen requests may be refused at the same time. */
   const forget = (used: Promise<KubeCredentials>): void => {
-    if (running === used) running = null
+    if (latestLogin === used) latestLogin = null
   }
 
   return { get, forget }
@@ -225,12 +227,12 @@ const takeOverLogin = (
   env: KubeconfigChoice['env'],
 ): KubeLogin | null => {
   const user = config.getCurrentUser()
-  const own = files.find((each) => each.config.getUser(user?.name ?? '') !== null)
-  const tokenFile = own?.tokenFiles.get(user?.name ?? '')
+  const userFile = files.find((each) => each.config.getUser(user?.name ?? '') !== null)
+  const tokenFile = userFile?.tokenFiles.get(user?.name ?? '')
   const exec = user?.exec as ExecPluginConfig | undefined
   const context = {
     env,
-    base: path.dirname(own?.file ?? '.'),
+    base: path.dirname(userFile?.file ?? '.'),
     cluster: buildClusterInfo(config),
     atTerminal: process.stdin.isTTY === true,
   }
@@ -238,6 +240,8 @@ const takeOverLogin = (
   const program = tokenFile === undefined && exec !== undefined ? getExecPlugin(exec, context) : null
   const login = tokenFile === undefined ? program : cacheTokenFile(tokenFile)
   if (user === null || login === null) return null
+
+  // The user's own entries are removed, so that the library does not log in by itself as well.
   const { exec: _, authProvider: __, token: ___, ...rest } = user
   config.users = config.users.map((each): User => (each.name === user.name ? rest : each))
   config.addAuthenticator({
@@ -268,7 +272,7 @@ const takeOverLogin = (
   }
 }
 
-// Chooses kubeconfig, context and API server as kubectl does. It reads the files again for every call,
+// The code below chooses kubeconfig, context and API server as kubectl does. It reads the files again for every call,
 // because a person may have switched the context since.
 
 interface LoadedKubeconfig {
@@ -310,13 +314,13 @@ const readKubeconfigFile = (file: string): KubeconfigFile => {
 /**
  * Merges two kubeconfigs. As in kubectl, the first entry with a name wins. The library's own merge refuses duplicates.
  */
-const mergeKubeconfigs = (into: KubeConfig, from: KubeConfig): KubeConfig => {
-  const fresh = <T extends { readonly name: string }>(have: readonly T[], more: readonly T[]): T[] =>
-    more.filter(({ name }) => !have.some((known) => known.name === name))
-  into.clusters = [...into.clusters, ...fresh(into.clusters, from.clusters)]
-  into.users = [...into.users, ...fresh(into.users, from.users)]
-  into.contexts = [...into.contexts, ...fresh(into.contexts, from.contexts)]
-  into.currentContext = into.currentContext || from.currentContext
+const mergeKubeconfigs = (into: KubeConfig, other: KubeConfig): KubeConfig => {
+  const listNew = <T extends { readonly name: string }>(existing: readonly T[], added: readonly T[]): T[] =>
+    added.filter(({ name }) => !existing.some((known) => known.name === name))
+  into.clusters = [...into.clusters, ...listNew(into.clusters, other.clusters)]
+  into.users = [...into.users, ...listNew(into.users, other.users)]
+  into.contexts = [...into.contexts, ...listNew(into.contexts, other.contexts)]
+  into.currentContext = into.currentContext || other.currentContext
   return into
 }
 
@@ -335,7 +339,7 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   const files = listKubeconfigFiles(choice).map(readKubeconfigFile)
   const [first, ...others] = files
   const fromFiles =
-    first === undefined ? null : others.reduce((into, from) => mergeKubeconfigs(into, from.config), first.config)
+    first === undefined ? null : others.reduce((into, other) => mergeKubeconfigs(into, other.config), first.config)
   const config = fromFiles ?? loadInClusterConfig(choice.env)
   if (config === null)
     throw kubeconfigError(

@@ -7,7 +7,7 @@ import type { Millis } from '../../units.ts'
 import { buildLoginScript, buildPrintLoginCommand, type ToolLogin } from './access/secrets.ts'
 import type { KubeClient } from './client.ts'
 
-/** What a command needs to know of a node; all empty for a node that kdr has not seen yet. */
+/** What a command needs to know of a node, as kdr last read it. */
 export interface KubectlNode {
   readonly container: string | null
   readonly image: string
@@ -59,12 +59,12 @@ export const createKubectlFormatter = ({
   context,
   kubeconfig,
 }: Omit<KubectlTarget, 'getLastNodes'>): KubectlFormatter => {
-  const where = compact([
+  const clusterFlags = compact([
     context !== null && `--context ${shellQuote(context)}`,
     kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`,
   ])
   return (command, scope = 'namespace') =>
-    compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...where, command]).join(' ')
+    compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...clusterFlags, command]).join(' ')
 }
 
 /**
@@ -77,9 +77,10 @@ export const formatClientKubectl = (client: KubeClient, ...args: Parameters<Kube
 export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {
   const format = createKubectlFormatter(kubectl)
   const containerFlag = (node: KubectlNode | undefined): string => (node?.container ? ` -c ${node.container}` : '')
-  const remove = (node: string, grace: Millis): string =>
+  const formatPodDeletion = (node: string, grace: Millis): string =>
     format(`delete pod ${node} --grace-period=${Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000)}`)
 
+  /** Chooses the broker in whose pod a Kafka tool runs, a running one if possible. `kafka-0` is only a placeholder. */
   const anyBroker = (): readonly [string, KubectlNode | undefined] => {
     const brokers = [...kubectl.getLastNodes()].filter(([, { isBroker }]) => isBroker)
     return brokers.find(([, { running }]) => running) ?? brokers[0] ?? ['kafka-0', undefined]
@@ -88,7 +89,7 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
   return {
     list: () => format('get pods -o wide'),
     logs: (node) => format(`logs ${node}${containerFlag(kubectl.getLastNodes().get(node))} --tail=200`),
-    stop: remove,
+    stop: formatPodDeletion,
     start: (node) => {
       const { scale, start } = kubectl.getLastNodes().get(node) ?? {}
       if (start !== undefined) return start
@@ -99,7 +100,7 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
         `patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`,
       )
     },
-    restart: remove,
+    restart: formatPodDeletion,
     exec: (node, argv) =>
       format(`exec ${node}${containerFlag(kubectl.getLastNodes().get(node))} -- ${argv.map(shellQuote).join(' ')}`),
     cli: (args) => format(args),
@@ -114,11 +115,14 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
       const toolArgs = addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092')
       const exec = (hasStdin: boolean, argv: readonly string[]): string =>
         format(`exec ${hasStdin ? '-i ' : ''}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`)
+
       const [login, option, hasInput] = [kubectl.getToolLogin?.(), findLoginOption(tool, args), input !== undefined]
       if (!login || option === null) return pipeToolInput(exec(hasInput, [...program, ...toolArgs]), input)
-      const print = buildPrintLoginCommand(login, format)
-      const run = exec(true, ['sh', '-c', buildLoginScript(program.join(' '), option, hasInput), 'sh', ...toolArgs])
-      return pipeToolInput(`${hasInput ? `{ ${print}; cat; }` : print} | ${run}`, input)
+
+      // The tool needs a login. One command prints its client.properties from the Secrets, and is piped into the pod.
+      const printLogin = buildPrintLoginCommand(login, format)
+      const runTool = exec(true, ['sh', '-c', buildLoginScript(program.join(' '), option, hasInput), 'sh', ...toolArgs])
+      return pipeToolInput(`${hasInput ? `{ ${printLogin}; cat; }` : printLogin} | ${runTool}`, input)
     },
   }
 }

@@ -55,12 +55,13 @@ export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
     processStart: annotation('process-start'),
     since:
       [Number(annotation('since')), new Date(lease.spec?.acquireTime ?? 0).getTime()].find(
-        (at) => at > 0 && isInstant(at),
+        (time) => time > 0 && isInstant(time),
       ) ?? 0,
     fence: getFencingToken(lease),
   }
 }
 
+/** Returns the lock's fencing token, a number that rises with each holder. A `LockHolder` calls it `fence`. */
 const getFencingToken = (lease: V1Lease): number => lease.spec?.leaseTransitions ?? 0
 
 /**
@@ -117,14 +118,15 @@ export const toReleasedLease = (lease: V1Lease): V1Lease => ({
 })
 
 /**
- * How long ago the holder last renewed the lease. Both times are from the API server's clock: its record of the last
- * update (whole seconds) and the Date of its answer. The clocks of two laptops may differ by more than a lease.
+ * Returns how long ago the holder last renewed the Lease. Both times are from the API server's clock: its record of the
+ * last update (whole seconds) and the Date of its answer. The clocks of two laptops may differ by more than a Lease
+ * lasts.
  */
 export const computeRenewalAge = (lease: V1Lease, serverTime: number): Millis => {
   const updates = (lease.metadata?.managedFields ?? []).filter(({ manager }) => manager === KDR_FIELD_MANAGER)
   const times = updates.flatMap(({ time }) => (time === undefined ? [] : [new Date(time).getTime()]))
-  const last = times.length > 0 ? Math.max(...times) : new Date(lease.spec?.renewTime ?? 0).getTime()
-  return Math.max(0, serverTime - last)
+  const renewedAt = times.length > 0 ? Math.max(...times) : new Date(lease.spec?.renewTime ?? 0).getTime()
+  return Math.max(0, serverTime - renewedAt)
 }
 
 const RENEW_INTERVAL_MS: Millis = seconds(10)
@@ -183,8 +185,10 @@ class AcquiredKubeLease implements AcquiredLock {
    * sleeps, and the wall clock may be set back.
    */
   #renewedAt: ReturnType<typeof readClocks>
+  /** Why the run no longer has the lock, or null while it has. */
   #lost: string | null = null
   #timer: NodeJS.Timeout | null = null
+  /** The latest renewal, which may still be under way. */
   #renewal: Promise<void> = Promise.resolve()
 
   constructor(
@@ -210,6 +214,7 @@ class AcquiredKubeLease implements AcquiredLock {
   }
 
   async #renew(): Promise<void> {
+    // The renewal counts from before the request, so that the Lease expires here no later than for other runs.
     const requestedAt = readClocks()
     try {
       this.#lease = await this.#api.replace(toRenewedLease(this.#lease))
@@ -225,13 +230,15 @@ class AcquiredKubeLease implements AcquiredLock {
    * Reads the Lease after a conflict, to see whether another run has taken it over or someone has only annotated it.
    */
   async #reread(): Promise<void> {
-    const read = await this.#api.read()
-    const other = read === null ? null : getLeaseHolder(read.lease)
-    if (read !== null && this.#isMine(read.lease)) this.#lease = read.lease
-    else if (read === null) this.#lost = 'its Lease was deleted'
+    const reading = await this.#api.read()
+    const currentHolder = reading === null ? null : getLeaseHolder(reading.lease)
+    if (reading !== null && this.#isMine(reading.lease)) this.#lease = reading.lease
+    else if (reading === null) this.#lost = 'its Lease was deleted'
     else
       this.#lost =
-        other === null ? 'its Lease was emptied' : `run ${other.run} (${other.user}@${other.host}) took it over`
+        currentHolder === null
+          ? 'its Lease was emptied'
+          : `run ${currentHolder.run} (${currentHolder.user}@${currentHolder.host}) took it over`
   }
 
   #isMine(lease: V1Lease): boolean {
@@ -254,8 +261,8 @@ class AcquiredKubeLease implements AcquiredLock {
     if (this.#timer !== null) clearTimeout(this.#timer)
     await this.#renewal
     try {
-      const read = await this.#api.read()
-      if (read !== null && this.#isMine(read.lease)) await this.#api.replace(toReleasedLease(read.lease))
+      const reading = await this.#api.read()
+      if (reading !== null && this.#isMine(reading.lease)) await this.#api.replace(toReleasedLease(reading.lease))
     } catch {
       // The Lease expires by itself.
     }
@@ -280,9 +287,9 @@ interface KubeLockRequester {
  * with which `processStart` begins, if the machine has one.
  */
 const isOnThisMachine = (holder: LockHolder, requester: KubeLockRequester): boolean => {
-  const own = requester.processStartOf(requester.pid) ?? ''
-  const boot = (start: string) => (start.includes('/') ? start.slice(0, start.indexOf('/')) : '')
-  return holder.host === requester.host && boot(holder.processStart) === boot(own)
+  const ownProcessStart = requester.processStartOf(requester.pid) ?? ''
+  const getBootId = (start: string) => (start.includes('/') ? start.slice(0, start.indexOf('/')) : '')
+  return holder.host === requester.host && getBootId(holder.processStart) === getBootId(ownProcessStart)
 }
 
 /**
@@ -355,6 +362,11 @@ const deferLease = (holder: LockHolder, cluster: string, acquire: () => Promise<
 const isNamespaceUnusable = (error: unknown): boolean =>
   hasCode(error, 'not-found') || errorMessage(error).includes('because it is being terminated')
 
+/**
+ * Takes the lock for `run`, or throws `locked`. A Lease that has a holder is taken in two cases only: `takeOver` names
+ * the holder's run, or the holder is an earlier process of this same run that is not known to be alive. With
+ * `mayDefer`, a missing namespace is no error, because the run is about to create it.
+ */
 const acquireLease = async (
   client: KubeClient,
   target: TargetIdentity,
@@ -365,15 +377,17 @@ const acquireLease = async (
 ): Promise<AcquiredLock> => {
   const api = openLeaseApi(client, buildLeaseName(target))
   for (let attempt = 1; ; attempt += 1) {
-    const read = await api.read()
-    const before = read === null ? null : getLeaseHolder(read.lease)
-    const renewalAge = read?.renewalAge ?? 0
-    if (before !== null) {
-      const mine = before.run === run && checkHolderAlive(before, renewalAge, requester) !== true
-      if (before.run !== takeOver && !mine) throw lockTakenError(target, before, renewalAge, requester)
+    const reading = await api.read()
+    const currentHolder = reading === null ? null : getLeaseHolder(reading.lease)
+    const renewalAge = reading?.renewalAge ?? 0
+    if (currentHolder !== null) {
+      const isResume = currentHolder.run === run && checkHolderAlive(currentHolder, renewalAge, requester) !== true
+      if (currentHolder.run !== takeOver && !isResume)
+        throw lockTakenError(target, currentHolder, renewalAge, requester)
     }
+
     const { user, host, pid } = requester
-    const fencingToken = (read === null ? 0 : getFencingToken(read.lease)) + 1
+    const fencingToken = (reading === null ? 0 : getFencingToken(reading.lease)) + 1
     const holder: LockHolder = {
       run,
       user,
@@ -383,10 +397,11 @@ const acquireLease = async (
       since: Date.now(),
       fence: fencingToken,
     }
-    const body = buildAcquiredLease(holder, buildLeaseName(target), client.namespace, read?.lease ?? null)
+    const body = buildAcquiredLease(holder, buildLeaseName(target), client.namespace, reading?.lease ?? null)
     const requestedAt = readClocks()
+
     try {
-      const lease = await (read === null ? api.create(body) : api.replace(body))
+      const lease = await (reading === null ? api.create(body) : api.replace(body))
       return new AcquiredKubeLease(api, target.cluster, holder, lease, requestedAt)
     } catch (error) {
       if (mayDefer && isNamespaceUnusable(error))
@@ -421,11 +436,11 @@ export const openKubernetesLock = (
     acquire: async (target, run, takeOver) =>
       translateLeaseTimeout(acquireLease(client(), target, run, takeOver, requester), client()),
     inspect: async (target) => {
-      const read = await translateLeaseTimeout(openLeaseApi(client(), buildLeaseName(target)).read(), client())
-      const holder = read === null ? null : getLeaseHolder(read.lease)
-      return read === null || holder === null
+      const reading = await translateLeaseTimeout(openLeaseApi(client(), buildLeaseName(target)).read(), client())
+      const holder = reading === null ? null : getLeaseHolder(reading.lease)
+      return reading === null || holder === null
         ? null
-        : { holder, alive: checkHolderAlive(holder, read.renewalAge, requester) }
+        : { holder, alive: checkHolderAlive(holder, reading.renewalAge, requester) }
     },
   }
 }

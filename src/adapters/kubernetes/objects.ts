@@ -18,7 +18,7 @@ export interface KubeManifest extends KubernetesObject {
   readonly metadata: NonNullable<KubernetesObject['metadata']> & { readonly name: string }
 }
 
-/** JSON byte for byte as kubectl writes it, with sorted keys. It keeps every digit of a bigint. */
+/** Returns JSON byte for byte as kubectl writes it, with sorted keys. It keeps every digit of a bigint. */
 export const toKubectlJson = (value: unknown): string => {
   if (typeof value === 'bigint') return String(value)
   if (Array.isArray(value)) return `[${value.map(toKubectlJson).join(',')}]`
@@ -35,7 +35,7 @@ export const toKubectlJson = (value: unknown): string => {
 export const nullIfNotFound = <T>(request: Promise<T>): Promise<T | null> => request.catch(onCode(null, 'not-found'))
 
 interface KubeApiResource {
-  /** `networkpolicies`, `deployments/scale`. */
+  /** The plural name in the API's paths, such as `networkpolicies`. That of a subresource has a slash. */
   readonly name: string
   readonly kind: string
   readonly namespaced: boolean
@@ -66,8 +66,8 @@ export const findApiResource = async (
   const cache = discoveryCache.get(client.config) ?? new Map<string, readonly KubeApiResource[]>()
   discoveryCache.set(client.config, cache)
   const cached = () => cache.get(apiVersion)?.find((each) => each.kind === kind && !each.name.includes('/')) ?? null
-  const known = BUILT_IN_RESOURCES[`${apiVersion} ${kind}`] ?? cached()
-  if (known !== null) return known
+  const resource = BUILT_IN_RESOURCES[`${apiVersion} ${kind}`] ?? cached()
+  if (resource !== null) return resource
 
   const action = { verb: 'get', resource: `the kinds of ${apiVersion}`, namespace: null }
   const list = await nullIfNotFound(
@@ -86,13 +86,13 @@ export const findApiResource = async (
  */
 const resolveObjectPath = async (client: KubeClient, object: KubeManifest, signal: AbortSignal) => {
   const { apiVersion, kind, metadata } = object
-  const found = await findApiResource(client, object, signal)
-  if (found === null)
+  const apiResource = await findApiResource(client, object, signal)
+  if (apiResource === null)
     throw new KdrError(`the API server has no kind ${kind} in ${apiVersion}`, { code: 'unknown-kind' })
-  const namespace = found.namespaced ? (metadata.namespace ?? client.namespace) : null
+  const namespace = apiResource.namespaced ? (metadata.namespace ?? client.namespace) : null
   const namespacePath = namespace === null ? '' : `/namespaces/${encodeURIComponent(namespace)}`
-  const collection = `${buildApiPath(apiVersion)}${namespacePath}/${found.name}`
-  const resource = [found.name, ...apiVersion.split('/').slice(0, -1)].join('.')
+  const collection = `${buildApiPath(apiVersion)}${namespacePath}/${apiResource.name}`
+  const resource = [apiResource.name, ...apiVersion.split('/').slice(0, -1)].join('.')
   return {
     collection,
     path: `${collection}/${encodeURIComponent(metadata.name)}`,
@@ -197,6 +197,7 @@ export const getDeclaredReplicas = (workload: KubernetesObject): number | null =
 export const getSpecVersion = (metadata: V1ObjectMeta | undefined): string =>
   `${metadata?.uid ?? ''}/${metadata?.generation ?? ''}`
 
+/** Identifies a workload as kdr has read it. A write with this reference is refused if the spec has changed since. */
 export const toWorkloadRef = <Kind extends string>(kind: Kind, { metadata }: KubernetesObject) => ({
   kind,
   name: metadata?.name ?? '',

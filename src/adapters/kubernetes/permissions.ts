@@ -7,6 +7,7 @@ import type { DeclaredListener, PermissionScope, PlatformPermission } from '../.
 import type { KubeClient } from './client.ts'
 import { listOtherNamespaces } from './rebuild/application-names.ts'
 
+/** A resource and the verbs that kdr needs on it. By default, it needs them only in the cluster's namespace. */
 type RequiredKubeVerbs = readonly [resource: string, verbs: readonly string[], scope?: 'cluster' | 'namespace']
 
 /**
@@ -129,6 +130,7 @@ const STRIMZI_VERBS: readonly RequiredKubeVerbs[] = [
   ['strimzipodsets.core.strimzi.io', ['list', 'patch']],
 ]
 
+/** The permissions for each kind of work. `look` only reads, and `everything` includes a rebuild. */
 const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs[]>> = {
   look: READ_VERBS,
   recover: [...READ_VERBS, ...RECOVER_VERBS],
@@ -152,8 +154,8 @@ export const listRequiredRbacVerbs = (need: PermissionScope) =>
 const parseResource = (
   text: string,
 ): { readonly group: string; readonly resource: string; readonly subresource?: string } => {
-  const [whole = '', subresource] = text.split('/')
-  const [resource = '', ...group] = whole.split('.')
+  const [qualifiedName = '', subresource] = text.split('/')
+  const [resource = '', ...group] = qualifiedName.split('.')
   return { group: group.join('.'), resource, ...omitUndefined({ subresource }) }
 }
 

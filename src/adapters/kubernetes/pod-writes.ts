@@ -1,5 +1,8 @@
 // Stops and starts a node. On Kubernetes, kdr does that by deleting the pod, which its controller then recreates, or by
 // scaling the StatefulSet. Before every deletion, kdr reads the pod once more.
+//
+// An incarnation identifies one start of a node's container, and is null while that does not run. `ref.uid` is the
+// incarnation that kdr saw when it planned the change.
 import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError, onCode } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
@@ -25,16 +28,15 @@ import { type ExpectedPod, getOrdinalRange, hasStatefulRole } from './read/roste
 import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange, withRolloutPartition } from './workload-writes.ts'
 
-/** How long kdr waits beyond the grace period for the kubelet to kill the pod, unmount its volumes and report that. */
 const POLL_INTERVAL_MS: Millis = 500
-/** Time beyond the grace period for the kubelet to kill, unmount and report. */
+/** How long kdr waits beyond the grace period for the kubelet to kill the pod, unmount its volumes and report that. */
 const KILL_TIMEOUT_MS: Millis = 60_000
 /** A deletion is retried, because the kubelet may write the pod's status between kdr's read and its deletion. */
 const MAX_DELETE_ATTEMPTS = 5
 
-export const podChangedError = (ref: NodeRef, now: string | null): KdrError =>
+export const podChangedError = (ref: NodeRef, uid: string | null): KdrError =>
   new KdrError(
-    `${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`,
+    `${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${uid ?? 'not running'}`,
     { code: 'member-changed', exit: 'refused', hint: advise`Look again: ${kdrNext('diagnose')}` },
   )
 
@@ -107,7 +109,7 @@ const waitForPodGone = async (
 ): Promise<void> => {
   const { name = '', uid } = pod.metadata ?? {}
   const timeout = seconds(graceSeconds) + KILL_TIMEOUT_MS
-  const isGone = (now: V1Pod | null) => now?.metadata?.uid !== uid
+  const isGone = (current: V1Pod | null) => current?.metadata?.uid !== uid
   const last = await pollPod(client, name, isGone, { every: POLL_INTERVAL_MS, timeout, signal })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} is gone`, timeout, last.error)
   if (!isGone(last.pod)) throw notStoppedError(pod, timeout)
@@ -141,12 +143,15 @@ export const stopNodePod = async (
 ): Promise<void> => {
   for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
     const pod = await readPod(client, ref.name, signal)
-    const now = getPodIncarnation(pod)
-    if (now !== ref.uid) throw podChangedError(ref, now)
+    const incarnation = getPodIncarnation(pod)
+    if (incarnation !== ref.uid) throw podChangedError(ref, incarnation)
+
+    // Under Strimzi, `saved` means that kdr has taken the pod out of its pod set.
     const isUnwanted = evenIfEnded || statefulSet?.spec?.replicas === 0 || strimzi?.listing === 'saved'
-    if (pod === null || (now === null && !isUnwanted)) return
-    const refused = checkPodReplaceable(pod, roles)
-    if (refused !== null) throw refused
+    if (pod === null || (incarnation === null && !isUnwanted)) return
+
+    const refusal = checkPodReplaceable(pod, roles)
+    if (refusal !== null) throw refusal
     const graceSeconds = skipMinGrace === true ? Math.ceil(grace / 1000) : computeGraceSeconds(pod, grace)
     if (await deleteExactPod(client, pod, graceSeconds, signal))
       return waitForPodGone(client, pod, graceSeconds, signal)
@@ -177,8 +182,9 @@ const replaceEndedPod = async (
     if (pod === null || pod.metadata?.uid !== uid) return
     const terminating: boolean = pod.metadata?.deletionTimestamp !== undefined
     if (!terminating && (!hasContainerEnded(pod) || getControllerRef(pod.metadata) === undefined)) return
-    const refused = checkPodReplaceable(pod, roles)
-    if (refused !== null) throw refused
+
+    const refusal = checkPodReplaceable(pod, roles)
+    if (refusal !== null) throw refusal
     const graceSeconds = terminating
       ? (pod.metadata?.deletionGracePeriodSeconds ?? 0)
       : computeGraceSeconds(pod, GRACEFUL_STOP_MS)
@@ -206,13 +212,14 @@ export const getPodStartProgress = (
   before: V1Pod | null,
 ): { readonly started: boolean; readonly waits: string } => {
   if (pod === null) return { started: false, waits: 'there is no such pod' }
-  const old = before === null ? [] : listContainerRuns(before)
+  const earlierRuns = before === null ? [] : listContainerRuns(before)
   const started =
     getMainContainerStatus(pod)?.state?.running !== undefined ||
-    listContainerRuns(pod).some((run) => !old.includes(run))
-  const scheduled = pod.status?.conditions?.find(({ type, status }) => type === 'PodScheduled' && status === 'False')
+    listContainerRuns(pod).some((run) => !earlierRuns.includes(run))
+
+  const notScheduled = pod.status?.conditions?.find(({ type, status }) => type === 'PodScheduled' && status === 'False')
   const waiting = getPodWaitReason(pod)
-  const text = waiting === null ? scheduled?.message : `${waiting.reason}: ${waiting.message}`
+  const text = waiting === null ? notScheduled?.message : `${waiting.reason}: ${waiting.message}`
   return {
     started: started && pod.metadata?.deletionTimestamp === undefined,
     waits: text ?? `it is ${pod.status?.phase ?? 'unknown'}`,
@@ -236,8 +243,8 @@ const STUCK_TIMEOUT_MS: Millis = 20_000
  */
 const MAX_SCALE_ATTEMPTS = 10
 
-const notStartedError = (name: string, waits: string, waited: Millis): KdrError =>
-  new KdrError(`pod ${name} did not start within ${formatDuration(waited)}: ${waits}`, {
+const notStartedError = (name: string, waitReason: string, waited: Millis): KdrError =>
+  new KdrError(`pod ${name} did not start within ${formatDuration(waited)}: ${waitReason}`, {
     code: 'start-failed',
     hint: `see more: kubectl describe pod ${shellQuote(name)}`,
   })
@@ -264,8 +271,8 @@ const scaleToInclude = (
 }
 
 /**
- * Waits until the pod's container has started. Runs that `before`, the pod as kdr first read it, already had do not
- * count.
+ * Waits until the pod's container has started. `before` is the pod as kdr first read it, and the runs that it had then
+ * do not count.
  */
 const waitForPodStart = async (
   client: KubeClient,
@@ -303,18 +310,18 @@ const replaceOldRevision = async (
 ): Promise<void> => {
   const name = getPodName(old)
   const isStuck = (pod: V1Pod | null) => isStuckOnOldRevision({ pod, statefulSet })
-  const isDecided = (pod: V1Pod | null) => !isStuck(pod) || getPodIncarnation(pod) === null
+  const worksOrHasExited = (pod: V1Pod | null) => !isStuck(pod) || getPodIncarnation(pod) === null
 
   const replace = async (): Promise<void> => {
     for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
-      const last = await pollPod(client, name, isDecided, {
+      const last = await pollPod(client, name, worksOrHasExited, {
         every: POLL_INTERVAL_MS,
         timeout: START_TIMEOUT_MS,
         signal,
       })
       if ('error' in last) throw last.error
       const { pod } = last
-      if (pod === null || !isStuck(pod) || !isDecided(pod)) return waitForPodStart(client, name, old, signal)
+      if (pod === null || !isStuck(pod) || !worksOrHasExited(pod)) return waitForPodStart(client, name, old, signal)
       const graceSeconds = computeGraceSeconds(pod, GRACEFUL_STOP_MS)
       if (!(await deleteExactPod(client, pod, graceSeconds, signal))) continue
       await waitForPodGone(client, pod, graceSeconds, signal)
@@ -323,31 +330,36 @@ const replaceOldRevision = async (
     throw podUnstableError(name)
   }
 
-  const isCurrent = getPodRevision(old) === statefulSet.status?.currentRevision
-  return isCurrent ? withRolloutPartition(client, statefulSet, signal, replace) : replace()
+  // If the pod's revision is the StatefulSet's `currentRevision`, Kubernetes might recreate the pod from that again.
+  const isOnCurrentRevision = getPodRevision(old) === statefulSet.status?.currentRevision
+  return isOnCurrentRevision ? withRolloutPartition(client, statefulSet, signal, replace) : replace()
 }
 
 /**
  * Starts a node, and waits until its container has started, which is before it serves requests. For a Deployment, it
- * only scales it up. `find` reads the node's current state. Throws `member-changed`, `replica-set`, `start-failed`,
- * `outcome-unknown`, and the API server's errors.
+ * only scales it up. `readEntry` reads the node's current state. Throws `member-changed`, `replica-set`,
+ * `start-failed`, `outcome-unknown`, and the API server's errors.
  */
 export const startNodePod = async (
   client: KubeClient,
-  find: () => Promise<ExpectedPod>,
+  readEntry: () => Promise<ExpectedPod>,
   ref: NodeRef,
   signal: AbortSignal,
 ): Promise<void> => {
   for (let attempt = 0; attempt < MAX_SCALE_ATTEMPTS; attempt += 1) {
-    const { pod, statefulSet, deployment, absent, roles } = await find()
-    const now = getPodIncarnation(pod)
+    const { pod, statefulSet, deployment, absent, roles } = await readEntry()
+    const incarnation = getPodIncarnation(pod)
     if (pod !== null && statefulSet !== null && ref.uid === null && isStuckOnOldRevision({ pod, statefulSet }))
       return replaceOldRevision(client, pod, statefulSet, signal)
-    if (now !== null || ref.uid !== null) throw podChangedError(ref, now)
+    if (incarnation !== null || ref.uid !== null) throw podChangedError(ref, incarnation)
+
     if (pod !== null) {
       await replaceEndedPod(client, pod, roles, signal)
       return waitForPodStart(client, ref.name, pod, signal)
     }
+
+    // The pod does not exist. If its workload is scaled down, kdr scales it up, and tries again if that has changed
+    // meanwhile. Any other missing pod is about to be created, so kdr only waits.
     if (deployment !== null) {
       // kdr cannot wait for a Deployment's pod by name, because it gets a new one. It scales to 1, since the former
       // number of replicas is unknown and one instance can serve.

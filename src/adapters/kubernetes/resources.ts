@@ -55,17 +55,20 @@ const CLUSTER_WIDE_RESOURCES: readonly ListableResource[] = ['persistentvolumes'
 /** The number of objects in one page of a list. kubectl uses the same size. */
 const PAGE_SIZE = 500
 
+/** Reads all pages of a list, and returns their items. */
 export const readAllPages = async <T>(
   readPage: (page: PageParams) => Promise<KubeListPage<T>>,
 ): Promise<readonly T[]> => {
   let all: T[] = []
-  for (let next: string | undefined; ; ) {
-    const request = readPage({ limit: PAGE_SIZE, ...omitUndefined({ _continue: next }) })
+  for (let continueToken: string | undefined; ; ) {
+    const request = readPage({ limit: PAGE_SIZE, ...omitUndefined({ _continue: continueToken }) })
     // A list that has become too old to continue (410) starts again.
-    const page: KubeListPage<T> | null = await (next === undefined ? request : request.catch(onCode(null, 'gone')))
+    const page: KubeListPage<T> | null = await (continueToken === undefined
+      ? request
+      : request.catch(onCode(null, 'gone')))
     all = page === null ? [] : [...all, ...page.items]
-    next = page?.metadata?._continue || undefined
-    if (page !== null && next === undefined) return all
+    continueToken = page?.metadata?._continue || undefined
+    if (page !== null && continueToken === undefined) return all
   }
 }
 

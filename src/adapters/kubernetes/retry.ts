@@ -35,8 +35,10 @@ export const isTransientKubeError = (error: unknown): boolean => {
 const getRetryAfter = (error: unknown): Millis | null => {
   if (!(error instanceof ApiException) || (error.code !== 429 && error.code < 500)) return null
   const headers = error.headers as Readonly<Record<string, string | undefined>> | undefined
-  const after = headers?.['retry-after'] ?? headers?.['Retry-After']
-  return after === undefined || !/^\d+$/.test(after) ? null : Math.min(Number(after) * 1000, MAX_RETRY_AFTER_MS)
+  const retryAfter = headers?.['retry-after'] ?? headers?.['Retry-After']
+  return retryAfter === undefined || !/^\d+$/.test(retryAfter)
+    ? null
+    : Math.min(Number(retryAfter) * 1000, MAX_RETRY_AFTER_MS)
 }
 
 /** Retries a request when the API server sends Retry-After, ten times at most. */
@@ -48,7 +50,10 @@ export const honourRetryAfter = <T>(work: () => Promise<T>, signal: AbortSignal)
     signal,
   })
 
-/** Retries transient errors until the deadline; then rejects with the last error. */
+/**
+ * Retries `work` after transient errors and request timeouts until the deadline. Then it rejects with the last error of
+ * `work`, and not with the deadline's reason.
+ */
 export const retryKubeRequest = <T>(deadline: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
   let timeout: AbortSignal
   let lastError: unknown
@@ -56,11 +61,11 @@ export const retryKubeRequest = <T>(deadline: AbortSignal, work: (signal: AbortS
     timeout = AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)
     return work(AbortSignal.any([deadline, timeout]))
   }
-  const when = (error: unknown): boolean => {
+  const shouldRetry = (error: unknown): boolean => {
     lastError = error
     return !deadline.aborted && (timeout.aborted || isTransientKubeError(error))
   }
-  return retry(systemClock, attempt, { when, every: RETRY_INTERVAL_MS, signal: deadline }).catch(() =>
+  return retry(systemClock, attempt, { when: shouldRetry, every: RETRY_INTERVAL_MS, signal: deadline }).catch(() =>
     Promise.reject(lastError),
   )
 }

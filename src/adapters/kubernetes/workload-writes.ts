@@ -23,6 +23,7 @@ import {
 } from './objects.ts'
 import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest } from './retry.ts'
 
+/** A workload as kdr has read it. `version` is its UID and generation, from `getSpecVersion`. */
 export interface KubeWorkloadRef {
   readonly kind: string
   readonly name: string
@@ -50,9 +51,9 @@ export const getWorkloadResource = ({
   })
 }
 
-const workloadChangedError = ({ kind, name, version }: KubeWorkloadRef, now: string): KdrError =>
+const workloadChangedError = ({ kind, name, version }: KubeWorkloadRef, generation: string): KdrError =>
   new KdrError(
-    `${kind} ${name} has changed since kdr checked it (generation ${version.split('/').at(-1)}, now ${now})`,
+    `${kind} ${name} has changed since kdr checked it (generation ${version.split('/').at(-1)}, now ${generation})`,
     { code: 'workload-changed', exit: 'refused', hint: advise`Look again: ${kdrNext('diagnose')}` },
   )
 
@@ -87,16 +88,16 @@ const writeAtSpecVersion = <T>(
   workload: KubeWorkloadRef,
   desired: DesiredPodRange | null,
   signal: AbortSignal,
-  write: (resourceVersion: string, now: KubeWorkloadObject) => Promise<T>,
+  write: (resourceVersion: string, current: KubeWorkloadObject) => Promise<T>,
 ): Promise<T> => {
   const readAndWrite = async (): Promise<T> => {
-    const now = await readKubeWorkload(client, workload, signal)
-    if (now === null) throw workloadChangedError(workload, 'gone')
-    const { metadata } = now
+    const current = await readKubeWorkload(client, workload, signal)
+    if (current === null) throw workloadChangedError(workload, 'gone')
+    const { metadata } = current
     if (getSpecVersion(metadata) !== workload.version)
       throw workloadChangedError(workload, `${metadata?.generation ?? 'unknown'}`)
-    if (desired !== null) refuseClaimDeletion(client, now as V1StatefulSet, desired)
-    return write(metadata?.resourceVersion ?? '', now)
+    if (desired !== null) refuseClaimDeletion(client, current as V1StatefulSet, desired)
+    return write(metadata?.resourceVersion ?? '', current)
   }
 
   return retry(systemClock, readAndWrite, {
@@ -107,8 +108,10 @@ const writeAtSpecVersion = <T>(
 }
 
 const readWorkloadManifest = async (client: KubeClient, workload: KubeWorkloadRef, signal: AbortSignal) => {
-  const now = await readKubeWorkload(client, workload, signal)
-  return now && { apiVersion: 'apps/v1', kind: workload.kind, metadata: { ...now.metadata, name: workload.name } }
+  const current = await readKubeWorkload(client, workload, signal)
+  return (
+    current && { apiVersion: 'apps/v1', kind: workload.kind, metadata: { ...current.metadata, name: workload.name } }
+  )
 }
 
 /** Changes a workload with `writeAtSpecVersion`, and then removes kdr from its field managers. */
@@ -278,10 +281,10 @@ const deleteOrphaningPods = async (
   const body = { propagationPolicy: 'Orphan', preconditions: { uid, resourceVersion } }
 
   // The requests are counted at this level, because the client also repeats them by itself.
-  let sent = 0
+  let sentCount = 0
 
   const send = (options: Parameters<typeof apps.deleteNamespacedStatefulSet>[1]) => {
-    sent += 1
+    sentCount += 1
     return apps.deleteNamespacedStatefulSet({ name, namespace, body }, options)
   }
 
@@ -289,10 +292,15 @@ const deleteOrphaningPods = async (
     try {
       await client.call(signal, { verb: 'delete', resource: 'statefulsets.apps', name }, send)
     } catch (error) {
-      // An earlier try succeeded, though its answer was lost: the StatefulSet is gone or being deleted.
-      const now =
-        sent > 1 && hasCode(error, 'not-found', 'conflict') ? await readStatefulSet(client, name, signal) : undefined
-      if (now === undefined || (now?.metadata?.uid === uid && now.metadata.deletionTimestamp === undefined)) throw error
+      // An earlier request may have succeeded although its answer was lost. The error is then ignored if the
+      // StatefulSet is gone (null) or being deleted. `current` is undefined if no earlier request can explain the
+      // error.
+      const current =
+        sentCount > 1 && hasCode(error, 'not-found', 'conflict')
+          ? await readStatefulSet(client, name, signal)
+          : undefined
+      if (current === undefined || (current?.metadata?.uid === uid && current.metadata.deletionTimestamp === undefined))
+        throw error
     }
   })
 }
@@ -301,7 +309,7 @@ const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet)
   retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), (signal) => {
     const read = () => readStatefulSet(client, metadata?.name ?? '', signal)
     return poll(systemClock, read, {
-      until: (now) => now?.metadata?.uid !== metadata?.uid,
+      until: (current) => current?.metadata?.uid !== metadata?.uid,
       every: POLL_INTERVAL_MS,
       signal,
     })
@@ -316,10 +324,10 @@ const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promis
     try {
       await createStatefulSet(client, statefulSet, signal)
     } catch (error) {
-      const now = hasCode(error, 'conflict')
+      const existing = hasCode(error, 'conflict')
         ? await readStatefulSet(client, statefulSet.metadata?.name ?? '', signal)
         : null
-      if (now === null || now.spec?.podManagementPolicy !== statefulSet.spec?.podManagementPolicy) throw error
+      if (existing === null || existing.spec?.podManagementPolicy !== statefulSet.spec?.podManagementPolicy) throw error
     }
   })
 
@@ -355,16 +363,19 @@ export const recreateKubeStatefulSet = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const workload: KubeWorkloadRef = { kind: 'StatefulSet', ...target }
-  const before = await writeAtSpecVersion(client, workload, change, signal, async (_, now) => now)
-  await dryRunCreate(client, withSpecChange(toCreatableManifest(before as V1StatefulSet), change), signal)
-  const deleted = await writeAtSpecVersion(client, workload, change, signal, async (resourceVersion, now) => {
-    const own = now as V1StatefulSet
-    saveManifest(`${JSON.stringify(toCreatableManifest(own), null, 2)}\n`)
-    await deleteOrphaningPods(client, own, resourceVersion).catch((error: unknown) => {
+  // This call writes nothing. It only checks the version, and returns the StatefulSet for the dry run.
+  const original = await writeAtSpecVersion(client, workload, change, signal, async (_, current) => current)
+  await dryRunCreate(client, withSpecChange(toCreatableManifest(original as V1StatefulSet), change), signal)
+
+  const deleted = await writeAtSpecVersion(client, workload, change, signal, async (resourceVersion, current) => {
+    const statefulSet = current as V1StatefulSet
+    saveManifest(`${JSON.stringify(toCreatableManifest(statefulSet), null, 2)}\n`)
+    await deleteOrphaningPods(client, statefulSet, resourceVersion).catch((error: unknown) => {
       throw isTransientKubeError(error) ? deletionUnknownError(target.name, error) : error
     })
-    return own
+    return statefulSet
   })
+
   try {
     await waitForStatefulSetGone(client, deleted)
     await createWithRetry(client, withSpecChange(toCreatableManifest(deleted), change))

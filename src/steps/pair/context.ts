@@ -1,14 +1,15 @@
-// The types and helpers that all steps of a failover or failback share. This folder uses these terms:
-// - A "pair" is a primary and a standby cluster, with MirrorMaker 2 (the "mirror") between them.
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
-//   the primary in a failover, and the standby in a failback. The run's own cluster is the target.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The pair's "record" is the state of the two clusters, which kdr stores in the topic `__kdr_pair` on both. The
-//   "switch" is the moment at which that record names the target as the active cluster.
-// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
-// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover.
+// The types and helpers that all steps of a failover or failback share. These steps work on a "pair": a primary
+// cluster, its standby, and MirrorMaker 2 (the "mirror") between them.
+//
+// A failover or failback is called a "move". It takes the clients from the source cluster to the target cluster. In a
+// failover the source is the primary, and in a failback it is the standby.
+//
+// kdr keeps the state of both clusters in the topic `__kdr_pair` on each of them, and calls it the "pair's record". The
+// moment at which that record names the target as the active cluster is the "switch".
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
+// cluster.
 
 import { omitUndefined } from '../../collections.ts'
 import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
@@ -49,19 +50,26 @@ interface PairClusterInput {
 export interface PairMove {
   readonly kind: PairRunKind
   readonly settings: PairSettings
-  /** The mirror from the source to the target. `outgoing` is the opposite direction. */
+  /** The mirror that copies from the source to the target. */
   readonly incoming: MirrorDirection
+  /** The mirror that copies from the target back to the source. */
   readonly outgoing: MirrorDirection
   readonly source: PairClusterInput
   readonly target: PairClusterInput
+  /** Returns the configured password of a SCRAM user, so that kdr can create that user on the target. */
   readonly passwordOf: ScramPasswordLookup
   /** Opens the store with the primary's backups. It is null if no store is known. */
   readonly openBackups: RecoveryStoreOpener | null
-  /** Opens the store for stranded records. With `create`, a missing folder is created. */
+  /**
+   * Opens the store for "stranded" records, which the primary has and the standby never got. With `create`, a missing
+   * folder is created.
+   */
   readonly openStranded: (create: boolean) => ReturnType<RecoveryStoreOpener>
 }
 
+/** The parts of a survey that a move reads: the topics (`contents`), the ACLs and groups (`rights`), and the pair. */
 export const PAIR_ASPECTS: readonly SurveyAspect[] = ['contents', 'rights', 'pair']
+/** The expected duration and the deadline of a step that sends only a few requests. */
 export const SHORT_BUDGET = { expected: seconds(3), deadline: minutes(3), scalesWithCluster: true } as const
 
 /** Returns the deadline for reading records while a step resolves. */
@@ -77,7 +85,7 @@ const REUSE_SURVEY_MS = 500
  * change, and the safety checks before a change always take their own.
  */
 export const surveyPair = async (world: ReadWorld): Promise<Survey> => {
-  // A survey that asks for no aspects (parts) reads nothing, and has the data of the last one.
+  // With an empty list of parts, `survey` reads nothing and returns the last survey.
   const last = await world.survey([])
   const isFresh = last.pair?.record.known === true && world.clock.monotonic() - last.pair.endedAt < REUSE_SURVEY_MS
   return isFresh ? last : world.survey(PAIR_ASPECTS)
@@ -106,12 +114,14 @@ export const beforeSwitch = (step: Step): Step =>
       const switchCheck = await resolveOnPair((now) =>
         hasSwitched(now) ? { nothing: `${getPair(now).to.cluster} is the active side already` } : { target: null },
       )(world)
+      // A `target` in the answer means that the switch is still to come. Any other answer says why the step does not
+      // run.
       return 'target' in switchCheck ? step.resolve(world) : switchCheck
     },
-    done: (now: Survey, target: unknown) =>
+    done: (now: Survey, data: unknown) =>
       getPair(now).record.known && hasSwitched(now)
         ? { state: 'done', detail: 'the clients have moved' }
-        : step.done(now, target),
+        : step.done(now, data),
   }) as Step
 
 /** Returns the survey with this change to its pair. A dry run continues from such a prediction ("projection"). */
@@ -150,8 +160,9 @@ export const appendByKey = (
   )
 
 /**
- * Applies `change` to the pair's record, and writes it to the target and then to the source. In an unplanned move the
- * source may be down, so a failure to write there is ignored.
+ * Changes the pair's record, and writes it to the target and then to the source. `change` returns the fields to
+ * replace, or null if there is nothing to write. In an unplanned move the source may be down, so a failure to write
+ * there is ignored.
  */
 export const updatePairRecord = async (
   world: WriteWorld,
@@ -163,23 +174,23 @@ export const updatePairRecord = async (
   const pair = getPair(now)
   if (!pair.record.known) throw new Error(`kdr cannot read which side is active: ${pair.record.why}`)
 
-  const changed = change(now)
-  if (changed === null) return
+  const changedFields = change(now)
+  if (changedFields === null) return
   const before = getPairRecord(now)
-  const ids = omitUndefined({
+  const knownClusterIds = omitUndefined({
     [source.alias]: findClusterId(pair.source) ?? undefined,
     [target.alias]: findClusterId(now) ?? undefined,
   })
   const stamp = { revision: before.revision + 1, at: world.clock.now(), run: world.run }
-  const record = { ...before, ...changed, ...stamp, clusterIds: { ...before.clusterIds, ...ids } }
+  const record = { ...before, ...changedFields, ...stamp, clusterIds: { ...before.clusterIds, ...knownClusterIds } }
   const text = JSON.stringify(record, (_, value: unknown) => (typeof value === 'bigint' ? String(value) : value))
   const records = [{ key: Buffer.from(toPairRecordKey([source.alias, target.alias])), value: Buffer.from(text) }]
 
   await appendByKey(world, target, PAIR_RECORD_TOPIC, records, signal)
   if (!pair.source.contents.known) return
   if (pair.isPlanned) return appendByKey(world, source, PAIR_RECORD_TOPIC, records, signal)
-  // In an unplanned move, write nothing to the source before the switch. If the source got that version and missed the
-  // next, its record would say that the move can still be cancelled.
+  // In an unplanned move, the source gets the record only after the switch. The source may fail at any moment, and a
+  // record from before the switch would then stay there and say that the move can still be cancelled.
   if (record.active !== target.alias) return
 
   const append = (limit: AbortSignal) => appendByKey(world, source, PAIR_RECORD_TOPIC, records, limit)
@@ -187,8 +198,10 @@ export const updatePairRecord = async (
 }
 
 /**
- * Returns the change to the record that marks the move as begun, or null if it is already marked. The change also saves
- * each topic's max.message.bytes on the source, which a write block may overwrite.
+ * Returns the change to the record that marks the move as begun, or null if it is already marked.
+ *
+ * A move keeps applications from writing to the source with a "write block". A block of the kind `size` sets
+ * max.message.bytes to 0, so the change then also saves each topic's own value.
  */
 const beginMove = (now: Survey): Partial<PairRecord> | null => {
   const { to, source } = getPair(now)
@@ -213,16 +226,19 @@ export const asPartOfMove = (move: PairMove, step: Step): Step =>
     isWriteStep(step)
       ? {
           ...step,
-          act: async (world, target, signal) => {
+          act: async (world, data, signal) => {
             if (beginMove(await surveyPair(world)) !== null) await updatePairRecord(world, move, beginMove, signal)
-            return step.act(world, target, signal)
+            return step.act(world, data, signal)
           },
-          expect: (now, target) => projectRecord(step.expect(now, target), beginMove(now) ?? {}),
+          expect: (now, data) => projectRecord(step.expect(now, data), beginMove(now) ?? {}),
         }
       : step,
   )
 
-/** Adapts a step for one cluster, so that it works on the source of the move instead of the target. */
+/**
+ * Adapts a step that was written for a single cluster, so that it works on the source of the move. Without this, it
+ * would work on the target, which is the cluster of the run.
+ */
 export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step => {
   const toSource = (now: Survey) => getPair(now).source
   const adapt = <World extends ReadWorld>(world: World): World => ({
@@ -233,16 +249,16 @@ export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step =
   return {
     ...step,
     resolve: (world) => step.resolve(adapt(world)),
-    preview: (target) => step.preview(target, source.ports.platform.commands),
-    expect: (now, target) => projectPair(now, { source: step.expect(toSource(now), target) }),
-    done: (now, target) => step.done(toSource(now), target),
+    preview: (data) => step.preview(data, source.ports.platform.commands),
+    expect: (now, data) => projectPair(now, { source: step.expect(toSource(now), data) }),
+    done: (now, data) => step.done(toSource(now), data),
     ...(isWriteStep(step) && {
       guards: step.guards.map(({ name, check }) => ({
         name,
-        check: (now: Survey, target: unknown) => check(toSource(now), target),
+        check: (now: Survey, data: unknown) => check(toSource(now), data),
       })),
-      act: (world: WriteWorld, target: unknown, signal: AbortSignal) =>
-        step.act({ ...adapt(world), change: getWriter(world, source) }, target, signal),
+      act: (world: WriteWorld, data: unknown, signal: AbortSignal) =>
+        step.act({ ...adapt(world), change: getWriter(world, source) }, data, signal),
     }),
   } as Step
 }

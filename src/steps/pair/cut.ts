@@ -1,17 +1,17 @@
-// The steps of a failover or failback that lead up to the "cut": the end offset of each partition on the target at the
-// moment when the mirror has stopped. A planned move first waits until the mirror has copied everything (the source is
-// then "drained") and the consumers have left. Then kdr records the cut, so that a later failback can tell old records
-// from new ones.
+// The steps of a failover or failback that wait for the mirror (MirrorMaker 2) and then note where each log ends. The
+// clients move from the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
-//   the primary in a failover, and the standby in a failback.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
-//   moment at which that record names the target as the active cluster.
-// - `isMoveProjected` is true in a dry run, once the survey is a prediction instead of a reading.
+// In a planned failover or a failback, the steps run in this order:
+// 1. `waitUntilCaughtUp` waits until the mirror is only seconds behind. Then another step blocks writes to the source.
+// 2. `waitUntilDrained` waits until the mirror has copied the last records too.
+// 3. `waitForConsumers` waits until the consumers have left the source. Then another step stops the mirror.
+// 4. `recordCut` notes the end offset of each partition on the target. These offsets are called the "cut". A later
+//    failback needs them to tell the mirror's copies from the records that producers wrote afterwards.
+//
+// An unplanned failover cannot wait for its source, and runs only `recordCut`.
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source.
 import { type Decision, decide, type Step, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, listGroupsOf, listUncopiedPartitions } from '../../judgement/guards/pair.ts'
@@ -47,19 +47,24 @@ import {
 } from './context.ts'
 import { compareUnread, describeLacking, type UnreadComparison } from './unread.ts'
 
-/** The `resolve` of a step that always runs, and needs no input. */
-const NO_TARGET = async () => ({ target: null })
+/**
+ * The `resolve` of a step that always runs. Here, `target` is the engine's word for a step's data, and not a cluster.
+ */
+const RESOLVE_WITHOUT_DATA = async () => ({ target: null })
 
-/** Returns the progress of a wait for the mirror: done once it no longer lags and `problems` is empty. */
-const checkBehind = (now: Survey, problems: readonly string[], detail: string) => {
+/**
+ * Returns the progress of a wait for the mirror. The wait is over once the mirror is behind in no partition, and
+ * `problems` is empty.
+ */
+const checkMirrorProgress = (now: Survey, problems: readonly string[], detail: string) => {
   const { behind } = getPair(now)
   if (!behind.known) return { state: 'under-way', detail: `the clusters are not compared yet: ${behind.why}` } as const
-  const all = [...problems, ...behind.value]
-  if (all.length === 0) return { state: 'done', detail } as const
+  const obstacles = [...problems, ...behind.value]
+  if (obstacles.length === 0) return { state: 'done', detail } as const
   // Report the sum of the target's end offsets as a sign of progress: while it grows, the mirror is working.
-  const ends = listMovedCopies(now).flatMap((topic) => listTopicsOf(now).get(topic)?.partitions ?? [])
-  const activity = String(ends.reduce((sum, extent) => sum + (valueOr(extent, null)?.end ?? 0n), 0n))
-  return { state: 'under-way', detail: joinTruncated(all, 3), activity } as const
+  const extents = listMovedCopies(now).flatMap((topic) => listTopicsOf(now).get(topic)?.partitions ?? [])
+  const activity = String(extents.reduce((sum, extent) => sum + (valueOr(extent, null)?.end ?? 0n), 0n))
+  return { state: 'under-way', detail: joinTruncated(obstacles, 3), activity } as const
 }
 
 /** Builds the step that waits until the mirror is only seconds behind. Producers are still writing then. */
@@ -70,11 +75,12 @@ export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
     why: 'Once writes are blocked, producers have to wait until the mirror has copied the remaining records.',
     aspects: ['lag'],
     budget: { expected: seconds(5), deadline: minutes(12) },
-    resolve: NO_TARGET,
+    resolve: RESOLVE_WITHOUT_DATA,
     preview: () => `wait until ${target.cluster} has every partition, and is only seconds behind`,
+    // `expect` predicts the state after the step, for a dry run. An empty change only marks the survey as a prediction.
     expect: (now) => projectRecord(now, {}),
     done: (now) =>
-      checkBehind(
+      checkMirrorProgress(
         now,
         listUncopiedPartitions(now).map((name) => `the mirror has not found ${name} yet`),
         'it is close behind',
@@ -89,12 +95,12 @@ export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
     why: "kdr compares the records themselves: offsets differ, and the mirror's own count is up to a minute late.",
     aspects: ['drained'],
     budget: { expected: seconds(10), deadline: minutes(3) },
-    resolve: NO_TARGET,
+    resolve: RESOLVE_WITHOUT_DATA,
     preview: () => 'wait until no producer writes, no transaction is open, and the mirror has copied everything',
     expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),
     done: (now) => {
       const growing = listGrowingTopics(now, 'source', listMovedTopics(now))
-      const { state, detail } = checkBehind(
+      const { state, detail } = checkMirrorProgress(
         now,
         growing.map((topic) => `${topic} is not quiet yet`),
         'it has all',
@@ -110,36 +116,41 @@ export const waitForConsumers = ({ incoming: { source } }: PairMove): Step =>
     title: `Wait until the consumers have left ${source.cluster}`,
     why: 'What a group reads after kdr has noted its position, it reads again on the other side.',
     budget: { expected: seconds(10), deadline: minutes(10) },
-    resolve: NO_TARGET,
+    resolve: RESOLVE_WITHOUT_DATA,
     preview: (_) => ({
       sentence: `stop the consumers of ${source.cluster} now; kdr waits until their groups are empty`,
       commands: [source.ports.platform.commands.kafka('kafka-consumer-groups', ['--list', '--state'])],
     }),
     done: (now) => {
-      const side = getPair(now).source
-      const groups = side.rights.known ? side.rights.value.groups : side.rights
+      // A survey reads the consumer groups together with the ACLs, in the part that it calls `rights`.
+      const sourceSurvey = getPair(now).source
+      const groups = sourceSurvey.rights.known ? sourceSurvey.rights.value.groups : sourceSurvey.rights
       if (!groups.known) return { state: 'unknown', detail: `the groups could not be read: ${groups.why}` }
       const moved = new Set(listMovedTopics(now))
-      const running = [...listGroupsOf(side)]
+      const groupsWithMembers = [...listGroupsOf(sourceSurvey)]
         .filter(([, group]) => isGroupRunning(group) && [...group.offsets].some(([{ topic }]) => moved.has(topic)))
         .map(([name]) => name)
-      return running.length === 0
+      return groupsWithMembers.length === 0
         ? { state: 'done', detail: 'no group has members' }
-        : { state: 'under-way', detail: `stop the consumers of ${joinTruncated(running)}` }
+        : { state: 'under-way', detail: `stop the consumers of ${joinTruncated(groupsWithMembers)}` }
     },
   })
 
+/** The result of `recordCut`. */
 export interface MoveCut {
   /**
-   * The end offset of every application partition on the target. The list is empty if the switch was already made,
-   * because the pair's record has these offsets then.
+   * The end offset of every application partition on the target. The list is empty if an earlier run has already made
+   * the target the active cluster. That run has stored the offsets on the clusters.
    */
   readonly partitions: readonly PartitionCut[]
-  /** The topics that only the mirror has written to. */
+  /** The topics that only the mirror has written to. If one of them grows later, the mirror is running again. */
   readonly watched: readonly string[]
   /** In a planned move, where the mirrored partitions end on the source. */
   readonly sourceEnds: readonly Omit<PartitionCut, 'copied'>[]
-  /** In a planned move, the comparison of the records that groups have not read. It is empty if this run made none. */
+  /**
+   * In a planned move, says for each partition whether the target has all records that the groups have not read yet. It
+   * is empty if this run has not checked that.
+   */
   readonly compared: readonly UnreadComparison[]
 }
 
@@ -159,9 +170,11 @@ export const listEnds = (side: Survey, topics: readonly string[]) =>
   )
 
 /**
- * Returns the target's topics that only the mirror writes to. With MirrorMaker's IdentityReplicationPolicy, a copy has
- * the same name as its original, so kdr finds the copies by the mirror's task assignments and stored offsets. If it
- * knows neither, every moved topic counts. The schemas topic never counts, because a Schema Registry writes to it.
+ * Returns the target's topics that only the mirror writes to.
+ *
+ * The name of a topic may not show that it is a copy, so kdr goes by the mirror's task assignments and by the offsets
+ * that the mirror has stored. If kdr knows neither, it returns every topic that the mirror is meant to copy. The
+ * schemas topic is always left out, because a Schema Registry writes to it too.
  */
 export const listWatchedTopics = (
   move: PairMove,
@@ -169,20 +182,27 @@ export const listWatchedTopics = (
   mirrorOffsets: readonly MirrorOffset[],
 ): readonly string[] => {
   const { route, settings } = getPair(now).incoming
-  const names = [...(settings?.assigned?.keys() ?? []), ...mirrorOffsets.map(({ topic }) => topic)]
-  const knownCopies = new Set(names.map((topic) => toTargetTopic(route, topic)))
+  const sourceTopics = [...(settings?.assigned?.keys() ?? []), ...mirrorOffsets.map(({ topic }) => topic)]
+  const knownCopies = new Set(sourceTopics.map((topic) => toTargetTopic(route, topic)))
   return listMovedCopies(now).filter(
     (topic) => topic !== move.target.schemasTopic && (knownCopies.size === 0 || knownCopies.has(topic)),
   )
 }
 
 /**
- * How long to wait for the mirrored topics to stop growing. In a test, a Connect task ran on for 64 s after its stop.
+ * How long to wait for the mirrored topics to stop growing. In a test, a task of Kafka Connect went on copying for 64 s
+ * after its connector was stopped.
  */
 const QUIET_TIMEOUT_MS = seconds(90)
 
-/** Builds the step that checks that the mirror has stopped, and journals the end offsets at the cut. */
-export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComparison[]): Decision<MoveCut> =>
+/**
+ * Builds the step that checks that the mirror has stopped, and then notes the end offsets on the target.
+ *
+ * In a planned move, the step also compares both clusters record by record, to prove that the target has every record
+ * that a consumer group has not read yet. An earlier step has compared most of them, and `getEarlierComparison` returns
+ * its result.
+ */
+export const recordCut = (move: PairMove, getEarlierComparison: () => readonly UnreadComparison[]): Decision<MoveCut> =>
   decide<MoveCut>({
     id: 'record-cut',
     title: 'Measure that the mirror has stopped, and note where each log ends',
@@ -190,18 +210,22 @@ export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComp
     why: 'A later failback tells old records from new ones by these offsets.',
     budget: { expected: seconds(5), deadline: minutes(30) },
     expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),
+    // The journal of an older kdr lacks `compared`.
     migrate: (journalled) => ({ compared: [], ...journalled }),
     resolve: resolveOnPair<MoveCut>(async (initial, world) => {
+      // If an earlier run has already made the target the active cluster, producers write there, and it is too late for
+      // a cut.
       if (hasSwitched(initial)) return { target: { partitions: [], watched: [], sourceEnds: [], compared: [] } }
       const { incoming, isPlanned, from, to } = getPair(initial)
 
       const signal = startReadDeadline(world)
-      // The mirror's stored offsets say how far it has copied. A planned move needs none, as it reads the source's
-      // ends.
+      // The mirror stores how far it has copied each source partition. A planned move does not need these offsets,
+      // because it can read the source's own end offsets.
       const mirrorOffsets = isPlanned ? [] : valueOr(await readSourceOffsets(world, incoming.route, signal), [])
       const watched = listWatchedTopics(move, initial, mirrorOffsets)
 
-      // If kdr can neither see nor pause the mirror, its heartbeats are the only sign that it still runs.
+      // Wait until the copies no longer grow. If kdr can neither see nor pause the mirror, watch the mirror's
+      // heartbeats too. A dry run (`isMoveProjected`) has not really stopped the mirror, so it waits for nothing.
       const isMirrorUnseen = incoming.state === 'unknown' && incoming.isPaused === undefined
       const listGrowing = (now: Survey) =>
         isMoveProjected(now)
@@ -222,6 +246,7 @@ export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComp
       const unserved = [...listUnservedPartitions(now, listMovedCopies(now)), ...listUnservedPartitions(source, moved)]
       if (unserved.length > 0) return { unknown: `kdr cannot read where ${joinTruncated(unserved)} ends` }
 
+      // Check once more that the target has the last record of every source partition.
       const undrained = isMoveProjected(now)
         ? []
         : await listUndrained(toMirrorLink(move.incoming, incoming), getPair(now), moved, signal)
@@ -230,25 +255,29 @@ export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComp
           blocked: `${to.cluster} lacks records: ${joinTruncated(undrained, 3)}`,
           hint: advise`stop the producers of ${from.cluster}; ${kdr('runs', 'resume')} drains it again`,
         }
+
+      // Compare the rest of the unread records. Missing ones do not fail this step: a later safety check refuses to
+      // move the clients then. `missing` is null if kdr could not read a partition.
       if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
         return { unknown: 'the groups could not be read' }
-
-      const compared = isPlanned && !isMoveProjected(now) ? await compareUnread(move, now, world, getCompared()) : []
+      const compared =
+        isPlanned && !isMoveProjected(now) ? await compareUnread(move, now, world, getEarlierComparison()) : []
       const unreadable = compared.filter(({ missing }) => missing === null)
       if (unreadable.length > 0) return { unknown: describeLacking(unreadable) }
 
       const sourceEnds = listEnds(source, moved)
-      // Note the last copied offset of each source partition. In a drained source, that is the one before the end.
-      const copied = new PartitionMap([
+      // Note the last source offset that the mirror has copied in each partition. In a planned move it has copied
+      // everything, so that is the offset before the end.
+      const lastCopied = new PartitionMap([
         ...mirrorOffsets.map((row) => [row, row.offset] as const),
         ...sourceEnds.map((row) => [row, row.end - 1n] as const),
       ])
-      const topics = [...listTopicsOf(now).keys()].filter(
+      const applicationTopics = [...listTopicsOf(now).keys()].filter(
         (topic) => !topic.startsWith('__') && !isMirrorOwnTopic(topic, [from.alias, to.alias]),
       )
-      const partitions = listEnds(now, topics).map((row) => ({
+      const partitions = listEnds(now, applicationTopics).map((row) => ({
         ...row,
-        copied: copied.get({ ...row, topic: toSourceTopic(incoming.route, row.topic) ?? '' }) ?? null,
+        copied: lastCopied.get({ ...row, topic: toSourceTopic(incoming.route, row.topic) ?? '' }) ?? null,
       }))
       return { target: { partitions, watched, sourceEnds, compared } }
     }),

@@ -1,19 +1,14 @@
-// Moves the consumer groups to the target of a failover or failback. `findPositions` finds the offset at which each
-// group continues there, and `setGroups` commits it. When in doubt, a group reads records again; it never skips any.
+// Moves the consumer groups in a failover or failback, from the source cluster to the target cluster. The mirror
+// (MirrorMaker 2) gives each record another offset on the target, so the committed offsets must be translated.
+// `findPositions` finds the offset at which each group continues, and `setGroups` commits it.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
-//   the primary in a failover, and the standby in a failback.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
-// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
-//   "replays" them, which means that it appends them to the standby.
-// - A "bookmark" is a group's committed offset with hashes of the records before it, by which kdr finds the same place
-//   on the target.
-// - `reread` is the most records that a group reads again. `rereadIfIdle` is that number if the group has not read
-//   since its bookmark.
+// To translate an offset, kdr takes a "bookmark": hashes of the last records that the group has read. It then looks for
+// the same records on the target. If it cannot find the exact place, it chooses an earlier one. So a group may read
+// records twice, but never skips any. A position's `reread` says how many records the group may read twice.
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
+// cluster.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
@@ -44,30 +39,37 @@ export interface MovedPositions {
 }
 
 /**
- * Corrects the groups' positions in a failback for the stranded records. On the old primary, these come before the
- * records that were copied back from the standby. On the standby, kdr has replayed them later, among newer records. So
- * a group that has read past the replay continues after the stranded records, and any other group continues before
- * them.
+ * Corrects the groups' positions in a failback for the "stranded" records, which the old primary got but the mirror
+ * never copied. The failback has "replayed" them, which means that it has appended them to the standby. So the two logs
+ * have them in different places:
+ *
+ * - old primary: old records, stranded records, new records (copied back from the standby)
+ * - standby: old records, some new records, stranded records, more new records
+ *
+ * A group that has read the replayed records on the standby continues after the stranded records on the primary. Any
+ * other group must still get them, and continues before them.
  */
 const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
   const { cut, stranded, replay } = getPairRecord(now)
   const primaryPartitions = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
-  // The offset on the standby at which the replay ends, or null if it is unfinished. In a partition without a replay,
-  // the cut of the failover takes its place.
+  // Find the standby's offset at which each replay ends, or null if it is unfinished. For a partition without a replay,
+  // take the offset at which the standby's log ended at the failover (`cut`).
   const replayEnds = new PartitionMap([
     ...cut.map((row) => [row, row.end] as const),
     ...replay.map((row) => [row, row.to] as const),
   ])
 
   return positions.map((position) => {
-    const row = primaryPartitions.get(position)
+    const primaryLog = primaryPartitions.get(position)
     const committed = listGroupsOf(getPair(now).source).get(position.group)?.offsets.get(position)?.offset
-    if (row === undefined || row.count === 0 || committed === undefined) return position
+    if (primaryLog === undefined || primaryLog.count === 0 || committed === undefined) return position
     const replayEnd = replayEnds.get(position)
     const hasReadReplay = replayEnd !== null && committed >= (replayEnd ?? 0n)
     const offset = hasReadReplay
-      ? maxOffset(position.offset, row.end)
-      : minOffset(position.offset, row.ranges[0]?.from ?? 0n)
+      ? maxOffset(position.offset, primaryLog.end)
+      : minOffset(position.offset, primaryLog.ranges[0]?.from ?? 0n)
+    // A group whose position has moved back reads that many more records twice. `rereadIfIdle` is the number for a
+    // group that has read nothing since its bookmark.
     const reread = Math.max(0, position.reread + Number(position.offset - offset))
     return { ...position, offset, reread, rereadIfIdle: reread }
   })
@@ -78,8 +80,8 @@ const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): 
  * `a.orders`, and producers will now write to `orders`. Without a committed offset in `orders`, a group would skip the
  * records that arrive there before it joins.
  */
-const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
-  const placed = new Set(positions.map(toGroupPartitionKey))
+const addOriginalTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
+  const positionKeys = new Set(positions.map(toGroupPartitionKey))
   return positions.flatMap((position) => {
     const original = {
       ...position,
@@ -87,7 +89,9 @@ const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): reado
     }
     const extent = listTopicsOf(now).get(original.topic)?.partitions[original.partition]
     const isCommitted = listGroupsOf(now).get(original.group)?.offsets.get(original) !== undefined
-    if (placed.has(toGroupPartitionKey(original)) || extent?.known !== true || isCommitted) return [position]
+    if (positionKeys.has(toGroupPartitionKey(original)) || extent?.known !== true || isCommitted) return [position]
+
+    // The group has no offset in the original topic yet, so it begins at the start of that log.
     const { start, end } = extent.value
     const reread = Number(end - start)
     const rereadIfIdle = position.rereadIfIdle === null ? null : reread
@@ -98,7 +102,10 @@ const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): reado
 const hasMembers = (now: Survey, group: string): boolean =>
   isGroupRunning(listGroupsOf(now).get(group) ?? { state: 'Dead' })
 
-/** Returns placeholder positions for a dry run, in which the target does not have the records yet. */
+/**
+ * Returns made-up positions for the dry run of a planned move. The mirror has not caught up in a dry run, so kdr cannot
+ * find the real ones.
+ */
 const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
   const moved = new Set(listMovedTopics(now))
   const placeholder = {
@@ -115,7 +122,10 @@ const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
   )
 }
 
-/** Builds the step that translates each group's committed offsets on the source into offsets on the target. */
+/**
+ * Builds the step that translates each group's committed offsets on the source into offsets on the target. `cut` has
+ * the target's end offsets from the moment when the mirror had stopped.
+ */
 export const findPositions = (
   move: PairMove,
   cut: Decision<MoveCut>,
@@ -128,15 +138,18 @@ export const findPositions = (
     budget: { expected: seconds(5), deadline: minutes(30) },
     resolve: resolveOnPair<MovedPositions>(async (now, world) => {
       const { incoming, isPlanned, source } = getPair(now)
+      // If an earlier run has already made the target the active cluster, the groups read there, and must keep their
+      // offsets.
       if (hasSwitched(now)) return { target: { positions: [], notes: [] } }
       if (isPlanned && isMoveProjected(now)) return { target: { positions: listPlaceholders(now), notes: [] } }
+      // A survey reads the consumer groups together with the ACLs, in the part that it calls `rights`.
       if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
         return { unknown: 'the groups could not be read' }
 
       const [link, signal] = [toMirrorLink(move.incoming, incoming), startReadDeadline(world)]
       const ends = cut.value().partitions.map(({ topic, partition, end }) => ({ topic, partition, offset: end }))
-      // A planned move takes exact bookmarks now. An unplanned one relies on those that `kdr protect` has saved, and
-      // checks them against the committed offsets from the source or its backup.
+      // A planned move takes exact bookmarks now. An unplanned one uses the bookmarks that `kdr protect` has saved
+      // earlier. It checks them against the groups' committed offsets, which come from the source or from its backup.
       const sourcePositions = isPlanned
         ? { bookmarks: await takeBookmarks(link, signal) }
         : { commits: (await readSettings(world)).commits }
@@ -155,7 +168,7 @@ export const findPositions = (
 
       return {
         target: {
-          positions: move.kind === 'failback' ? placeAroundStranded(now, positions) : addPlainTopics(now, positions),
+          positions: move.kind === 'failback' ? placeAroundStranded(now, positions) : addOriginalTopics(now, positions),
           notes: allNotes,
         },
       }
@@ -172,17 +185,19 @@ interface SetGroupsTarget {
 }
 
 /**
- * Returns how long kdr must watch the offsets that it has committed. A MirrorMaker task can outlive its stopped
- * connector, and then overwrites lower offsets with its own once in each sync interval. The time is 0 if the tasks are
- * certainly gone: either the service is stopped (except on Kubernetes, where a pod may linger), or the mirror's Connect
- * group has no workers.
+ * Returns how long kdr must watch the offsets that it has committed.
+ *
+ * MirrorMaker can also commit offsets for the groups, and its task may keep running for a while after the connector was
+ * stopped. That task would overwrite kdr's offsets with higher ones, once in each sync interval. So kdr watches for two
+ * intervals, unless the tasks are certainly gone or the mirror does not sync groups.
  */
 const computeSettleTime = ({ incoming: { source, target } }: PairMove, now: Survey): Millis => {
   const { control, state, place, settings } = getPair(now).incoming
   const { platform } = (place?.cluster === source.cluster ? source : target).ports
+  // On Kubernetes, the pod of a stopped service may still run for a while.
   const isStopped = control === 'service' && state === 'stopped' && platform.kind !== 'kubernetes'
-  const isGone = isStopped || hasMirrorWorkers(now, 'incoming') === false
-  return isGone || settings?.syncsGroups === false ? 0 : 2 * (settings?.syncInterval ?? seconds(60))
+  const areTasksGone = isStopped || hasMirrorWorkers(now, 'incoming') === false
+  return areTasksGone || settings?.syncsGroups === false ? 0 : 2 * (settings?.syncInterval ?? seconds(60))
 }
 
 /** How long to wait for old members to leave. It is longer than a consumer's default session timeout of 45 s. */
@@ -205,7 +220,10 @@ const waitForStaleMembers = (world: ReadWorld, groups: readonly string[]): Promi
   })
 }
 
-/** Commits the positions, and commits them again until they have stayed unchanged for `settle`. */
+/**
+ * Commits the positions and reads them back. Whenever a group's offsets have changed, it commits them again. It returns
+ * once all offsets have stayed unchanged for `settle` milliseconds.
+ */
 const commitUntilSettled = async (
   world: WriteWorld,
   positions: readonly GroupPosition[],
@@ -233,6 +251,7 @@ const commitUntilSettled = async (
       await clock.sleep(seconds(1), stopSignal)
     }
 
+    // Read the offsets back. The next round commits those groups again whose offsets differ.
     const committed = new Map(
       (await backup.groupOffsets([...byGroup.keys()], signal)).map((each) => [each.group, each.offsets]),
     )
@@ -244,9 +263,9 @@ const commitUntilSettled = async (
 }
 
 /** Builds the step that commits the positions on the target, except for groups that have members there. */
-export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decision<MovedPositions>): Step => {
+export const setGroups = (move: PairMove, cut: Decision<MoveCut>, groupPositions: Decision<MovedPositions>): Step => {
   const listPositions = ({ running }: SetGroupsTarget) =>
-    found.value().positions.filter(({ group }) => !running.includes(group))
+    groupPositions.value().positions.filter(({ group }) => !running.includes(group))
   return perform<SetGroupsTarget, void>({
     id: 'set-groups',
     title: `Set the consumer groups on ${move.incoming.target.cluster}`,
@@ -256,23 +275,23 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decisio
     guards: [mirrorStoppedGuard('incoming', () => listWatchedCut(cut.value())), idleGroupGuard],
     budget: { expected: seconds(5), deadline: minutes(20) },
     resolve: resolveOnPair<SetGroupsTarget>(async (now, world) => {
-      const groups = unique(found.value().positions.map(({ group }) => group))
+      const groups = unique(groupPositions.value().positions.map(({ group }) => group))
       if (groups.length === 0) return { nothing: 'kdr knows of no group' }
       const withMembers = groups.filter((group) => hasMembers(now, group))
       const running =
         move.kind === 'failback' && withMembers.length > 0 ? await waitForStaleMembers(world, withMembers) : withMembers
       return { target: { running, settle: computeSettleTime(move, now) } }
     }),
-    preview: (target, commands) => {
-      const groups = summarizeGroupPositions(listPositions(target))
+    preview: (input, commands) => {
+      const groups = summarizeGroupPositions(listPositions(input))
       return {
         sentence: `commit the offsets of ${plural(groups.length, 'group')}`,
         changes: listRereadLines(groups),
         commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
       }
     },
-    act: async (world, target, signal) => {
-      await commitUntilSettled(world, listPositions(target), target.settle, signal)
+    act: async (world, input, signal) => {
+      await commitUntilSettled(world, listPositions(input), input.settle, signal)
     },
     summary: (_, { running }) =>
       `committed and read back${running.length === 0 ? '' : `; NOT SET: ${joinTruncated(running)}`}`,

@@ -1,15 +1,15 @@
-// Finds "late writes" after a failback: records that producers wrote to the old primary while the reverse mirror was
-// copying the standby's records back to it. During that time only ACLs can keep producers out, and those do not stop
-// super users. Such records are not on the standby, and the groups continue after them, so they may never be read.
+// Finds "late writes" after a failback: records that producers wrote to the old primary although it was not active yet.
 //
-// This file uses these terms:
-// - In a failback, the clients move from the standby (the `source`) to the primary (the `target`). So the reverse
-//   mirror is the `incoming` one. The "switch" is the moment at which the primary becomes the active cluster again.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Until the switch, it has
-//   the "cut" of the failover: for each partition, the standby's `end` offset and the primary's last `copied` offset at
-//   that time.
-// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
-//   "replays" them, which means that it appends them to the standby.
+// A failback first lets the reverse mirror (MirrorMaker 2) copy the standby's new records back to the primary. The
+// mirror must be able to write there, so only ACLs can keep producers out, and ACLs do not stop super users. The
+// consumer groups continue after all copied records, so they would never read a producer's record that lies between the
+// copies.
+//
+// `listCopiedBack` notes which offsets of the primary only the mirror should have written. `findLateWrites` then
+// compares the records at these offsets with those of the standby.
+//
+// In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey (one reading of the
+// state) of the primary.
 
 import { maxOffset } from '../../backup/offsets.ts'
 import { compact } from '../../collections.ts'
@@ -30,23 +30,28 @@ import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, startReadD
 import type { UnmirroredRecords } from './stranded.ts'
 
 /**
- * The longest range that kdr compares record by record if both clusters have grown by exactly the same number of
- * offsets. In a longer range, the equal count is taken as proof.
+ * If both clusters have grown by the same number of offsets, a late write is unlikely. kdr still compares the records
+ * of such a range, unless it is longer than this.
  */
 const MAX_READ_IF_EQUAL = 100_000n
 
 /**
  * Returns the offset ranges on the primary that only the reverse mirror should have written. `ends` are the primary's
- * end offsets. It must be called at the switch of a failback, while the pair's record still has the offsets from the
- * cut of the failover.
+ * end offsets.
+ *
+ * Call it before the failback makes the primary the active cluster. It needs the state that the failover has stored on
+ * the clusters (`getPairRecord`), and the failback then replaces that state.
  */
 export const listCopiedBack = (
   move: PairMove,
   now: Survey,
   ends: readonly PartitionCut[],
 ): readonly CopiedBackRange[] => {
+  // `cut` has the standby's `end` offset and the primary's last `copied` offset at the failover. After an unplanned
+  // failover, `stranded` describes the primary's logs as they came back. `replay` counts the records that only the
+  // primary had, and that kdr has appended to the standby.
   const { cut, stranded, replay, unplanned } = getPairRecord(now)
-  const cuts = new PartitionMap(cut.map((row) => [row, row]))
+  const atFailover = new PartitionMap(cut.map((row) => [row, row]))
   const primaryPartitions = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
   const replayedCounts = new PartitionMap(replay.map((row) => [row, BigInt(row.records)]))
 
@@ -54,12 +59,12 @@ export const listCopiedBack = (
   const moved = new Set(listMovedTopics(now).filter((topic) => topic !== move.target.schemasTopic))
   return ends.flatMap(({ topic, partition, end: to }) => {
     const at = { topic, partition }
-    // The reverse mirror began to write where the primary's log ended. After an unplanned failover, the search for
-    // stranded records has found that offset. After a planned one, it follows the last copied offset.
-    const from = primaryPartitions.get(at)?.end ?? (unplanned ? 0n : (cuts.get(at)?.copied ?? -1n) + 1n)
-    // `seed` is the standby's offset at which the mirror began to read: the cut, or earlier if the primary had lost
-    // records.
-    const seed = from === 0n ? 0n : (primaryPartitions.get(at)?.lacksFrom ?? cuts.get(at)?.end ?? 0n)
+    // The reverse mirror began to write where the primary's log ended. After an unplanned failover, `stranded` has that
+    // offset. After a planned one, the mirror had copied everything, so the log ended right after `copied`.
+    const from = primaryPartitions.get(at)?.end ?? (unplanned ? 0n : (atFailover.get(at)?.copied ?? -1n) + 1n)
+    // `seed` is the standby's offset at which the reverse mirror began to read. That is usually the standby's end at
+    // the failover. If the primary had lost older records, it is the earlier offset `lacksFrom`.
+    const seed = from === 0n ? 0n : (primaryPartitions.get(at)?.lacksFrom ?? atFailover.get(at)?.end ?? 0n)
     const standbyEnd = findEndOffset(getPair(now).source, at)
     if (!moved.has(topic) || standbyEnd === null || to <= from) return []
 
@@ -82,24 +87,26 @@ const compareCopiedBack = async (
   ranges: readonly CopiedBackRange[],
   signal: AbortSignal,
 ): Promise<LateWrites> => {
-  // The link names the log that is searched as its source, and the log with the originals as its target.
+  // `findForeignOffsets` searches the link's `source` for records that its `target` lacks. So the primary is the source
+  // here.
   const link = { source: primary.ports, target: standby.ports }
-  const logs = await describeMirrorLogs(primary.ports, ranges, signal)
+  const copies = await describeMirrorLogs(primary.ports, ranges, signal)
   const originals = await describeMirrorLogs(standby.ports, ranges, signal)
   const startAt = (log: MirrorLog, offset: bigint) => ({ ...log, start: clampOffset(offset, log) })
-  // Retention may have deleted the first originals on the standby. Their copies are skipped, or they would look late.
+  // Retention may have deleted the first originals on the standby. kdr skips their copies, which would otherwise look
+  // like late writes.
   const countDeleted = (range: CopiedBackRange) => maxOffset(0n, requireMirrorLog(originals, range).start - range.seed)
 
-  const found = await mapConcurrently(ranges, 4, async (range) => {
+  const lateByRange = await mapConcurrently(ranges, 4, async (range) => {
     const { from, to, seed, ...at } = range
-    const log = { ...startAt(requireMirrorLog(logs, at), from + countDeleted(range)), end: to }
+    const log = { ...startAt(requireMirrorLog(copies, at), from + countDeleted(range)), end: to }
     const offsets = await findForeignOffsets(link, log, startAt(requireMirrorLog(originals, at), seed), signal)
     const [first] = offsets
     if (first === undefined) return null
     return { ...at, end: to, ranges: [{ from: first, to }], count: offsets.length, lacksFrom: null }
   })
 
-  const partitions = compact(found)
+  const partitions = compact(lateByRange)
   const descriptions = partitions.map(
     (row) => `${plural(row.count, 'record')} of ${formatPartition(row)} from offset ${row.ranges[0]?.from} on`,
   )
@@ -111,8 +118,8 @@ const compareCopiedBack = async (
 }
 
 /**
- * Builds the step that looks for late writes. It runs after the switch, so that no producer has to wait for it, and
- * before the mirror from the primary starts to write to the standby again.
+ * Builds the step that looks for late writes. It runs when the primary is already active, so that no producer has to
+ * wait for it. It must run before the mirror from the primary starts again, because that mirror writes to the standby.
  */
 export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
   decide<LateWrites>({
@@ -120,16 +127,18 @@ export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
     title: `Check that only the mirror has written to ${move.incoming.target.cluster}`,
     why: 'A record that a producer wrote between the copies is not replayed, and groups go on behind it.',
     budget: { expected: seconds(5), deadline: minutes(35) },
+    // The journal of an older kdr lacks `trimmed`.
     migrate: (journalled) => ({ trimmed: [], ...journalled }),
     resolve: resolveOnPair<LateWrites>(async (now, world) => {
+      // Nothing was copied back if this run only cancels an unfinished failover, or is a dry run.
       const ranges = isCancelling(now) || isMoveProjected(now) ? [] : getPairRecord(now).copiedBack
-      const target = await compareCopiedBack(move, ranges, startReadDeadline(world)).catch((error: unknown) => ({
+      const lateWrites = await compareCopiedBack(move, ranges, startReadDeadline(world)).catch((error: unknown) => ({
         partitions: [],
         trimmed: [],
         exact: false,
         problem: `kdr could not compare the records that were copied back: ${errorMessage(error)}`,
       }))
-      return { target }
+      return { target: lateWrites }
     }),
     summary: ({ problem }) => problem ?? 'kdr has found no record of another producer',
   })

@@ -1,24 +1,17 @@
-// The steps that stop, "seed" and start one direction of the mirror. To seed the mirror is to set the offsets from
-// which it copies.
+// The steps of a failover or failback that stop, "seed" and start the mirror (MirrorMaker 2). To seed a mirror is to
+// set the offsets from which it copies.
 //
-// On Kafka Connect, kdr uses the REST API. A dedicated MirrorMaker is stopped like any other service of the platform,
-// and kdr also pauses its connectors in its config topic. It then copies nothing even if a reboot, a second instance,
-// or the MirrorMaker of the other direction starts it.
+// The clients move from the source cluster to the target cluster. The `incoming` mirror copies in that direction, and
+// the `outgoing` mirror copies back. The parameter `which` selects one of the two.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
-//   the primary in a failover, and the standby in a failback.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
-//   `which` selects one of them. A mirror's `direction` has its own `source` and `target`: the clusters that it reads
-//   and writes.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both.
-// - The record's "cut" has, for each partition, the `end` offset on the active cluster and the last `copied` offset on
-//   the other one, from the moment when the last move had stopped the mirror.
-// - The record's `stranded` describes the primary's partitions as they came back after an unplanned failover. Their
-//   `lacksFrom` is the standby's offset from which the primary has lost records.
-// - The "write block" keeps applications from writing to a cluster. Messages call it the fence.
+// How kdr controls a mirror depends on where it runs:
+// - On Kafka Connect, kdr uses the REST API.
+// - A dedicated MirrorMaker is stopped like any other service of the platform. kdr also pauses its connectors in its
+//   config topic, so that it copies nothing even if a reboot or another MirrorMaker starts it.
+// - With a `manual` mirror, kdr asks the operator.
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source. `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
 import { compact } from '../../collections.ts'
 import { act, type Guard, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'
@@ -67,7 +60,8 @@ import {
 import { type SeededPartition, watchMirror } from './watch-mirror.ts'
 import { liftWriteBlock } from './write-block.ts'
 
-interface MirrorTarget {
+/** The data of a step in this file. Its `resolve` returns it as `{ target: … }`, which is not the target cluster. */
+interface MirrorInput {
   /** Where the mirror runs, or null if the operator must control it by hand. */
   readonly place: MirrorView['place']
 }
@@ -82,10 +76,10 @@ const UNPLANNED_GRACE_MS: Millis = seconds(3)
 const nameDirection = ({ source, target }: MirrorDirection): string => `from ${source.cluster} to ${target.cluster}`
 
 /** Returns the cluster on whose platform the mirror runs. */
-const findPlaceSide = ({ source, target }: MirrorDirection, { cluster }: NonNullable<MirrorTarget['place']>) =>
+const findHostCluster = ({ source, target }: MirrorDirection, { cluster }: NonNullable<MirrorInput['place']>) =>
   cluster === target.cluster ? target : source
 
-const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorTarget, verb: 'stop' | 'resume') => {
+const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorInput, verb: 'stop' | 'resume') => {
   const { control } = direction
   if (place === null || control.kind !== 'connect') return []
   const toUrl = (name: string) => `${place.address}/connectors/${encodeURIComponent(name)}/${verb}`
@@ -93,13 +87,16 @@ const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorTarget,
 }
 
 /**
- * Returns a step's answer if kdr cannot find the mirror. If kdr has seen the mirror before, it may only be busy, and
- * the answer is `unknown`. Otherwise the configuration is probably wrong.
+ * Returns what a step answers if kdr cannot find the mirror. If kdr has seen the mirror before, it may only be busy,
+ * and the answer is `unknown`. Otherwise the configuration is probably wrong, and the step refuses.
  */
 const explainUnseenMirror = ({ settings }: PairMove, { detail, wasSeen }: MirrorView): StepResolution<never> =>
   wasSeen ? { unknown: detail } : { blocked: detail, hint: `check pairs.${settings.name}.mirror` }
 
-/** Retries a request to Connect. A worker is silent while it stops a connector, and refuses while it rebalances. */
+/**
+ * Retries a request to Kafka Connect. A worker does not answer while it stops a connector, and refuses requests while
+ * it rebalances.
+ */
 const retryOnConnect = ({ clock }: WriteWorld, request: () => Promise<void>, signal: AbortSignal): Promise<void> =>
   retry(clock, request, {
     when: (error) => hasCode(error, 'connect-silent', 'connect-refused'),
@@ -109,10 +106,10 @@ const retryOnConnect = ({ clock }: WriteWorld, request: () => Promise<void>, sig
   })
 
 /**
- * Pauses or starts the connectors of a dedicated MirrorMaker, by writing that state to its config topic. Does nothing
- * if there is no topic with the usual name.
+ * Pauses or starts the connectors of a dedicated MirrorMaker, by writing that state to its config topic. The topic is
+ * on the cluster that this mirror writes to. Does nothing if there is no topic with the usual name.
  */
-const storeTargetState = async (
+const storeConnectorState = async (
   world: WriteWorld,
   direction: MirrorDirection,
   state: 'PAUSED' | 'STARTED',
@@ -129,33 +126,34 @@ const storeTargetState = async (
 const setMirrorRunning = async (
   world: WriteWorld,
   direction: MirrorDirection,
-  { place }: MirrorTarget,
+  { place }: MirrorInput,
   { run, grace }: { readonly run: boolean; readonly grace?: Millis | undefined },
   signal: AbortSignal,
 ): Promise<void> => {
   const { control } = direction
   if (control.kind === 'connect') {
     if (place === null) return
-    const { connectors } = getWriter(world, findPlaceSide(direction, place))
+    const { connectors } = getWriter(world, findHostCluster(direction, place))
     for (const name of control.connectors)
       await retryOnConnect(world, () => connectors[run ? 'resume' : 'stop'](place.address, name, signal), signal)
     return
   }
 
-  await storeTargetState(world, direction, run ? 'STARTED' : 'PAUSED', signal)
+  await storeConnectorState(world, direction, run ? 'STARTED' : 'PAUSED', signal)
   if (control.kind === 'manual' || place === null) return
-  const found = await findMirrorService(direction, control.name, { signal, timeout: seconds(30) })
-  if (typeof found === 'string') throw new Error(`kdr cannot find ${control.name}: ${found}`)
+  const service = await findMirrorService(direction, control.name, { signal, timeout: seconds(30) })
+  // A text instead of a service says why kdr has not found it.
+  if (typeof service === 'string') throw new Error(`kdr cannot find ${control.name}: ${service}`)
 
-  const { platform } = getWriter(world, found.side)
+  const { platform } = getWriter(world, service.side)
   // On Docker and Kubernetes, the mirror is an application, which kdr stops with `hold` and starts with `release`.
-  const { application } = found
+  const { application } = service
   if (application !== null && !run && application.replicas > 0) await platform.builder?.hold(application, signal, grace)
   if (application !== null && run)
     await platform.builder?.release(application, Math.max(1, application.savedReplicas ?? application.replicas), signal)
 
   // On plain hosts, it is one or more services. A service without a `uid` has no process.
-  for (const { name, uid } of found.nodes) {
+  for (const { name, uid } of service.nodes) {
     const node = { name, uid: valueOr(uid, null) }
     if (run && node.uid === null) await platform.start(node, signal)
     if (!run && node.uid !== null)
@@ -163,6 +161,7 @@ const setMirrorRunning = async (
   }
 }
 
+/** Returns the survey with this change to one mirror. A dry run continues from such a prediction. */
 const projectMirror = (now: Survey, which: MirrorSideName, change: Partial<MirrorView>): Survey =>
   projectPair(now, { [which]: { ...getPair(now)[which], ...change } })
 
@@ -182,7 +181,7 @@ interface StopMirrorSpec {
 /** Builds a step that stops one direction of the mirror, or has the operator confirm that it is stopped. */
 export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReasonToRun }: StopMirrorSpec): Step => {
   const direction = move[which]
-  return act<MirrorTarget>({
+  return act<MirrorInput>({
     id,
     title: `Stop the mirror ${nameDirection(direction)}`,
     brief: true,
@@ -192,34 +191,36 @@ export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReas
     aspects: PAIR_ASPECTS,
     guards: [mirrorInReachGuard(which)],
     budget: MIRROR_BUDGET,
-    resolve: resolveOnPair<MirrorTarget>((now) => {
+    resolve: resolveOnPair<MirrorInput>((now) => {
       const { state, place, detail, isPaused, control } = getPair(now)[which]
       const reason = findReasonToRun?.(now) ?? null
       if (reason !== null) return { nothing: reason }
-      const isTrusted = isRecheck && state === 'unknown' && control === 'manual' && isPaused !== false
-      return state === 'stopped' || isTrusted ? { nothing: `it is stopped: ${detail}` } : { target: { place } }
+      // kdr cannot see a manual mirror. If the operator has already confirmed its stop, believe that, unless the
+      // mirror's config topic says that it is not paused.
+      const isStopConfirmed = isRecheck && state === 'unknown' && control === 'manual' && isPaused !== false
+      return state === 'stopped' || isStopConfirmed ? { nothing: `it is stopped: ${detail}` } : { target: { place } }
     }),
-    preview: (target) => ({
+    preview: (input) => ({
       sentence:
-        target.place === null
+        input.place === null
           ? `confirm that you have stopped the mirror ${nameDirection(direction)}, and that it stays stopped`
-          : `stop the mirror ${nameDirection(direction)} (${target.place.address})`,
+          : `stop the mirror ${nameDirection(direction)} (${input.place.address})`,
       changes: compact([
         direction.control.kind !== 'connect' &&
           `kdr pauses its connectors in ${nameConfigTopic(direction)}: only kdr starts them again`,
-        target.place === null && 'kdr then measures that no record arrives',
+        input.place === null && 'kdr then measures that no record arrives',
       ]),
-      commands: listMirrorCommands(direction, target, 'stop'),
+      commands: listMirrorCommands(direction, input, 'stop'),
     }),
-    act: (world, target, signal) => {
+    act: (world, input, signal) => {
       const grace = move.kind === 'failover' ? UNPLANNED_GRACE_MS : undefined
-      return setMirrorRunning(world, direction, target, { run: false, grace }, signal)
+      return setMirrorRunning(world, direction, input, { run: false, grace }, signal)
     },
     expect: (now) => projectMirror(now, which, { state: 'stopped', isPaused: true }),
     done: (now, { place }) => {
       const { state, detail, isPaused } = getPair(now)[which]
-      // kdr cannot see this mirror run. A stored pause then counts as stopped, and so does the operator's confirmation,
-      // unless the stored state contradicts it.
+      // If kdr cannot see whether the mirror runs, it goes by the pause in the config topic. A mirror that kdr controls
+      // must have that pause. For a manual mirror, the operator's word is enough, unless the topic contradicts it.
       const isConfirmed = state === 'unknown' && (place === null ? isPaused !== false : isPaused === true)
       if (state === 'stopped' || isConfirmed || findReasonToRun?.(now)) return { state: 'done', detail }
       return { state: 'not-started', detail }
@@ -231,8 +232,11 @@ export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReas
 // copy. Without seeds, a reversed mirror would copy every record back to where it came from.
 
 /**
- * Returns each partition with the first offset that the mirror must copy. That is the cut, or an earlier offset if the
- * primary has lost records, or 0 if the copy is empty.
+ * Returns each partition with the first offset that the mirror must copy.
+ *
+ * That is usually the offset at which the active cluster's log ended when the clients moved there (`cut`), because the
+ * older records came from the other cluster. If the primary has lost some of those, it is the earlier offset
+ * `lacksFrom`. If the copy is empty, it is 0.
  */
 const listFirstOffsets = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRecord) => {
   const pair = getPair(now)
@@ -265,7 +269,7 @@ const listSeeds = (now: Survey, which: MirrorSideName, record: PairRecord): read
     offset: first === 0n ? null : { offset: Number(first - 1n) },
   }))
 
-interface SeedTarget extends MirrorTarget {
+interface SeedInput extends MirrorInput {
   /**
    * Where to write the seeds: the name of the source connector on Kafka Connect, or the offsets topic of a dedicated
    * MirrorMaker. It is null if the operator must set them by hand.
@@ -278,13 +282,13 @@ interface SeedTarget extends MirrorTarget {
 const writeSeeds = async (
   world: WriteWorld,
   direction: MirrorDirection,
-  { place, into }: SeedTarget,
+  { place, into }: SeedInput,
   seeds: readonly ConnectorOffset[],
   signal: AbortSignal,
 ): Promise<void> => {
   if (into === null || seeds.length === 0) return
   if (direction.control.kind === 'connect' && place !== null) {
-    const { connectors } = getWriter(world, findPlaceSide(direction, place))
+    const { connectors } = getWriter(world, findHostCluster(direction, place))
     // Stop the connector first: one that is only paused accepts no offsets.
     await retryOnConnect(world, () => connectors.stop(place.address, into, signal), signal)
     return retryOnConnect(world, () => connectors.setOffsets(place.address, into, seeds, signal), signal)
@@ -305,12 +309,14 @@ interface SeedMirrorSpec {
   readonly getFindings?: () => Partial<PairRecord>
 }
 
-/** Explains why this run starts no mirror from the new active side, or returns null if it starts one. */
+/** Explains why this run starts no mirror from the target back to the source, or returns null if it starts one. */
 export const explainNoOutgoingMirror = ({ kind, settings }: PairMove, now: Survey): Message | null => {
   const { policy, unplanned, seeded } = getPairRecord(now)
   if (kind === 'failback') return null
-  // After an unplanned failover, the primary's stranded records must be saved before a mirror writes there.
+  // After an unplanned failover, the primary may have records that the standby never got. A failback must save them
+  // before a mirror writes there.
   if (kind === 'failover' || (unplanned && !seeded)) return advise`${kdrNext('failback', settings.name)} starts it`
+  // Under the identity policy, a copy has the same name as its original.
   if (policy !== 'identity') return 'kdr reverses a mirror only under the identity policy'
   if (settings.reverse === null && settings.forward.kind === 'manual')
     return advise`${kdrNext('failback', settings.name)} seeds it, and asks you to start it`
@@ -324,7 +330,7 @@ export const seedMirror = (
 ): Step => {
   const direction = move[which]
   const getSeeds = (now: Survey) => listSeeds(now, which, { ...getPairRecord(now), ...getFindings() })
-  return act<SeedTarget>({
+  return act<SeedInput>({
     id,
     title: `Tell the mirror ${nameDirection(direction)} where to begin`,
     why: 'Without these offsets it would copy every record back to the cluster that it came from.',
@@ -333,7 +339,7 @@ export const seedMirror = (
     guards: [mirrorStoppedGuard(which), seedsReadGuard(which), ...guards],
     guardTimeout: minutes(1),
     budget: MIRROR_BUDGET,
-    resolve: resolveOnPair<SeedTarget>((now, world) => {
+    resolve: resolveOnPair<SeedInput>((now, world) => {
       const pair = getPair(now)
       const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
       if (reason !== null || getPairRecord(now).seeded) return { nothing: reason ?? 'it is seeded' }
@@ -342,8 +348,8 @@ export const seedMirror = (
       const { place, control, settings } = pair[which]
       if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])
 
-      // If this dedicated mirror has never run, assume that its offsets topic has MirrorMaker's default name, provided
-      // that the forward mirror (from the primary to the standby) uses the default name too.
+      // A dedicated mirror that has never run has no settings that name its offsets topic. If the mirror from the
+      // primary to the standby uses MirrorMaker's default name for that topic, assume that this one does too.
       const [forwardMirror, standby] = move.kind === 'failback' ? [move.outgoing, pair.source] : [move.incoming, now]
       const defaultTopic = listTopicsOf(standby).has(nameOffsetsTopic(forwardMirror))
         ? nameOffsetsTopic(direction)
@@ -364,10 +370,10 @@ export const seedMirror = (
           : `write the offsets of the cut to ${into}`,
       changes: into === null ? ['on Connect, the file is the body of PATCH /connectors/NAME/offsets'] : [],
     }),
-    act: async (world, target, signal) => {
+    act: async (world, input, signal) => {
       const now = await world.survey(PAIR_ASPECTS)
       if (!now.contents.known || !getPair(now).source.contents.known) throw new Error('a cluster does not answer')
-      await writeSeeds(world, direction, target, getSeeds(now), signal)
+      await writeSeeds(world, direction, input, getSeeds(now), signal)
       await updatePairRecord(world, move, () => ({ ...getFindings(), seeded: true }), signal)
     },
     expect: (now) => projectRecord(now, { ...getFindings(), seeded: true }),
@@ -382,19 +388,26 @@ export const seedMirror = (
 const isStarted = ({ state, isPaused }: MirrorView): boolean =>
   state === 'running' || (state === 'unknown' && isPaused === false)
 
-/** Whether this is the outgoing mirror of a move that is not finished. kdr must watch it even if it already runs. */
-const isJustSeeded = (now: Survey, which: MirrorSideName): boolean =>
+/**
+ * Whether this is the outgoing mirror, and the move is not finished. If that mirror already runs, an interrupted run
+ * has started it, and kdr has yet to check what it copies.
+ */
+const isOutgoingOfOpenMove = (now: Survey, which: MirrorSideName): boolean =>
   which === 'outgoing' && getPairRecord(now).movingTo === getPair(now).to.alias
 
 /**
- * Returns the partitions to watch when the mirror starts, each with the offset at which its copy ended before (`base`).
- * `isAlreadyStarted` means that a killed run has started the mirror. The copies may have grown since, so their earlier
- * ends are taken from the pair's record.
+ * Returns the partitions to watch when the mirror starts. `base` is the offset at which the copy ended before the
+ * start.
+ *
+ * If an interrupted run has already started the mirror (`isAlreadyStarted`), the copies may have grown since. `base`
+ * then comes from the offsets that kdr has stored on the clusters.
  */
 const listWatchedPartitions = (move: PairMove, now: Survey, which: MirrorSideName, isAlreadyStarted: boolean) => {
   const { mirror, destination } = getMirrorSides(now, which)
   const record = getPairRecord(now)
   const primaryPartitions = which === 'incoming' && move.kind === 'failback' ? (record.stranded?.partitions ?? []) : []
+  // After a planned move, each log of the idle cluster ended right after its last copied offset. After an unplanned
+  // failover, the failback has found where the primary's logs end.
   const recordedEnds = new PartitionMap([
     ...(record.unplanned ? [] : record.cut).map((row) => [row, (row.copied ?? -1n) + 1n] as const),
     ...primaryPartitions.map((row) => [row, row.end] as const),
@@ -426,37 +439,39 @@ const startAndWatch = async (
   world: WriteWorld,
   move: PairMove,
   which: MirrorSideName,
-  target: MirrorTarget,
+  input: MirrorInput,
   signal: AbortSignal,
 ) => {
-  // A size limit of 0 would also reject the mirror's writes.
+  // kdr may have blocked writes to this cluster by setting max.message.bytes to 0. That would also reject the mirror's
+  // writes.
   if (move.settings.writeBlock.kind === 'size')
     await liftWriteBlock(world, move, which === 'incoming' ? 'target' : 'source', signal)
-  const start = await world.survey(PAIR_ASPECTS)
-  if (!start.contents.known || !getPair(start).source.contents.known) throw new Error('a cluster does not answer')
 
-  const mirror = getPair(start)[which]
-  const rows = listWatchedPartitions(move, start, which, isStarted(mirror) && isJustSeeded(start, which))
-  if (mirror.state !== 'running') await setMirrorRunning(world, move[which], target, { run: true }, signal)
+  const atStart = await world.survey(PAIR_ASPECTS)
+  if (!atStart.contents.known || !getPair(atStart).source.contents.known) throw new Error('a cluster does not answer')
+
+  const mirror = getPair(atStart)[which]
+  const rows = listWatchedPartitions(move, atStart, which, isStarted(mirror) && isOutgoingOfOpenMove(atStart, which))
+  if (mirror.state !== 'running') await setMirrorRunning(world, move[which], input, { run: true }, signal)
   const outcome = await watchMirror(
     world,
     move,
     which,
-    { start, rows },
+    { start: atStart, rows },
     createSharedSignal(signal, world.interruptSignal),
   )
   if ('hasCopied' in outcome) return outcome.hasCopied
 
-  await setMirrorRunning(world, move[which], target, { run: false }, signal)
+  await setMirrorRunning(world, move[which], input, { run: false }, signal)
   throw new Error(
-    `${spellCommands(outcome.problem, world.selection)}. ${target.place === null ? 'STOP THE MIRROR NOW' : 'kdr has stopped the mirror'}`,
+    `${spellCommands(outcome.problem, world.selection)}. ${input.place === null ? 'STOP THE MIRROR NOW' : 'kdr has stopped the mirror'}`,
   )
 }
 
 /** Builds a step that starts one direction of the mirror, and checks that it copies only the new records. */
 export const startMirror = (move: PairMove, id: string, which: MirrorSideName): Step => {
   const direction = move[which]
-  return perform<MirrorTarget, boolean>({
+  return perform<MirrorInput, boolean>({
     id,
     title: `Start the mirror ${nameDirection(direction)}`,
     why: `${direction.target.cluster} needs every record that ${direction.source.cluster} takes.`,
@@ -466,46 +481,48 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
     aspects: PAIR_ASPECTS,
     guards: [noLoopGuard(which)],
     budget: { ...MIRROR_BUDGET, deadline: minutes(10) },
-    resolve: resolveOnPair<MirrorTarget>(async (now, world) => {
+    resolve: resolveOnPair<MirrorInput>(async (now, world) => {
       const mirror = getPair(now)[which]
       const { state, place, detail, isPaused, control } = mirror
       const reasonNotToStart = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
       const runs = which === 'outgoing' ? isStarted(mirror) : state === 'running'
-      if (reasonNotToStart !== null || (runs && !isJustSeeded(now, which)))
+      if (reasonNotToStart !== null || (runs && !isOutgoingOfOpenMove(now, which)))
         return { nothing: reasonNotToStart ?? detail }
-      // If the run cancels a move, do not wait for the other cluster: the clients must get their own cluster back
-      // anyway.
+
+      // A run that cancels an unfinished move does not wait for a source that is down. The clients must get their old
+      // cluster back even without a mirror.
       if (isCancelling(now) && !getPair(now).source.contents.known) return { nothing: detail }
       // In a planned failover, assume that an incoming mirror which kdr cannot see runs as usual, unless it is paused.
       if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
         return { nothing: detail }
       if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])
 
-      // A resumed run may already have let the mirror copy everything, and stopped it.
+      // If writes to the source are already blocked, this run is a resume. The mirror may have copied everything before
+      // kdr stopped it, and then need not start again.
       if (which === 'incoming' && !isMoveProjected(now) && getPairRecord(now).isSourceClosed) {
-        const behind = await listUndrained(
+        const uncopied = await listUndrained(
           toMirrorLink(direction, mirror),
           getPair(now),
           listMovedTopics(now),
           startReadDeadline(world),
         )
-        if (behind.length === 0) return { nothing: 'it has copied every record' }
+        if (uncopied.length === 0) return { nothing: 'it has copied every record' }
       }
       return { target: { place } }
     }),
-    preview: (target) => ({
+    preview: (input) => ({
       sentence:
-        target.place === null
+        input.place === null
           ? `confirm that you have started the mirror ${nameDirection(direction)}`
-          : `start the mirror ${nameDirection(direction)} (${target.place.address})`,
+          : `start the mirror ${nameDirection(direction)} (${input.place.address})`,
       changes: compact([
         move.settings.writeBlock.kind === 'size' &&
           `${direction.target.cluster} is no longer fenced: the mirror must write`,
         'kdr stops the mirror if it copies too much or nothing; if kdr itself is stopped, the mirror runs on',
       ]),
-      commands: listMirrorCommands(direction, target, 'resume'),
+      commands: listMirrorCommands(direction, input, 'resume'),
     }),
-    act: (world, target, signal) => startAndWatch(world, move, which, target, signal),
+    act: (world, input, signal) => startAndWatch(world, move, which, input, signal),
     expect: (now) => {
       const { control, settings } = getPair(now)[which]
       // A dedicated mirror overwrites its stored configuration when it starts, so its settings cannot be predicted.

@@ -1,19 +1,14 @@
-// The first steps of a failover or failback. `checkPair` decides whether the move is possible and what is left to do.
-// For an unplanned failover, `forecastLoss` finds what the standby lacks, and `acceptFailoverLoss` asks the operator to
-// accept that.
+// The first steps of a failover or failback. `checkPair` decides whether it is possible and what is left to do. For an
+// unplanned failover, `forecastLoss` finds what the standby lacks, and `acceptFailoverLoss` asks the operator to accept
+// that.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster (`from`) to the "target"
-//   (`to`). The source is the primary in a failover, and the standby in a failback.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
-//   Under the `identity` policy, a copy has the same name as its original.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
-//   moment at which that record names the target as the active cluster. Its `movingTo` is set while a move is
-//   unfinished, and `seeded` once kdr has set the offsets from which the mirror starts to copy away from the active
-//   cluster.
-// - A "bookmark" is the position of a consumer group, which `kdr protect` saves for a failover.
+// A failover or failback is called a "move". It takes the clients from the source cluster to the target cluster, which
+// the code also calls `from` and `to`. The `incoming` mirror (MirrorMaker 2) copies in that direction, and the
+// `outgoing` mirror copies back. The "switch" is the moment at which the target becomes the active cluster.
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
+// cluster.
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -56,6 +51,7 @@ export interface MovePlan {
    * - `cancel`: undo a move in the other direction that stopped before its switch.
    */
   readonly task: 'move' | 'finish' | 'cancel'
+  /** The number of topics that the mirror copies. */
   readonly topics: number
   /** The source's topics that the mirror does not copy. The list is empty if the source does not answer. */
   readonly leftOut: readonly string[]
@@ -72,12 +68,16 @@ const refuseIfNoAnswer = (side: Survey, cluster: string, hint: Message): StepRes
 const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null => {
   const { kind, settings } = move
   const { source, from, to, isPlanned, incoming } = getPair(now)
+  // kdr stores the state of the last move on both clusters. `movingTo` is set while a move is unfinished. `seeded` says
+  // that kdr has set the offsets from which the mirror copies the active cluster's records.
   const { movingTo, policy, seeded } = getPairRecord(now)
   if (hasSwitched(now)) {
     // Refuse only if no move is unfinished. Otherwise this run has to finish or cancel that move.
     const hint = kind === 'failback' ? kdrOn(to.cluster, 'readiness') : kdr('failback', settings.name)
     return movingTo === null ? { blocked: `${to.cluster} is the active side already`, hint } : null
   }
+
+  // Under the identity policy, a copy has the same name as its original.
   if (kind === 'failback' && policy !== 'identity')
     return {
       blocked:
@@ -96,7 +96,8 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
   if (noAcls !== null)
     return { blocked: `kdr cannot fence by ACLs: ${noAcls}`, hint: `change pairs.${settings.name}.fence` }
 
-  // Check the set-up of each mirror for what this run will do with it. Refuse here only for a certain problem.
+  // Check that each mirror is set up for what this run will do with it: start it, or set its offsets (`seed`). A
+  // problem that kdr only suspects (`isDoubt`) is no reason to refuse here.
   const unsupported = compact([
     isPlanned && findUnsupported(now, 'incoming', 'start'),
     kind === 'failback' && !seeded && findUnsupported(now, 'incoming', 'seed'),
@@ -140,10 +141,10 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
     // `kdr recover` takes care of.
     resolve: async (world) => {
       const now = await world.survey()
-      const explain = (side: Survey, cluster: string) =>
+      const refuseIfDown = (side: Survey, cluster: string) =>
         refuseIfNoAnswer(side, cluster, advise`bring it back first: ${kdrOn(cluster, 'diagnose')}`)
       const needsSource = move.kind === 'failback' && !getPair(now).record.known
-      return explain(now, to) ?? (needsSource ? explain(getPair(now).source, from) : null) ?? resolve(world)
+      return refuseIfDown(now, to) ?? (needsSource ? refuseIfDown(getPair(now).source, from) : null) ?? resolve(world)
     },
     summary: ({ task, topics, leftOut }) =>
       ({
@@ -155,10 +156,13 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
 }
 
 export interface LossForecast {
+  /** The time of the forecast. */
   readonly at: Instant
   /** When the mirror last copied a heartbeat or a record, or null if that is not known. */
   readonly copiedAt: Instant | null
+  /** Says whether `copiedAt` is the time of the mirror's last heartbeat, or of the newest copied record. */
   readonly by: 'heartbeat' | 'record'
+  /** How many records each consumer group will read a second time. */
   readonly groups: readonly RereadForecast[]
   /**
    * The end offsets of the mirrored topics on the standby, if kdr cannot reach the primary. If these topics grow later,
@@ -204,9 +208,9 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
       const by = incoming.heartbeat.known ? 'heartbeat' : 'record'
       const copiedAt = valueOr(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal))
 
-      // If kdr cannot reach the primary, it may still work for its clients and for the mirror. To find that out, this
-      // step notes the end offsets of the mirrored topics from before the sleep. The guard of `acceptFailoverLoss`
-      // reads them again, and refuses if one has grown. The sleep gives a working mirror the time to copy something.
+      // A primary that kdr cannot reach may still work for its clients and for the mirror. To find that out, this step
+      // notes where the mirrored topics end, and then sleeps, so that a working mirror has time to copy something.
+      // `acceptFailoverLoss` refuses if one of these topics has grown.
       const isPrimaryUnreachable = judgeWriteAccess(now, 'source') === 'unknown'
       const mirrorOffsets = valueOr(await readSourceOffsets(world, incoming.route, signal), [])
       const watchedTopics = [
@@ -214,6 +218,7 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
         toTargetTopic(incoming.route, 'heartbeats'),
       ]
       const mirrorIdleTime = now.takenAt - (copiedAt ?? 0)
+      // Sleep until the mirror has been idle for long enough, but at least for the short time.
       if (isPrimaryUnreachable)
         await world.clock.sleep(
           Math.max(MIN_MIRROR_IDLE_MS.heartbeat, MIN_MIRROR_IDLE_MS[by] - Math.max(0, mirrorIdleTime)),
@@ -264,6 +269,9 @@ const describeLastCopy = ({ at, copiedAt, by }: LossForecast): string =>
     ? 'kdr cannot tell when the mirror last copied a record'
     : `the newest mirrored ${by} is of ${formatInstant(copiedAt)}, ${formatDuration(Math.max(0, at - copiedAt))} ago`
 
+/**
+ * The ways in which kdr finds a group's position on the standby. A bookmark is a position that `kdr protect` has saved.
+ */
 const METHOD_NAMES = {
   bookmark: 'its bookmark',
   checkpoint: "MirrorMaker's checkpoint",
@@ -291,19 +299,19 @@ export const listRereadLines = (groups: readonly RereadForecast[]): readonly str
 
 /** Builds the step in which the operator accepts that the records which the mirror has not copied are lost. */
 export const acceptFailoverLoss = (
-  { incoming: { source, target } }: PairMove,
+  { incoming: { source, target: standby } }: PairMove,
   forecast: Decision<LossForecast>,
 ): Step =>
   act<{ readonly since: Instant | null; readonly at: Instant }>({
     id: 'accept-failover',
-    title: `Accept that ${target.cluster} lacks the newest records`,
+    title: `Accept that ${standby.cluster} lacks the newest records`,
     brief: true,
     why: 'The mirror is always behind. kdr never fails over by itself.',
     effect: 'lose-data',
     guards: [primaryLostGuard(() => forecast.value().ends)],
     budget: SHORT_BUDGET,
     losses: () => ({
-      headline: `The records that the mirror has not copied from ${source.cluster} will be missing on ${target.cluster}.`,
+      headline: `The records that the mirror has not copied from ${source.cluster} will be missing on ${standby.cluster}.`,
       partitions: [],
       allPartitions: true,
       statement: [
@@ -312,10 +320,10 @@ export const acceptFailoverLoss = (
         ...listRereadLines(forecast.value().groups),
         ...forecast.value().notes,
       ],
-      challenge: `fail over to ${target.cluster}`,
+      challenge: `fail over to ${standby.cluster}`,
     }),
     resolve: async () => ({ target: { since: forecast.value().copiedAt, at: forecast.value().at } }),
-    preview: () => `give up ${source.cluster}, and move its clients to ${target.cluster}`,
+    preview: () => `give up ${source.cluster}, and move its clients to ${standby.cluster}`,
     // There is nothing to change: the step exists only to get and journal the operator's approval.
     act: async () => undefined,
     expect: (now) => now,

@@ -1,18 +1,18 @@
 // Replays the "stranded" records during a failback. These are the records that only the old primary has, because the
-// mirror had not copied them before the failover. kdr writes them to the standby, with their partition and timestamp.
-// Each gets a header with its offset on the old primary, so that the reverse mirror can recognise it and does not copy
-// it back. For each partition, kdr does this:
+// mirror (MirrorMaker 2) had not copied them before the failover. To replay them is to append them to the standby, with
+// their partition and timestamp, so that the consumers get them there.
+//
+// Each replayed record gets a header with its offset on the old primary. The mirror that copies the standby back to the
+// primary recognises this header, and skips the record.
+//
+// For each partition, kdr does this:
 // 1. It reads the standby's log, to see from those headers how far an interrupted replay has come.
 // 2. It writes the remaining records. In a compacted topic, it leaves out the keys that have a newer value.
 // 3. In a compacted topic, a producer may write a newer value for a key just before kdr replays the old one. kdr then
 //    writes the newer value again, so that compaction keeps it.
 //
-// This file uses these terms:
-// - In a failback, the clients move from the standby (the `source`) to the primary (the `target`). The reverse mirror
-//   copies in that direction too, and is therefore the `incoming` one.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Its `cut` has the
-//   standby's end offsets at the failover, and its `replay` the offsets at which the replay began and ended in each
-//   partition.
+// In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey (one reading of the
+// state) of the primary. `getPairRecord(now)` is the state of the failback, which kdr stores on both clusters.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
@@ -33,7 +33,8 @@ import { getWriter, PAIR_ASPECTS, type PairMove, resolveOnPair, SHORT_BUDGET, up
 import { countStranded, listStrandedPartitions } from './stranded.ts'
 
 /**
- * The value of the replay header on a newer record that kdr writes again. Other replayed records have an offset there.
+ * The value of the replay header on a newer value that kdr writes again in step 3. Other replayed records have their
+ * old offset there.
  */
 const NEWER_VALUE = 'newer'
 const MAX_BATCH_BYTES = 256 * KIB
@@ -50,8 +51,9 @@ const toKeyText = ({ key }: DecodedRecord): string => key?.toString('latin1') ??
 
 /** The progress of one partition's replay, built from the records in the standby's log. */
 class ReplayProgress {
-  /** The offset on the old primary of the last replayed record. */
+  /** The offset on the old primary of the last replayed record, or -1 if none has been replayed. */
   last = -1n
+  /** The number of stranded records that have been replayed. */
   records = 0
   /** The offset on the standby after the last record that the replay wrote. */
   to: bigint | null = null
@@ -66,11 +68,13 @@ class ReplayProgress {
   /** Takes the next record of the standby's log into account. A record without a replay header is a producer's. */
   add(record: DecodedRecord, strandedKeys: ReadonlySet<string>): void {
     const key = toKeyText(record)
-    const mark = record.headers.find((header) => header.key.toString() === REPLAYED_HEADER)?.value?.toString()
-    if (mark === undefined && strandedKeys.has(key)) this.newer.set(key, record)
-    if (mark !== undefined) this.to = record.offset + 1n
-    if (mark !== undefined && /^\d+$/.test(mark)) [this.last, this.records] = [BigInt(mark), this.records + 1]
+    const replayHeader = record.headers.find((header) => header.key.toString() === REPLAYED_HEADER)?.value?.toString()
+    if (replayHeader === undefined && strandedKeys.has(key)) this.newer.set(key, record)
+    if (replayHeader !== undefined) this.to = record.offset + 1n
+    if (replayHeader !== undefined && /^\d+$/.test(replayHeader))
+      [this.last, this.records] = [BigInt(replayHeader), this.records + 1]
 
+    // Compaction keeps the last record of a key. Note whether that is still the producer's newer value.
     const newer = this.newer.get(key)
     if (newer === undefined) return
     if (newer.value?.toString('latin1') === record.value?.toString('latin1')) this.overwritten.delete(key)
@@ -125,12 +129,14 @@ const replayPartition = async (
     nextToRead = end
   }
 
+  // Steps 1 and 2: find out what is already replayed, and write the rest.
   await catchUp()
   for await (const records of readStranded()) {
     const pending = records.filter((record) => record.offset > progress.last && !progress.newer.has(toKeyText(record)))
     await write(pending.map((record) => markReplayed(record, String(record.offset))))
   }
 
+  // Step 3: producers keep writing, so repeat this until every key ends with its newest value.
   for (await catchUp(); progress.overwritten.size > 0; await catchUp())
     await write(
       [...progress.overwritten]
@@ -158,7 +164,7 @@ const isReplayFinished = (now: Survey): boolean => {
 
 /** Replays every partition. It first stores where the replay begins, so that a resumed run reads on from there. */
 const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFindings, signal: AbortSignal) => {
-  const recordReplayStart = (now: Survey) => {
+  const noteReplayStart = (now: Survey) => {
     if (getPairRecord(now).replay.length > 0) return null
     const toRow = ({ topic, partition }: ReturnedPartition) => {
       const from = findEndOffset(getPair(now).source, { topic, partition }) ?? 0n
@@ -167,7 +173,7 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
     return { replay: listReplayable(move, now, findings).map(toRow) }
   }
 
-  await updatePairRecord(world, move, recordReplayStart, signal)
+  await updatePairRecord(world, move, noteReplayStart, signal)
   const now = await world.survey(PAIR_ASPECTS)
   const { cut, replay } = getPairRecord(now)
   const [cutEnds, replayStarts] = [
@@ -183,6 +189,7 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
 
   const stopSignal = createSharedSignal(signal, world.interruptSignal)
   const replayed = await mapConcurrently(listReplayable(move, now, findings), 4, (row) => {
+    // A batch must not exceed the topic's max.message.bytes.
     const overrides = listTopicsOf(getPair(now).source).get(row.topic)?.overrides
     const limit = Number(overrides && valueOr(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
     const bounds = {
@@ -195,17 +202,23 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
   await updatePairRecord(world, move, () => ({ replay: replayed }), signal)
 }
 
-/** Builds the step that replays the records. `saved` is the check that the archive has all of them. */
-export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>, saved: Guard<unknown>): Step =>
+/**
+ * Builds the step that replays the records. `savedGuard` refuses unless kdr has first saved all of them in an archive.
+ */
+export const replayStranded = (
+  move: PairMove,
+  strandedSearch: Decision<StrandedFindings>,
+  savedGuard: Guard<unknown>,
+): Step =>
   act<{ readonly records: number }>({
     id: 'replay-stranded',
     title: `Replay the stranded records on ${move.incoming.source.cluster}`,
     why: 'Only so do the consumers get them: after the failback, each group goes on behind them.',
     effect: 'change',
-    guards: [replayFilterGuard, saved],
+    guards: [replayFilterGuard, savedGuard],
     budget: { expected: seconds(10), deadline: minutes(20) },
     resolve: resolveOnPair((now) => {
-      const records = sumBy(listReplayable(move, now, found.value()), ({ count }) => count)
+      const records = sumBy(listReplayable(move, now, strandedSearch.value()), ({ count }) => count)
       return records === 0 || isReplayFinished(now)
         ? { nothing: 'no record is left to replay' }
         : { target: { records } }
@@ -215,14 +228,14 @@ export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>
       changes: [
         `they arrive out of order, with the header ${REPLAYED_HEADER}; --no-replay leaves them out`,
         'in compacted topics, kdr holds back the keys that have a newer value',
-        ...found
+        ...strandedSearch
           .value()
           .readTwice.filter(({ records }) => records > 0)
           .slice(0, 10)
           .map(({ group, records }) => `group ${group} has read ${records} of them already`),
       ],
     }),
-    act: (world, _, signal) => replayAll(world, move, found.value(), signal),
+    act: (world, _, signal) => replayAll(world, move, strandedSearch.value(), signal),
     expect: (now) => now,
     done: (now) =>
       isReplayFinished(now)
@@ -237,17 +250,21 @@ export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>
   })
 
 /** Builds the step for --no-replay, in which the operator accepts that no consumer gets the stranded records. */
-export const leaveOutStranded = (move: PairMove, found: Decision<StrandedFindings>, saved: Guard<unknown>): Step =>
+export const leaveOutStranded = (
+  move: PairMove,
+  strandedSearch: Decision<StrandedFindings>,
+  savedGuard: Guard<unknown>,
+): Step =>
   act<{ readonly records: number }>({
     id: 'leave-out-stranded',
     title: 'Accept that no consumer gets the stranded records',
     why: 'The operator has chosen not to replay them.',
     effect: 'lose-data',
-    guards: [saved],
+    guards: [savedGuard],
     budget: SHORT_BUDGET,
     losses: ({ records }) => ({
       headline: `No consumer will get ${plural(records, 'record')} that the mirror never copied.`,
-      partitions: listStrandedPartitions(found.value()).map(formatPartition),
+      partitions: listStrandedPartitions(strandedSearch.value()).map(formatPartition),
       allPartitions: true,
       statement: [
         `they stay in the archive and in the logs of ${move.incoming.target.cluster}; the groups go on behind them`,
@@ -255,7 +272,7 @@ export const leaveOutStranded = (move: PairMove, found: Decision<StrandedFinding
       challenge: String(records),
     }),
     resolve: resolveOnPair((now) => {
-      const records = sumBy(listReplayable(move, now, found.value()), ({ count }) => count)
+      const records = sumBy(listReplayable(move, now, strandedSearch.value()), ({ count }) => count)
       return records === 0 || isReplayFinished(now) ? { nothing: 'no record is left out' } : { target: { records } }
     }),
     preview: ({ records }) => `leave out ${plural(records, 'stranded record')}`,

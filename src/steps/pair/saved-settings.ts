@@ -1,8 +1,8 @@
-// Reads the settings and the consumer groups of a lost source cluster from its backups, for a failover. Each topic
-// comes from the newest backup that has it.
+// Reads the topic settings, ACLs and consumer groups of a lost primary from its backups, so that a failover can give
+// them to the standby. Each topic comes from the newest backup that has it.
 //
-// The source is the cluster that the clients leave. A "whole" backup has every topic, and a "partial" one only some. A
-// "complete" backup is one that has saved everything that it was meant to save.
+// A backup is `whole` if it was made of all topics, and `partial` if it was made of only some. Either kind has the
+// status `complete` if nothing went wrong while it was made.
 import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
 import type { BackupManifest, TopicBackup } from '../../backup/format/manifest.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
@@ -28,7 +28,8 @@ const chooseBackups = async ({ store }: OpenedStore, backups: readonly BackupMan
 }
 
 /**
- * Returns the source's settings, or null if no backup is usable. `backups` lists the source's backups, oldest first.
+ * Returns the primary's settings, or null if no backup is usable. `backups` lists its backups, oldest first. In the
+ * result, `origin` names the backups that were read, and `incomplete` says what they lack.
  */
 export const readBackedUpSettings = async (
   opened: OpenedStore,
@@ -58,6 +59,7 @@ export const readBackedUpSettings = async (
   return {
     // Take the ACLs, quotas and users from the newest backup: even a backup of only some topics has all of them.
     metadata: { ...newest.metadata, topics: [...topics.values()] },
+    // The committed offsets are only as recent as the oldest backup that was read.
     commits: { groups, at: Math.min(...archives.map(({ at }) => at)) },
     schemas: listExportedRecords((archives.find(({ metadata }) => metadata.schemas != null) ?? newest).metadata),
     origin: joinTruncated(chosen.map(({ name, date }) => `${name} of ${date}`)),

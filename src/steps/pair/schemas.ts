@@ -1,8 +1,9 @@
-// Gives the target's Schema Registry the schemas of the source during a failover or failback. They come from the source
-// or its backup, and from the mirror's copy of the schemas topic.
+// Copies the Schema Registry's schemas in a failover or failback, from the source cluster that the clients leave to the
+// target cluster that they move to.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target". The `incoming` mirror
-// (MirrorMaker 2) copies in that direction. The "switch" is the moment at which the target becomes the active cluster.
+// kdr takes the schemas from two places: from the source or its backup, and from the copy of the schemas topic that
+// MirrorMaker 2 (the `incoming` mirror) has made on the target. It copies them before the "switch", which is the moment
+// at which the target becomes the active cluster.
 
 import { onCode } from '../../errors.ts'
 import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
@@ -21,14 +22,17 @@ import type { SourceSettingsReader } from './settings.ts'
  */
 export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) => {
   const topic = move.target.schemasTopic
-  const load: SavedSchemasLoader = async (world, signal) => {
+  const loadSourceSchemas: SavedSchemasLoader = async (world, signal) => {
     const copyTopic = toTargetTopic(getPair(await surveyPair(world)).incoming.route, move.source.schemasTopic)
     const mirrored = await readSchemaRecords(world, copyTopic, signal).catch(onCode([], TOPIC_DENIED_CODE))
     const { schemas } = await readSettings(world)
     if (schemas.length + mirrored.length === 0) return null
+
+    // If the mirror renames topics, the target's registry does not read the copy. It then needs the schemas of both
+    // places.
     if (copyTopic !== topic) return { topic, records: joinSchemaRecords(schemas, mirrored) }
-    // Here the mirror writes directly to the registry's own topic. Leave out the schema versions that have a tombstone
-    // there, because they were deleted after the backup.
+    // Otherwise the registry already has the mirrored schemas, and needs only the source's. Leave out those that have a
+    // tombstone in the copy, because they were deleted after the backup.
     const lastValues = new Map(mirrored.map((record) => [`${record.key}`, record.value]))
     return { topic, records: schemas.filter(({ key }) => lastValues.get(`${key}`) !== null) }
   }
@@ -36,30 +40,32 @@ export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) 
   const { steps } = replaySchemas({
     id: 'copy-schemas',
     title: 'Give the Schema Registry the schemas that it lacks',
-    // Overwriting a schema that only the target has must be accepted by name. `--accept-loss all` is not enough,
-    // because every unattended failover passes it.
+    // If the copy would overwrite a schema that only the target has, the operator must accept that by name.
+    // `--accept-loss all` is not enough, because every unattended failover has that flag.
     needsNamedLoss: true,
     sampleTimeout: seconds(10),
     load: async (world, signal) => {
       const now = await surveyPair(world)
       const { isPlanned, incoming } = getPair(now)
-      // In a planned move, the mirror has already copied every record of the source into the registry's own topic.
-      const isDrained = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
-      const saved = isDrained ? null : await load(world, signal)
-      // If kdr may not read the registry's topic, skip the copy rather than delay the switch. The check after the
-      // switch reports the missing permission.
+      // Nothing is left to copy after a planned move whose mirror keeps the names of topics (the identity policy). The
+      // mirror has then copied every schema into the registry's own topic.
+      const isFullyMirrored = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
+      const saved = isFullyMirrored ? null : await loadSourceSchemas(world, signal)
+      // This read only tests whether kdr may read the registry's topic. If it may not, skip the copy rather than delay
+      // the switch. The check after the switch reports the missing permission.
       return saved && (await readSchemaRecords(world, topic, signal).catch(onCode(null, TOPIC_DENIED_CODE))) && saved
     },
   })
 
-  // Check only that the schema ids exist. The copy step has already compared the schemas themselves, and the source may
-  // no longer answer.
+  // The check gets no saved schemas to compare (`records: []`), so it only tests that the schema ids exist. The copy
+  // step has already compared the schemas, and the source may no longer answer.
   const check = checkRestoredSchemas(
     async (world) => {
       const now = await surveyPair(world)
       const hasRegistry = listTopicsOf(now).has(topic) || listMovedTopics(now).includes(move.source.schemasTopic)
       return hasRegistry || getRegistryView(now) !== null ? { topic, records: [] } : null
     },
+    // Sample the records of all topics.
     () => null,
   )
   return { copy: steps.map(beforeSwitch), check }

@@ -1,14 +1,12 @@
-// Gives the target what MirrorMaker leaves out: ACLs, quotas, SCRAM users, some topic settings, and schemas. They come
-// from the source if it answers, else from its newest backup. kdr only adds; it removes nothing that the target has.
+// Copies what MirrorMaker 2 leaves out, during a failover or failback: ACLs, quotas, SCRAM users and some topic
+// settings. The code calls the first three "rights". kdr only adds to the target; it removes nothing.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The
-//   `incoming` mirror (MirrorMaker 2) copies in that direction.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - "Rights" are ACLs, quotas and SCRAM users.
-// - A "bookmark" is a group's committed offset, saved with enough about its records to find the same place on the
-//   target.
+// The clients move from the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
+// kdr reads the settings from the source if it answers, and otherwise from the source's newest backup.
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
+// cluster.
 
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
@@ -46,11 +44,12 @@ import { createMissingAcls, createMissingQuotas, forecastAccess } from '../resto
 import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
 import { readBackedUpSettings } from './saved-settings.ts'
 
+/** Everything that kdr reads from the source or its backups. Other steps use the schemas and the committed offsets. */
 interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
   /**
-   * The groups' committed offsets on the source. kdr falls back on them for a group whose offsets it cannot translate
-   * from a bookmark or a MirrorMaker checkpoint.
+   * The groups' committed offsets on the source. kdr falls back on them if it finds no better way to translate a
+   * group's position into an offset on the target.
    */
   readonly commits: KnownCommits
   /** The records of the registry's topic. */
@@ -76,6 +75,8 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   const { source } = move.incoming
   const incomplete: string[] = []
   const { topics } = await source.ports.backup.topics(null, signal)
+  // Read the metadata as a backup would, but without schemas. Only problems with ACLs, quotas and users go into
+  // `incomplete`; the first empty list takes all other problems, which are ignored.
   const metadata = await captureClusterMetadata(
     { ...source.ports, schemas: async () => null },
     topics,
@@ -100,7 +101,8 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
 
   return {
     metadata,
-    // The time Infinity says that these offsets are current, and so newer than any bookmark or checkpoint.
+    // `at` is the time at which the offsets were read. Infinity says that they are current, and so newer than any
+    // position that was saved earlier.
     commits: { groups: groups ?? [], at: groups === undefined ? 0 : Number.POSITIVE_INFINITY },
     schemas: schemas ?? [],
     origin: source.cluster,
@@ -114,8 +116,8 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
   const { source, from } = getPair(now)
   const { store, keyring } = await move.openBackups()
   const sourceId = findClusterId(source) ?? getPairRecord(now).clusterIds[from.alias] ?? null
-  // A saved copy is one that kdr made of a single topic before it deleted that topic, and is of no use here. If the
-  // source's id is not known, consider the backups of every cluster but the target.
+  // Leave out each "saved copy", which is a backup of a single topic that kdr made just before it deleted the topic. If
+  // the source's id is not known, consider the backups of every cluster but the target.
   const backups = (await scanBackupStore(store, signal)).backups.filter(
     (backup) =>
       !isSavedCopy(backup) &&
@@ -135,21 +137,22 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
  */
 export const createSourceSettingsReader = (move: PairMove): SourceSettingsReader => {
   let settings: SourceSettings | null = null
-  const read: SourceSettingsReader = async (world) => {
+  const readUncached: SourceSettingsReader = async (world) => {
     const now = await surveyPair(world)
     const { source, isPlanned } = getPair(now)
     if (isPlanned) return readLiveSettings(move, world.clock.deadline(minutes(5)))
 
     const readOrGiveUp = (work: (signal: AbortSignal) => Promise<SourceSettings>) =>
       callWithin(world.clock, minutes(1), work).catch((error: unknown) => toNoSettings(errorMessage(error)))
-    // Prefer the source if it gives everything, then its backup, and then the part that the source has given.
+    // Prefer the source, if kdr can read everything there. Otherwise use the backup. Without a backup, use whatever kdr
+    // could read from the source.
     const live = source.contents.known ? await readOrGiveUp((signal) => readLiveSettings(move, signal)) : null
     if (live !== null && live.metadata !== null && live.incomplete.length === 0) return live
     const saved = await readOrGiveUp((signal) => readSavedSettings(move, now, signal))
     return saved.metadata === null && live?.metadata ? live : saved
   }
   return async (world) => {
-    settings ??= await read(world)
+    settings ??= await readUncached(world)
     return settings
   }
 }
@@ -176,7 +179,10 @@ const selectAcls = (now: Survey, acls: readonly AclBinding[], topics: readonly s
   return incoming.route.policy === 'identity' ? applicationAcls : [...applicationAcls, ...renamed]
 }
 
-/** Returns the steps that create the SCRAM users, ACLs and quotas which the target lacks. */
+/**
+ * Returns the steps that create the SCRAM users, ACLs and quotas which the target lacks. If there are no settings to
+ * copy, a step gets the text `origin` instead, which says why.
+ */
 export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly Step[] => [
   createMissingUsers(async (world) => (await read(world)).metadata ?? { scramUsers: [] }, move.passwordOf),
   createMissingAcls(async (world) => {
@@ -211,6 +217,7 @@ export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: Sou
       const nothing = 'no operator manages the users'
       if (world.platform.declarations === undefined) return { nothing }
       const now = await surveyPair(world)
+      // A dry run has not created the ACLs, so it has nothing to check.
       if (isMoveProjected(now)) return { nothing: 'kdr checks this after the switch' }
 
       const { metadata } = await read(world)
@@ -218,6 +225,8 @@ export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: Sou
       const forecast = await forecastAccess(world, { ...metadata, acls: selectAcls(now, metadata?.acls ?? [], topics) })
       if (forecast === null) return { nothing }
 
+      // Refuse at once if the forecast already shows that the operator removes something. Otherwise wait for the
+      // operator's next turn, and check then.
       const removed = (await listRemovedAccess(world, forecast)).map(({ what, why }) => advise`${what} (${why})`)
       const wait = computeUserWait(forecast)
       if (removed.length === 0) return { target: { forecast, until: now.takenAt + wait, wait } }
@@ -244,22 +253,23 @@ export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: Sou
 const LEFT_OUT_CONFIG_PATTERN =
   /^(?:min\.insync\.replicas|unclean\.leader\.election\.enable|message\.timestamp\.|max\.message\.bytes)/
 
-interface TopicSettingsTarget {
+interface TopicSettingsPlan {
   readonly changes: readonly { readonly topic: string; readonly key: string; readonly value: string }[]
   /** The topics to create. If the mirror renames topics, producers need topics with the original names. */
   readonly created: readonly NewTopic[]
 }
 
 /** Returns the settings to change in the target's topics, and the topics to create there. */
-const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']): TopicSettingsTarget => {
+const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']): TopicSettingsPlan => {
   const moved = new Set(listMovedTopics(now))
   const existing = listTopicsOf(now)
   const { route } = getPair(now).incoming
   const configsOf = new Map(sourceTopics.map(({ name, configs }) => [name, configs]))
-  const plans = [...moved].flatMap((topic): TopicSettingsTarget[] => {
+  const plans = [...moved].flatMap((topic): TopicSettingsPlan[] => {
     const copy = existing.get(toTargetTopic(route, topic))
     if (copy === undefined) return []
     const { partitions, replicationFactor, overrides } = copy
+    // A max.message.bytes of 0 is not the topic's own value: kdr has set it to block writes to the source.
     const unmirroredSettings = Object.entries(configsOf.get(topic) ?? {}).flatMap(([key, value]) => {
       if (
         value === null ||
@@ -273,11 +283,11 @@ const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']):
       ]
     })
 
-    const current = existing.get(topic)?.overrides
-    if (current !== undefined)
+    const currentOverrides = existing.get(topic)?.overrides
+    if (currentOverrides !== undefined)
       return [
         {
-          changes: unmirroredSettings.filter(({ key, value }) => valueOr(current, null)?.get(key) !== value),
+          changes: unmirroredSettings.filter(({ key, value }) => valueOr(currentOverrides, null)?.get(key) !== value),
           created: [],
         },
       ]
@@ -299,7 +309,7 @@ const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']):
  * stopped, because LogAppendTime would change the timestamps of the records that the mirror still copies.
  */
 export const copyTopicSettings = (read: SourceSettingsReader): Step =>
-  act<TopicSettingsTarget>({
+  act<TopicSettingsPlan>({
     id: 'copy-topic-settings',
     title: 'Give the topics the settings that the mirror leaves out',
     brief: true,
@@ -307,14 +317,17 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
     effect: 'change',
     guards: [],
     budget: SHORT_BUDGET,
-    resolve: resolveOnPair<TopicSettingsTarget>(async (now, world) => {
+    resolve: resolveOnPair<TopicSettingsPlan>(async (now, world) => {
       const { metadata, origin } = await read(world)
-      const target = planTopicSettings(now, metadata?.topics ?? [])
-      if (target.changes.length + target.created.length > 0) return { target }
+      const plan = planTopicSettings(now, metadata?.topics ?? [])
+      if (plan.changes.length + plan.created.length > 0) return { target: plan }
       if (metadata === null) return { nothing: origin }
-      const saved = new Set(metadata.topics.flatMap(({ name, configs }) => (configs === null ? [] : name)))
-      const unsaved = joinTruncated(listMovedTopics(now).filter((topic) => !saved.has(topic)))
-      return { nothing: unsaved === '' ? 'every topic has them' : `kdr does not know the settings of ${unsaved}` }
+
+      const topicsWithSettings = new Set(metadata.topics.flatMap(({ name, configs }) => (configs === null ? [] : name)))
+      const unknownTopics = joinTruncated(listMovedTopics(now).filter((topic) => !topicsWithSettings.has(topic)))
+      return {
+        nothing: unknownTopics === '' ? 'every topic has them' : `kdr does not know the settings of ${unknownTopics}`,
+      }
     }),
     preview: ({ changes, created }) => ({
       sentence: compact([

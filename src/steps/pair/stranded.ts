@@ -1,16 +1,14 @@
-// The first part of a failback. It finds the "stranded" records, which the old primary has and the standby never got,
-// and saves them as an archive before anything else happens to either cluster.
+// The first part of a failback. It finds the "stranded" records, and saves them as an archive before anything else
+// happens to either cluster. These are the records that the old primary has, but that the mirror (MirrorMaker 2) had
+// not copied to the standby before the failover. A later step "replays" them, which means that it appends them to the
+// standby.
 //
-// This file uses these terms:
-// - In a failback, the clients move from the standby (the `source`) to the primary (the `target`). So the `incoming`
-//   mirror is the reverse mirror, which copies to the primary, and the `outgoing` mirror is the forward mirror.
-// - `now` is a survey (one reading of the state) of the primary. The `target` that a step's `resolve` returns is not a
-//   cluster, but the input or the result of that step.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Its "cut" is from the
-//   failover: for each partition, the standby's `end` offset, and the last offset of the primary that the forward
-//   mirror had `copied`.
-// - To "replay" the stranded records is to append them to the standby, which a later step does.
-// - A "guard" is a safety check that can refuse a step just before it acts.
+// A failback moves the clients from the standby (the `source`) to the primary (the `target`). So `incoming` is the
+// reverse mirror, which copies to the primary, and `outgoing` is the forward mirror, which copies to the standby.
+//
+// `now` is a survey (one reading of the state) of the primary. `getPairRecord(now)` is the state that the failover has
+// stored on both clusters. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with
+// the target cluster.
 import { createHash } from 'node:crypto'
 import { maxOffset } from '../../backup/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
@@ -38,7 +36,7 @@ import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
 import { listUnstablePartitions, TRANSACTION_TIMEOUT_MS } from './transactions.ts'
 
-/** The highest offset in Kafka. An archive that starts a partition there has none of its records. */
+/** The highest offset in Kafka. To leave a partition out of an archive, kdr starts to read it there. */
 const MAX_OFFSET = 2n ** 63n - 1n
 const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
 
@@ -49,16 +47,19 @@ export const listStrandedPartitions = ({ partitions }: UnmirroredRecords) => par
 export const countStranded = ({ partitions }: UnmirroredRecords): number => sumBy(partitions, ({ count }) => count)
 
 /**
- * For a partition in which the primary has lost records, returns the standby's offset from which to copy them back.
- * That is the first offset at or after the timestamp of the primary's newest record. If that timestamp does not show
- * where the loss begins, it is 0, so that the whole partition is copied back.
+ * The primary may have lost records that the standby still has. This returns the standby's offset from which to copy
+ * such a partition back.
+ *
+ * kdr takes the timestamp of the primary's newest record, and finds the first record of that time or later on the
+ * standby. If that does not work, it returns 0, so that the whole partition is copied back.
  */
 const findCopyBackStart = async (
   { incoming: { source: standby, target: primary } }: PairMove,
   row: StrandedRecords,
   signal: AbortSignal,
 ) => {
-  // If the partition has stranded records, its newest record may be one of them, and so has no place on the standby.
+  // If the partition has stranded records, its newest record may be one of them. The standby lacks that record, so its
+  // timestamp does not show where the loss begins.
   if (row.count > 0 || row.end === 0n) return 0n
   const [newest] = await primary.ports.kafka.offsets({ kind: 'latest-time' }, [row], signal)
   if ((newest?.timestamp ?? 0) <= 0) return 0n
@@ -69,7 +70,8 @@ const findCopyBackStart = async (
 
 /**
  * Counts, for each group, the stranded records that it has read on the old primary and would get again from a replay.
- * `records` goes by the group's committed offsets. `atMost` counts every stranded record in the topics that it reads.
+ * `records` counts up to the group's committed offsets. The group may have read further without a commit, so `atMost`
+ * counts all stranded records in its topics.
  */
 const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): StrandedFindings['readTwice'] =>
   [...listGroupsOf(now)].flatMap(([group, { offsets }]) => {
@@ -91,7 +93,8 @@ const listWritesUnderWay = async (world: ReadWorld, now: Survey): Promise<readon
 
 /**
  * Returns the partitions in which the forward mirror ran again after the failover, and copied stranded records to the
- * standby. kdr sees that from the mirror's stored offsets, which are then higher than the `copied` offsets of the cut.
+ * standby. The mirror stores how far it has copied, and kdr compares that with the offsets that it noted at the
+ * failover (the `cut`).
  */
 const listCopiedAfterCut = async (
   { outgoing: forwardMirror }: PairMove,
@@ -159,26 +162,28 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       if (unstable !== undefined) return { unknown: unstable.text }
 
       const signal = createSharedSignal(world.clock.deadline(hours(2)))
+      // The `cut` says where things stood at the failover: `end` is the standby's end offset, and `copied` is the last
+      // offset of the primary that the mirror had copied.
       const query = {
         cut: cut.map(({ topic, partition, end }) => ({ topic, partition, offset: end })),
         sourceOffsets: cut.flatMap(({ topic, partition, copied }) =>
           copied === null ? [] : [{ topic, partition, offset: copied }],
         ),
       }
-      const topics = new Set(listPairTopics(now))
+      const mirroredTopics = new Set(listPairTopics(now))
       const rows = await findStranded(toMirrorLink(move.outgoing, getPair(now).outgoing), query, signal)
-      const pairRows = rows.filter(({ topic }) => topics.has(topic))
-      const partitions = await mapConcurrently(pairRows, 8, async (row) => ({
+      const mirroredRows = rows.filter(({ topic }) => mirroredTopics.has(topic))
+      const partitions = await mapConcurrently(mirroredRows, 8, async (row) => ({
         ...pick(row, ['topic', 'partition', 'end', 'ranges', 'count']),
         // The search follows the forward mirror, so the "source" in `sourceLostRecords` is the primary.
         lacksFrom: row.sourceLostRecords ? await findCopyBackStart(move, row, signal) : null,
       }))
-      const copiedAfterCut = await listCopiedAfterCut(move, now, pairRows, signal)
+      const copiedAfterCut = await listCopiedAfterCut(move, now, mirroredRows, signal)
 
       return {
         target: {
           partitions,
-          exact: pairRows.every(({ exact }) => exact),
+          exact: mirroredRows.every(({ exact }) => exact),
           readTwice: countReadTwice(now, partitions),
           copiedAfterCut,
         },
@@ -188,8 +193,8 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
   })
 
 /**
- * Returns the guard that refuses if records were written to the old primary after the search for stranded ones. The
- * archive does not have those records.
+ * Returns the safety check that refuses if the old primary got records after the search for stranded ones. The archive
+ * does not have those records.
  */
 export const noNewStrandedGuard = (found: Decision<StrandedFindings>): Guard<unknown> => ({
   name: 'stranded-saved',
@@ -207,8 +212,8 @@ export const noNewStrandedGuard = (found: Decision<StrandedFindings>): Guard<unk
 })
 
 /**
- * Returns the id under which the archive is stored, as its backup chain. The id depends only on the cluster and the
- * stranded offsets, so that a later run finds the same archive.
+ * Returns the chain id of the archive, which is the id by which a store groups related backups. It depends only on the
+ * cluster and the stranded offsets, so that a later run finds the same archive.
  */
 const nameChain = (now: Survey, findings: UnmirroredRecords): string => {
   const rows = listStrandedPartitions(findings).map(
@@ -243,14 +248,16 @@ export interface SavedStranded {
  * Returns the minimum number of records that the archive must have. If the count of stranded records is not exact, it
  * may include offsets without a record, so the minimum is 1.
  */
-const countProven = (findings: UnmirroredRecords): number => (findings.exact ? countStranded(findings) : 1)
+const countRequiredRecords = (findings: UnmirroredRecords): number => (findings.exact ? countStranded(findings) : 1)
 
 interface ArchiveSpec {
   /** The suffix of the ids of both steps. */
   readonly id: string
+  /** What the messages call one of these records, such as `stranded record`. */
   readonly noun: string
+  /** The earlier step that has found the records. */
   readonly found: Pick<Decision<UnmirroredRecords>, 'value'>
-  /** Whether an earlier run has saved the records, and the pair's record names their archive. */
+  /** Whether an earlier run has already saved the records, and has stored the archive's name on the clusters. */
   readonly isRecorded?: (now: Survey) => boolean
 }
 
@@ -266,7 +273,7 @@ const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpe
     resolve: resolveOnPair(async (now, world) => {
       if (countStranded(found.value()) === 0 || isRecorded?.(now)) return { nothing: 'there is nothing left to save' }
       const chain = nameChain(now, found.value())
-      const archive = await findVerifiedArchive(move, world, chain, countProven(found.value()))
+      const archive = await findVerifiedArchive(move, world, chain, countRequiredRecords(found.value()))
       return archive === null ? { target: { chain } } : { nothing: `they are saved as ${archive}` }
     }),
     preview: () => `save ${plural(countStranded(found.value()), 'record')} of ${move.incoming.target.cluster}`,
@@ -294,7 +301,13 @@ const verifyArchive = (move: PairMove, { id, noun, found, isRecorded }: ArchiveS
       const records = countStranded(found.value())
       if (isRecorded?.(now)) return { target: { records, archive: getPairRecord(now).stranded?.archive ?? null } }
       if (records === 0) return { target: { records, archive: null } }
-      const archive = await findVerifiedArchive(move, world, nameChain(now, found.value()), countProven(found.value()))
+      const archive = await findVerifiedArchive(
+        move,
+        world,
+        nameChain(now, found.value()),
+        countRequiredRecords(found.value()),
+      )
+      // A dry run (`isMoveProjected`) has saved nothing, so a missing archive is no error there.
       if (archive !== null || isMoveProjected(now)) return { target: { records, archive } }
       return {
         blocked: `the archive of the ${noun}s is damaged or incomplete`,

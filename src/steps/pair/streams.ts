@@ -1,10 +1,9 @@
-// Finds the Kafka Streams applications whose state may be wrong after a failover or failback. Their state is right only
-// if their changelogs and their offsets on the target are from the same moment.
+// Finds the Kafka Streams applications whose state may be wrong after a failover or failback. An application rebuilds
+// its state from its changelog topics. That state is right only if the changelogs and the committed offsets of the
+// input topics are from the same moment, and the mirror (MirrorMaker 2) copies each of them separately.
 //
-// A failover or failback (a "move") takes the clients from the "source" cluster to the "target" (`to`). The `incoming`
-// mirror (MirrorMaker 2) copies in that direction. `now` is a survey (one reading of the state) of the target. A
-// group's `reread` is the number of records that it will read again. "Stranded" records are those on the primary that
-// had not reached the standby at an unplanned failover.
+// The clients move from the `source` cluster to the cluster `to`, and the `incoming` mirror copies in that direction.
+// `now` is a survey (one reading of the state) of the cluster that they move to.
 import { isChangelogTopic, isRepartitionTopic } from '../../backup/topic-selection.ts'
 import { groupBy, unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
@@ -16,31 +15,37 @@ import type { RereadForecast } from '../../survey/mirror/positions.ts'
 import { listOpenState } from '../restore/consistency.ts'
 
 /**
- * Returns the applications that may count records twice or not at all, with the command that resets them. They are
- * recognised by name: the application's id is its group, and the prefix of its internal topics.
+ * Returns the applications that may count records twice or not at all, each with the command that resets it. `groups`
+ * has the consumer groups that kdr moves, and `reread` is the number of records that a group will read a second time.
+ *
+ * kdr recognises an application by name: its id is the name of its group, and the prefix of its internal topics.
  */
 export const listInexactApplications = (now: Survey, groups: readonly Pick<RereadForecast, 'group' | 'reread'>[]) => {
   const { source, incoming, isPlanned, to, settings } = getPair(now)
   const moved = listMovedTopics(now)
+  // A topic is not fully mirrored if it has "stranded" records, which the standby never got before an unplanned
+  // failover. That matters only when the clients return to the primary.
   const primaryPartitions = to.alias === settings.primary.alias ? (getPairRecord(now).stranded?.partitions ?? []) : []
   const isFullyMirrored = (topic: string) =>
     moved.includes(topic) && !primaryPartitions.some((row) => row.topic === topic && row.count > 0)
 
+  // A mirror that does not read with read_committed also copies aborted records, if the source has transactions at all.
   const copiesAborted = !incoming.settings?.readsCommitted && listTopicsOf(source).has('__transaction_state')
   // The state can be right only after a planned move whose mirror keeps the topics' names and skips aborted records.
   const isMoveExact = isPlanned && incoming.route.policy === 'identity' && !copiesAborted
+
   const streamsTopics = unique([...moved, ...listTopicsOf(source).keys()]).filter(
     (topic) => !topic.startsWith('__') && (isChangelogTopic(topic) || isRepartitionTopic(topic)),
   )
 
-  // Also consider the groups that exist on the target. `groups` lacks those whose offsets kdr could not translate, but
-  // such a group may have run on the target before.
-  const existing = now.rights.known ? (valueOr(now.rights.value.groups, null)?.keys() ?? []) : []
-  const candidates = [...groups, ...Array.from(existing, (group) => ({ group, reread: 0 }))]
+  // Also consider the groups that exist on the target, which the survey has in its part `rights`. `groups` lacks those
+  // whose offsets kdr could not translate, but such a group may have run on the target before.
+  const targetGroups = now.rights.known ? (valueOr(now.rights.value.groups, null)?.keys() ?? []) : []
+  const candidates = [...groups, ...Array.from(targetGroups, (group) => ({ group, reread: 0 }))]
   // One group's name may be a prefix of another's, so a topic belongs to the longest name that matches.
-  const longestFirst = candidates.toSorted((a, b) => b.group.length - a.group.length)
+  const longestNameFirst = candidates.toSorted((a, b) => b.group.length - a.group.length)
 
-  return [...groupBy(streamsTopics, (topic) => longestFirst.find(({ group }) => topic.startsWith(`${group}-`)))]
+  return [...groupBy(streamsTopics, (topic) => longestNameFirst.find(({ group }) => topic.startsWith(`${group}-`)))]
     .filter(([owner, topics]) => !isMoveExact || (owner?.reread ?? 0) > 0 || !topics.every(isFullyMirrored))
     .map(([owner, topics]) => ({
       what: `the Kafka Streams application ${owner?.group ?? `of ${topics.join(', ')}`}`,

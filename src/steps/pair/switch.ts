@@ -1,22 +1,17 @@
-// The last steps of a failover or failback. `switchActiveSide` records the target as the active side and lifts its
-// write block. `verifyMove` checks that the target serves and that only it takes writes. `finishMove` and `reportMove`
-// close the move, and list what is left for the operator.
+// The last steps of a failover or failback:
+// 1. `switchActiveSide` makes the "switch": it records the target as the active cluster, and lets applications write
+//    there.
+// 2. `verifyMove` checks that the target serves, and that the source takes no writes.
+// 3. `finishMove` marks the move as finished, and `reportMove` lists what is left for the operator.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster (`from`) to the "target"
-//   (`to`). The source is the primary in a failover, and the standby in a failback.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back. A
-//   mirror is `seeded` once kdr has set the offsets from which it starts to copy.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
-//   moment at which that record names the target as the active cluster.
-// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
-// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
-//   `unfenced` means that the operator has accepted a source without one.
-// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
-//   "replays" them, which means that it appends them to the standby.
-// - "Late" records are those that a producer wrote to a cluster which should have had the write block.
+// A failover or failback is called a "move". It takes the clients from the source cluster to the target cluster, which
+// the code also calls `from` and `to`. The `incoming` mirror (MirrorMaker 2) copies in that direction, and the
+// `outgoing` mirror copies back. Until the switch, a "write block" keeps applications from writing to the target.
+// Messages call that block the fence.
+//
+// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
+// the source. `getPairRecord(now)` is the state of the move, which kdr stores on both clusters. A step's `resolve`
+// returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { compact, sumBy, unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step, verify } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -87,10 +82,11 @@ const explainClosedTarget = (now: Survey): string | null => {
   const { record, settings, to } = getPair(now)
   if (!record.known) return record.why
   if (!hasSwitched(now)) return `the record does not name ${to.cluster} as the active side`
-  const closed = listTopicsToOpen(now, now)
+  // The second argument is the cluster to examine, which here is the target itself.
+  const blockedTopics = listTopicsToOpen(now, now)
   return (
     explainUnseenWriteBlock(now, settings.writeBlock) ??
-    (closed.length === 0 ? null : `${joinTruncated(closed)} is fenced`)
+    (blockedTopics.length === 0 ? null : `${joinTruncated(blockedTopics)} is fenced`)
   )
 }
 
@@ -99,7 +95,7 @@ const explainClosedTarget = (now: Survey): string | null => {
  * is nothing to check: the source has no applications, the move is being cancelled, or the source's platform does not
  * answer in an unplanned failover.
  */
-const findStoppedSide = ({ kind, source }: PairMove, now: Survey): Survey | null => {
+const findStoppedApplications = ({ kind, source }: PairMove, now: Survey): Survey | null => {
   const side = getPair(now).source
   if (source.applications.length === 0 || isCancelling(now)) return null
   if (kind === 'failover' && !side.applications.known) return null
@@ -108,24 +104,30 @@ const findStoppedSide = ({ kind, source }: PairMove, now: Survey): Survey | null
   return { ...side, applications: mapKnown(side.applications, (all) => all.filter(isNamed)) }
 }
 
-/** Builds the step that makes the switch, and then lets applications write to the target. */
+/**
+ * Builds the step that makes the switch, and then lets applications write to the target. `cut` has the target's end
+ * offsets from the moment when the mirror had stopped. The step stores them on the clusters, for the next move.
+ */
 export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step => {
   const { alias, cluster } = move.incoming.target
   const toSwitched = (now: Survey): Partial<PairRecord> | null => {
     if (hasSwitched(now)) return null
     const unplanned = move.kind === 'failover'
-    // A failback keeps what it has found out about stranded records, for its report. A failover clears it.
+    // A failback keeps its findings about the "stranded" records, which the standby never got before the failover,
+    // because its report needs them. A failover clears the findings of the last failback.
     const findings =
       move.kind === 'failback'
         ? { copiedBack: listCopiedBack(move, now, cut.value().partitions) }
         : { stranded: null, replay: [], copiedBack: [] }
+    // `unfenced` says that the operator has accepted a source without a write block.
     const unfenced = unplanned && getPairRecord(now).unfenced
 
     return {
       active: alias,
+      // The move stays unfinished until `finishMove` clears this.
       movingTo: alias,
       cut: cut.value().partitions,
-      // `seeded` now refers to the mirror that will copy away from the target.
+      // kdr has not yet set the start offsets of the mirror that will copy the target's new records.
       seeded: false,
       unplanned,
       unfenced,
@@ -142,7 +144,7 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
     aspects: PAIR_ASPECTS,
     guards: [
       rightPairGuard,
-      stillStoppedGuard((now) => findStoppedSide(move, now)),
+      stillStoppedGuard((now) => findStoppedApplications(move, now)),
       oneWriterGuard,
       drainedGuard(() => cut.value().sourceEnds),
       unreadCopiedGuard(() => cut.value().compared),
@@ -162,22 +164,23 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
     },
     expect: (now) => projectRecord(now, toSwitched(now) ?? {}),
     done: (now) => {
-      const closed = explainClosedTarget(now)
-      return closed === null
+      const whyClosed = explainClosedTarget(now)
+      return whyClosed === null
         ? { state: 'done', detail: `${cluster} takes writes` }
-        : { state: 'not-started', detail: closed }
+        : { state: 'not-started', detail: whyClosed }
     },
   })
 }
 
 /**
- * Returns the partitions that got new records on the source after the cut, in spite of the write block. Once the mirror
- * has been set up in the reverse direction, the source grows anyway, so the list is then empty.
+ * Returns the partitions that got new records on the source after the mirror had stopped, in spite of the write block.
+ * Once kdr has set up the outgoing mirror (`seeded`), that mirror writes to the source, so the list is then empty.
  */
 const listLatePartitions = (now: Survey): readonly string[] => {
   const { cut, seeded, policy } = getPairRecord(now)
   const { isPlanned, source, incoming } = getPair(now)
   if (!isPlanned || seeded || isCancelling(now)) return []
+  // `copied` is the last source offset that the mirror has copied, so the source's log should end right after it.
   const isLate = ({ topic, partition, copied }: PairRecord['cut'][number]) =>
     copied !== null &&
     (findEndOffset(source, { topic: toSourceTopic({ ...incoming.route, policy }, topic) ?? '', partition }) ?? 0n) >
@@ -185,13 +188,12 @@ const listLatePartitions = (now: Survey): readonly string[] => {
   return cut.filter(isLate).map(formatPartition)
 }
 
-/**
- * Whether the source may take writes again. If kdr only kept its brokers stopped, without blocking writes, that is the
- * case as soon as one of them starts.
- */
+/** Whether the source may take writes again after an unplanned failover. */
 const isSourceBack = (now: Survey): boolean => {
   const sourceAccess = judgeWriteAccess(now, 'source')
   if (sourceAccess !== 'unknown' || getPairRecord(now).isSourceClosed) return sourceAccess === 'open'
+  // kdr cannot read the source, and has set no write block there (`isSourceClosed`). It has only kept the brokers
+  // stopped, so the source is back as soon as one of them starts.
   return filterNodesByRole(getPair(now).source.members, 'broker').some(
     ({ state }) => isKnownAs(state, 'running') || isKnownAs(state, 'pending'),
   )
@@ -229,8 +231,9 @@ const countMovedPartitions = (now: Survey): number =>
   sumBy(listMovedCopies(now), (topic) => listTopicsOf(now).get(topic)?.partitions.length ?? 0)
 
 /**
- * Says whether kdr has compared all records that the groups have not read yet, and if not, which ones it has left out.
- * A cancelled move counts as fully compared, because it has moved no group.
+ * A planned move checks that the target has every record that the consumer groups have not read yet. This says whether
+ * that check has covered all of these records, and names the ones that it has not. A cancelled move counts as fully
+ * covered, because it has moved no group.
  */
 const judgeComparison = (now: Survey, { compared }: MoveCut, { leftOut }: MovePlan): Coverage => {
   const subject = 'the records that groups have still to read'
@@ -273,6 +276,8 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
         ? { state: 'done', detail }
         : { state: 'under-way', detail, fatalReason: advise`BOTH CLUSTERS TAKE WRITES: ${secondWriter}` }
     },
+    // Only a planned failover and a failback compare the records of both clusters. An unplanned failover has reported
+    // its loss in an earlier step.
     ...(move.kind !== 'failover' && {
       loss: (now) => {
         const { extent, what } = judgeComparison(now, cut.value(), plan.value())
@@ -340,8 +345,13 @@ export const PAIR_REPORT_STEP_ID = 'report-move'
 
 interface ReportInputs {
   readonly plan: Decision<MovePlan>
+  /** The positions at which the consumer groups continue on the target. */
   readonly found: Decision<MovedPositions>
+  /**
+   * The records that producers wrote to the primary too early, while a failback was still copying records back to it.
+   */
   readonly late: Decision<LateWrites>
+  /** The archive in which kdr has saved those records. */
   readonly lateSaved: Decision<SavedStranded>
   readonly readSettings: SourceSettingsReader
 }
@@ -377,12 +387,13 @@ const listOpenItems = async (
     renamesTopics &&
     outgoing.settings?.isPaused === false &&
     (outgoing.state === 'running' || hasMirrorWorkers(now, 'outgoing'))
+  // If the mirror renames all topics, one line with the placeholder TOPIC stands for all of them.
   const renamed = renamesTopics
     ? ['TOPIC']
     : listMovedTopics(now).filter((topic) => toTargetTopic(incoming.route, topic) !== topic)
   const lateArchive = lateSaved.valueOrNull()?.archive ?? null
-  const stoppedSide = findStoppedSide(move, now)
-  const restarted = stoppedSide && describeRestartedApplications(stoppedSide)
+  const stoppedApplications = findStoppedApplications(move, now)
+  const restarted = stoppedApplications && describeRestartedApplications(stoppedApplications)
 
   return compact([
     restarted !== null && `${restarted}: make sure that no application uses ${from.cluster}`,
@@ -425,7 +436,9 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
       const { stranded, replay } = getPairRecord(now)
       const strandedFindings = move.kind === 'failback' && inputs.plan.value().task !== 'cancel' ? stranded : null
       const readTwiceByGroup = replay.length === 0 ? [] : (strandedFindings?.readTwice ?? [])
-      // Add the replayed records that a group had already read on the primary to those that it reads again.
+      // `reread` is the most records that a group reads twice, and `rereadIfIdle` is that number if it has read nothing
+      // since its position was saved. A failback appends the stranded records to the standby (the `replay`), so add
+      // those that the group had already read on the primary.
       const groups = summarizeGroupPositions(inputs.found.value().positions).map(
         ({ group, method, reread, rereadIfIdle }) => {
           const { records: committedTwice = 0, atMost = 0 } =
@@ -461,8 +474,9 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
   }).step
 
 /**
- * Builds the step that checks whether applications may write to the target, for the case that kdr had no ACLs to copy.
- * It comes last in a failover, so that its failure does not keep the clients from the standby.
+ * Builds the step that checks whether applications may write to the target. It matters only if kdr could not read the
+ * source's ACLs, and so has copied none. It comes last in a failover, so that its failure does not keep the clients
+ * from the standby.
  */
 export const verifyWriteAcls = ({ incoming: { target } }: PairMove, readSettings: SourceSettingsReader): Step =>
   inspect<null>({
@@ -471,7 +485,8 @@ export const verifyWriteAcls = ({ incoming: { target } }: PairMove, readSettings
     why: 'MirrorMaker copies no permission to write.',
     budget: SHORT_BUDGET,
     resolve: resolveOnPair<null>(async (now, world) => {
-      // Do not refuse in a dry run: it precedes the real run, and its refusal would prevent the whole failover.
+      // Do not refuse in a dry run. kdr makes one before the real run, so a refusal there would prevent the whole
+      // failover.
       if (isMoveProjected(now)) return { nothing: 'kdr checks this after the switch' }
       const { metadata, origin, incomplete } = await readSettings(world)
       if (metadata !== null && (metadata.acls.length > 0 || incomplete.length === 0))

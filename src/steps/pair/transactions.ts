@@ -1,5 +1,7 @@
 // Checks for open transactions on the cluster to which a failover or failback takes the clients. A read_committed
 // consumer cannot read past the start of an open transaction (the last stable offset).
+//
+// `now` and `initial` are surveys, which are readings of that cluster's state.
 import { inspect, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getPair, listPairTopics } from '../../judgement/pair.ts'
@@ -48,7 +50,7 @@ export const verifyStableOffsets = (): Step =>
       let open = await listUnstablePartitions(world, initial)
       // A partition stays in `open` until its last stable offset reaches the high watermark that it had at first. The
       // wait also ends early if every remaining transaction is known to hang.
-      const isDecided = async ({ transactions }: Survey) => {
+      const isWaitOver = async ({ transactions }: Survey) => {
         const firstWatermarks = new Map(open.map(({ name, highWatermark }) => [name, highWatermark]))
         open = (await listUnstablePartitions(world, initial))
           .map((row) => ({ ...row, highWatermark: firstWatermarks.get(row.name) ?? row.highWatermark }))
@@ -60,7 +62,7 @@ export const verifyStableOffsets = (): Step =>
       const describe = () => joinTruncated(open.map(({ text }) => text))
       const onWait = () => world.reportProgress({ detail: `waiting: ${describe()}` })
       if (open.length > 0)
-        await surveyUntil(world, isDecided, {
+        await surveyUntil(world, isWaitOver, {
           aspects: ['transactions'],
           every: seconds(3),
           timeout: TRANSACTION_TIMEOUT_MS,
@@ -70,6 +72,7 @@ export const verifyStableOffsets = (): Step =>
 
       const { cluster } = getPair(initial).to
       const hint = advise`${asNext(kdrOn(cluster, 'diagnose'))}, then ${kdr('runs', 'resume')}`
+      // If kdr could read none of these partitions, it does not know that a transaction hangs.
       if (open.every(({ end }) => end === null)) return { unknown: describe(), hint }
       return { blocked: `${cluster} is active, but read_committed consumers are stuck: ${describe()}`, hint }
     }),

@@ -1,15 +1,12 @@
-// Proves that a planned move loses nothing: the target must have every record that a consumer group has not read yet.
-// kdr compares most of these records before it blocks writes, so that producers wait less, and the rest after the
-// mirror has stopped.
+// Proves that a planned failover or a failback loses nothing. The clients move from the source cluster to the target
+// cluster, so the target must have every record that a consumer group has not read yet. A mirror (MirrorMaker 2) can
+// leave records out, so kdr reads these records on the source and looks for each of them on the target.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The
-//   `incoming` mirror (MirrorMaker 2) copies in that direction. A `log` is a partition on the source, and its `copy` is
-//   on the target.
-// - The "switch" is the moment at which the target becomes the active cluster.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. Its `cut` has the
-//   source's end offsets at the previous move, so the records before them came from the other cluster.
-// - A "guard" is a safety check that can refuse a step just before it acts.
+// kdr compares most of the records before it blocks writes to the source, so that producers wait less. It compares the
+// rest after the mirror has stopped.
+//
+// A `log` is a partition on the source, and its `copy` is that partition on the target. `now` is a survey (one reading
+// of the state) of the target, and `getPair(now).source` is that of the source.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { type Decision, decide, type Guard } from '../../engine/step.ts'
@@ -36,7 +33,7 @@ import { isMoveProjected, type PairMove, resolveOnPair } from './context.ts'
 export interface UnreadComparison extends TopicPartition {
   readonly from: bigint
   readonly to: bigint
-  /** The end of the log. */
+  /** The end offset of the log on the source. */
   readonly end: bigint
   /** How many records the target lacks from `to` on, or null if kdr could not read them. */
   readonly missing: number | null
@@ -44,6 +41,7 @@ export interface UnreadComparison extends TopicPartition {
   readonly isGap: boolean
   /** Whether the copies have other timestamps, so that records with equal key and value cannot be told apart. */
   readonly isAmbiguous: boolean
+  /** Describes the missing records, or why kdr could not read them. It is null if the target has all. */
   readonly problem: string | null
 }
 
@@ -65,23 +63,30 @@ const createFirstUnreadLookup = (source: Survey) => {
   }
 }
 
-/** Compares the unread records up to the current end of each log, skipping the ranges that `before` has covered. */
+/**
+ * Compares the unread records up to the current end of each log. It skips the ranges that `earlierComparisons` have
+ * covered.
+ */
 export const compareUnread = async (
   { incoming: { source, target } }: PairMove,
   now: Survey,
   world: ReadWorld,
-  before: readonly UnreadComparison[],
+  earlierComparisons: readonly UnreadComparison[],
 ): Promise<readonly UnreadComparison[]> => {
   const signal = createSharedSignal(world.clock.deadline(hours(24)))
   const pair = getPair(now)
   const { cut, stranded } = getPairRecord(now)
   const toCopy = (at: TopicPartition) => ({ ...at, topic: toTargetTopic(pair.incoming.route, at.topic) })
+
   const partitions = listTopicPartitions((await source.ports.backup.topics(listMovedTopics(now), signal)).topics)
   const logs = await describeMirrorLogs(source.ports, partitions, signal)
   const copies = await describeExistingLogs(target.ports, partitions.map(toCopy), signal)
   const link = { source: shareReads(source.ports), target: shareReads(target.ports) }
+
   const findFirstUnread = createFirstUnreadLookup(pair.source)
-  const earlierByPartition = new PartitionMap(before.map((row) => [row, row]))
+  const earlierByPartition = new PartitionMap(earlierComparisons.map((row) => [row, row]))
+  // The `cut` has the source's end offsets from when the clients last moved to it. Older records came from the other
+  // cluster.
   const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
 
   // Skip the "stranded" records, which an earlier failover left only on the primary. The failback has either appended
@@ -93,13 +98,14 @@ export const compareUnread = async (
 
   const compare = async (at: TopicPartition): Promise<UnreadComparison> => {
     const [log, earlier] = [requireMirrorLog(logs, at), earlierByPartition.get(at)]
-    // Start at least 2 offsets before the end, which covers the last record and a transaction marker after it. Even if
-    // the groups have read everything, that shows whether the mirror copies this log unchanged. A repeated comparison
-    // keeps its earlier start.
+    // Start at the first unread record, but at least 2 offsets before the end, to cover the last record and a
+    // transaction marker after it. So kdr sees whether the mirror copies this log unchanged even if the groups have
+    // read everything. A repeated comparison keeps its earlier start.
     const from = minOffset(findFirstUnread(at, log.highWatermark), earlier?.end ? earlier.from : log.end - 2n)
     // Continue where the earlier comparison ended, if that one began early enough and the log has not shrunk.
     const resumeFrom =
       earlier !== undefined && earlier.from <= from && earlier.to <= log.end ? maxOffset(from, earlier.to) : from
+
     const query = { from: resumeFrom, mirroredBefore: cutEnds.get(at) ?? 0n, leftOut: leftOut.get(at) ?? [], onRead }
     const found = await findUncopied(link, log, requireMirrorLog(copies, toCopy(at)), query, signal)
     const problem = found.missing === 0 ? null : `${plural(found.missing, 'record')} from offset ${found.to} on`
@@ -107,6 +113,7 @@ export const compareUnread = async (
     return { ...at, from, end: log.end, ...found, isAmbiguous: found.isAmbiguous || !!earlier?.isAmbiguous, problem }
   }
 
+  // If kdr cannot read a partition, keep its earlier result and set `missing` to null.
   const emptyComparison = { from: 0n, to: 0n, end: 0n, isGap: false, isAmbiguous: false }
   return mapConcurrently(partitions, 4, (at) =>
     compare(at).catch(
@@ -141,24 +148,27 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
     why: 'A mirror can leave records out, for example after a topic was recreated. A group would skip them.',
     budget: { expected: seconds(10), deadline: hours(24) },
     resolve: resolveOnPair<EarlyComparison>(async (now, world) => {
+      // There is nothing to compare if the target is already active. In a dry run, the mirror has not caught up.
       if (hasSwitched(now) || isMoveProjected(now)) return { target: { partitions: [] } }
       let rows = await compareUnread(move, now, world, [])
       // Producers are still writing, so wait only for the records that each log had in the first round. A partition
       // that could not be read counts as one record left.
       const firstEnds = new PartitionMap(rows.map((row) => [row, row.end]))
-      const countLeft = (row: UnreadComparison) =>
+      const countUncopied = (row: UnreadComparison) =>
         row.missing === null ? 1 : Math.max(0, Number((firstEnds.get(row) ?? 0n) - row.to))
 
-      // Compare at least once more, to cover the records that arrived during the first round, which may have been long.
+      // Compare at least once more, because the first round may have been long. Then repeat until the target has those
+      // records, or the mirror has made no progress for `COPY_TIMEOUT_MS`.
       for (let lastProgressAt = world.clock.monotonic(); world.clock.monotonic() - lastProgressAt < COPY_TIMEOUT_MS; ) {
-        const leftBefore = sumBy(rows, countLeft)
+        const uncopiedBefore = sumBy(rows, countUncopied)
         rows = await compareUnread(move, now, world, rows)
-        if (rows.every((row) => row.isGap || countLeft(row) === 0)) break
-        if (sumBy(rows, countLeft) < leftBefore) lastProgressAt = world.clock.monotonic()
+        if (rows.every((row) => row.isGap || countUncopied(row) === 0)) break
+        if (sumBy(rows, countUncopied) < uncopiedBefore) lastProgressAt = world.clock.monotonic()
         await world.clock.sleep(seconds(1))
       }
 
-      const partitions = rows.map((row) => (countLeft(row) > 0 ? row : { ...row, missing: 0, problem: null }))
+      // Records that were written after the first round may still be on their way, so they do not count as missing.
+      const partitions = rows.map((row) => (countUncopied(row) > 0 ? row : { ...row, missing: 0, problem: null }))
       return { target: { partitions } }
     }),
     summary: ({ partitions }) => {
@@ -168,7 +178,10 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
     },
   })
 
-/** Returns the guard that refuses the switch while the target lacks unread records. Forcing it counts as a loss. */
+/**
+ * Returns the safety check that refuses to move the clients while the target lacks unread records. If the operator
+ * overrides it with --force, that counts as a loss.
+ */
 export const unreadCopiedGuard = (getCompared: () => readonly UnreadComparison[]): Guard<unknown> => ({
   name: 'drained',
   check: (now) => {

@@ -31,9 +31,11 @@ export interface SeededPartition extends TopicPartition {
 }
 
 /**
- * Measures the mirror's progress in each partition. In the result, `got` is the number of records that it has copied,
- * and `allowed` the most that it should have copied. `due` is the number that were waiting in the survey `start`, and
- * `isBehind` is true until the copy has all of those.
+ * Measures the mirror's progress. The result has these fields for each partition:
+ * - `got`: how many records the mirror has copied since it started.
+ * - `allowed`: the most records that it should have copied by now.
+ * - `due`: how many records were waiting to be copied when it started, according to the survey `start`.
+ * - `isBehind`: whether the copy still lacks some of those waiting records.
  */
 const measureCopies = async (
   link: MirrorLink,
@@ -61,13 +63,15 @@ const measureCopies = async (
         got += length
     }
 
+    // This is the part of the log that was waiting to be copied when the mirror started.
     const dueRange = {
       ...log,
       start: clampOffset(row.first, log),
       end: clampOffset(findEndOffset(start, row) ?? 0n, log),
     }
 
-    // If the mirror changes timestamps or records, kdr cannot search the copy, so any progress counts.
+    // The mirror has caught up if nothing was waiting, or if the copy has the last waiting record. If the copies get
+    // other timestamps or are transformed, kdr cannot recognise that record, so any copied record counts.
     const hasCaughtUp =
       dueRange.start >= dueRange.end ||
       (copy !== undefined &&
@@ -84,10 +88,11 @@ const measureCopies = async (
   })
 }
 
+/** How long a mirror that has not caught up may go without progress. */
 const STALL_TIMEOUT_MS = minutes(4)
 /**
- * How long kdr keeps watching a mirror that has caught up, by the evidence that it has really started: it has copied
- * something (`copies`), it is known to run (`runs`), or there is no evidence (`none`).
+ * How long kdr keeps watching a mirror that has caught up. The less kdr knows that the mirror has really started, the
+ * longer it watches: the mirror has copied something (`copies`), it is known to run (`runs`), or neither (`none`).
  */
 const WATCH_MS = { copies: seconds(3), runs: seconds(20), none: minutes(1) } as const
 
@@ -112,6 +117,7 @@ export const watchMirror = async (
     // case if the refusal cannot be forced.
     if (refusal?.force === null) return { problem: advise`${refusal.because}: ${refusal.instead}` }
 
+    // If this mirror's settings are not known yet, assume that it copies the same topics as the opposite one.
     const mirrored = rows.filter(({ topic }) =>
       isTopicMirrored(atStart.mirror.route, mirror.settings ?? opposite.settings, topic),
     )
@@ -128,11 +134,13 @@ export const watchMirror = async (
       }
 
     const behind = measured.filter(({ isBehind }) => isBehind)
+    // The obstacle is the first reason why the mirror does not count as caught up yet.
     const [obstacle] = compact([
       typeof measuredOrError === 'string' && measuredOrError,
       mirror.control !== 'manual' && mirror.state !== 'running' && mirror.detail,
       behind.length > 0 && `${target.cluster} lacks new records of ${joinTruncated(behind.map(({ name }) => name))}`,
     ])
+
     const hasCopied =
       measured.some(({ got }) => got > 0) || valueOr(mirror.heartbeat, 0) > valueOr(atStart.mirror.heartbeat, 0)
     const runs = mirror.control === 'connect' || (mirror.settings !== null && hasMirrorWorkers(now, which))

@@ -1,20 +1,15 @@
-// The steps of the failover's "write block", which keeps applications from writing to the cluster that is not active.
-// The configuration, the step ids and the screen call it a "fence". It has three kinds:
-// - `acl` adds ACLs that deny the applications' principals to write;
+// The steps of a failover or failback that keep applications from writing to the cluster that is not active. The code
+// calls this the "write block". The configuration, the step ids and the screen call it a "fence". It has three kinds:
+// - `acl` adds ACLs that deny writes to the applications' principals;
 // - `size` sets max.message.bytes to 0;
 // - `stop` relies on the operator to stop the producers.
 //
-// In an unplanned failover, kdr can also keep the source's brokers stopped. If it can neither block nor stop the
-// source, the operator must accept that both clusters may take writes.
+// In an unplanned failover, kdr can also keep the source's brokers stopped, which it calls to "hold" them. If it can
+// neither block nor hold the source, the operator must accept that both clusters may take writes.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
-//   the primary in a failover, and the standby in a failback. `move.incoming`, the mirror between them, has both
-//   clusters.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source. The
-//   `target` that a step's `resolve` returns is not a cluster, but the input or the result of that step.
-// - The pair's "record" is the state of the two clusters, which kdr stores in a topic on both. The "switch" is the
-//   moment at which that record names the target as the active cluster.
+// The clients move from the source cluster to the target cluster; `move.incoming` has both. In the code, `now` is a
+// survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of the source.
+// `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
 import { pick, unique } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
@@ -134,11 +129,12 @@ const projectWriteBlock = (side: Survey, writeBlock: WriteBlock, topics: readonl
   }))
 }
 
-interface WriteBlockTarget {
+/** The data of a step that sets a write block. Its `resolve` returns it as `{ target: … }`, which is not a cluster. */
+interface TopicsToBlock {
   readonly topics: readonly string[]
 }
 
-const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: WriteBlockTarget): StepProgress => {
+const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: TopicsToBlock): StepProgress => {
   const whyUnknown = explainUnseenWriteBlock(side, writeBlock)
   if (whyUnknown !== null) return { state: 'unknown', detail: whyUnknown }
   const unblockedCount = topics.length - listWriteBlockedTopics(side, writeBlock, topics, 'every').length
@@ -150,7 +146,7 @@ const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: Write
 const previewWriteBlock = (
   cluster: string,
   writeBlock: WriteBlock,
-  { topics }: WriteBlockTarget,
+  { topics }: TopicsToBlock,
   commands: PlatformCommands,
 ) => {
   const what = `${plural(topics.length, 'topic')} of ${cluster}`
@@ -164,12 +160,12 @@ const previewWriteBlock = (
 }
 
 /**
- * Builds the step that blocks writes to the target until the switch. It works only with the kind `acl`, because the
- * mirror must still be able to write there.
+ * Builds the step that blocks writes to the target until it becomes the active cluster. It works only with the kind
+ * `acl`, because the mirror must still be able to write there.
  */
 export const blockTargetWrites = (move: PairMove): Step => {
   const [{ writeBlock }, { target }] = [move.settings, move.incoming]
-  return act<WriteBlockTarget>({
+  return act<TopicsToBlock>({
     id: 'fence-target',
     title: `Keep applications from writing to ${target.cluster} before the switch`,
     why: 'Records that are written to both sides can be put in no order afterwards.',
@@ -177,20 +173,20 @@ export const blockTargetWrites = (move: PairMove): Step => {
     recheckOnResume: true,
     guards: [],
     budget: SHORT_BUDGET,
-    resolve: resolveOnPair<WriteBlockTarget>((now) => {
+    resolve: resolveOnPair<TopicsToBlock>((now) => {
       if (writeBlock.kind !== 'acl') return { nothing: 'only a fence of ACLs lets the mirror write' }
       const blocked = new Set(listWriteBlockedTopics(now, writeBlock, listPairTopics(now), 'every'))
       const topics = listPairTopics(now).filter((topic) => !blocked.has(topic))
       return topics.length === 0 ? { nothing: 'it is fenced' } : { target: { topics } }
     }),
-    preview: (topics, commands) => previewWriteBlock(target.cluster, writeBlock, topics, commands),
+    preview: (toBlock, commands) => previewWriteBlock(target.cluster, writeBlock, toBlock, commands),
     act: (world, { topics }, signal) => blockWrites(world, move, 'target', topics, signal),
     expect: (now, { topics }) => projectWriteBlock(now, writeBlock, topics),
-    done: (now, topics) => checkWriteBlock(now, writeBlock, topics),
+    done: (now, toBlock) => checkWriteBlock(now, writeBlock, toBlock),
   })
 }
 
-/** Builds the step that blocks writes to the source, and notes that in the pair's record. */
+/** Builds the step that blocks writes to the source, and stores that as `isSourceClosed` in the state of the move. */
 export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown>[]): Step => {
   const {
     settings: { writeBlock, name },
@@ -198,7 +194,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
     kind,
   } = move
   const undo = kind === 'failback' ? kdr('failover', name, '--planned') : kdr('failback', name)
-  return act<WriteBlockTarget>({
+  return act<TopicsToBlock>({
     id: 'fence-source',
     title: `Keep applications from writing to ${source.cluster}`,
     why: 'A record that arrives after the mirror has stopped would stay behind.',
@@ -206,26 +202,27 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
     recheckOnResume: true,
     guards,
     budget: SHORT_BUDGET,
-    resolve: resolveOnPair<WriteBlockTarget>((now) => {
-      // A size limit of 0 also rejects the marker that ends a transaction. If kdr cannot read the producers, it assumes
-      // that there are transactions.
+    resolve: resolveOnPair<TopicsToBlock>((now) => {
+      // A size limit of 0 also rejects the marker that ends a transaction, which would then hang. If kdr cannot tell
+      // which topics have transactional producers, it assumes that some do.
       const hangsTransactions = writeBlock.kind === 'size' && valueOr(getPair(now).transactional, null)?.length !== 0
       // An unplanned failover skips a write block that it cannot set safely. Later steps then stop the brokers, or have
       // the operator accept the risk.
       if (kind === 'failover' && (writeBlock.kind === 'stop' || hangsTransactions || !isSourceServing(now)))
         return { nothing: `kdr cannot fence ${source.cluster}` }
+
       const isBlocked = writeBlock.kind === 'stop' || judgeWriteAccess(now, 'source') === 'fenced'
       if (isBlocked && getPairRecord(now).isSourceClosed) return { nothing: 'it is fenced' }
       // An ACL can name a topic that does not exist, but a size limit cannot.
-      const existing = listMovedTopics(now).filter(
+      const blockable = listMovedTopics(now).filter(
         (topic) => writeBlock.kind === 'acl' || listTopicsOf(getPair(now).source).has(topic),
       )
-      return { target: { topics: existing } }
+      return { target: { topics: blockable } }
     }),
-    preview: (target) => ({
+    preview: (toBlock) => ({
       ...(writeBlock.kind === 'stop'
         ? { sentence: `confirm that every producer of ${source.cluster} is stopped` }
-        : previewWriteBlock(source.cluster, writeBlock, target, source.ports.platform.commands)),
+        : previewWriteBlock(source.cluster, writeBlock, toBlock, source.ports.platform.commands)),
       changes: [
         'producers cannot write until the switch; those with acks=0 lose their records without an error',
         advise`before the switch, ${undo} takes this back`,
@@ -243,18 +240,18 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
       }
       return projectRecord(projectPair(now, change), { isSourceClosed: true })
     },
-    done: (now, target) => {
+    done: (now, toBlock) => {
       if (judgeWriteAccess(now, 'source') === 'down') return { state: 'done', detail: 'its brokers are stopped' }
       if (!getPairRecord(now).isSourceClosed) return { state: 'not-started', detail: 'it is not fenced' }
       return writeBlock.kind === 'stop'
         ? { state: 'done', detail: 'confirmed' }
-        : checkWriteBlock(getPair(now).source, writeBlock, target)
+        : checkWriteBlock(getPair(now).source, writeBlock, toBlock)
     },
   })
 }
 
 /** The StatefulSets to scale to 0, and the brokers to stop. */
-interface HoldTarget {
+interface BrokersToHold {
   readonly sets: readonly Pick<NodeWorkload, 'kind' | 'name' | 'version' | 'replicas'>[]
   readonly running: readonly { readonly name: string; readonly uid: string | null }[]
 }
@@ -267,10 +264,12 @@ const listBrokers = ({ members }: Survey): readonly ClusterNode[] =>
  * tool that manages the node would start it again.
  */
 const canHold = (node: ClusterNode): boolean => {
-  const set = getNodeStatefulSet(node)
-  if (set === null) return node.restartPolicy !== 'always'
+  const statefulSet = getNodeStatefulSet(node)
+  if (statefulSet === null) return node.restartPolicy !== 'always'
   const tool = valueOr(node.owner, null)
-  return !set.deletesClaims.whenScaled && node.owner.known && tool?.reconciles !== 'restart' && tool?.pause == null
+  return (
+    !statefulSet.deletesClaims.whenScaled && node.owner.known && tool?.reconciles !== 'restart' && tool?.pause == null
+  )
 }
 
 /**
@@ -278,7 +277,7 @@ const canHold = (node: ClusterNode): boolean => {
  * running. It deletes nothing, because the disks have the records that the mirror never copied.
  */
 export const holdBrokersDown = (cluster: string): Step =>
-  act<HoldTarget>({
+  act<BrokersToHold>({
     id: 'hold-primary',
     title: `Hold the brokers of ${cluster} down`,
     why: 'A broker that comes back would take writes from every client that has not moved.',
@@ -291,12 +290,13 @@ export const holdBrokersDown = (cluster: string): Step =>
       const now = await world.survey()
       if (!now.members.known) return { nothing: `its platform does not answer: ${now.members.why}` }
       const brokers = listBrokers(now).filter(canHold)
-      const setOfEachBroker = brokers
+      const statefulSetOfEachBroker = brokers
         .flatMap((node) => getNodeStatefulSet(node) ?? [])
         .filter(({ replicas }) => replicas > 0)
+      // Several brokers share a StatefulSet, so keep each one only once.
       const sets = [
         ...new Map(
-          setOfEachBroker.map((set) => [set.name, pick(set, ['kind', 'name', 'version', 'replicas'])]),
+          statefulSetOfEachBroker.map((set) => [set.name, pick(set, ['kind', 'name', 'version', 'replicas'])]),
         ).values(),
       ]
       const running = brokers
@@ -319,6 +319,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     act: async ({ change: { platform } }, { sets, running }, signal) => {
       for (const set of sets) await platform.workloads?.scale(set, 0, signal)
       await Promise.all(
+        // `member-changed` means that this process or pod has already ended, for example through the scaling above.
         running.map((node) =>
           platform.stop(node, SHORT_GRACE_STOP_OPTIONS, signal).catch(onCode(undefined, 'member-changed')),
         ),
@@ -331,6 +332,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     // A broker whose state cannot be read counts as done here. The next step then asks the operator to accept that the
     // source may take writes.
     done: (now, { sets, running }) => {
+      // A broker is not held yet if its StatefulSet still has replicas, or if it is seen to run.
       const isStillUp = (node: ClusterNode) =>
         (sets.some(({ name }) => name === getNodeStatefulSet(node)?.name) &&
           getNodeStatefulSet(node)?.replicas !== 0) ||

@@ -1,7 +1,9 @@
 // Defines the scenario in which the whole cluster is lost: no broker serves, and every broker disk is lost or empty.
 // This file has its diagnosis rules, flags and drill. steps.ts lists its steps.
 //
-// The fields of a scenario are explained in ../scenario.ts. A survey is one reading of the cluster's state.
+// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
+// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
+// cluster's state.
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -25,7 +27,7 @@ import { hours, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 import { COMPLETE_LOSS_STEPS } from './steps.ts'
 
-const areDisksSeen = ({ volumes }: ClusterNode): boolean =>
+const areDisksKnown = ({ volumes }: ClusterNode): boolean =>
   volumes.length > 0 && volumes.every(({ state }) => state.known)
 
 /**
@@ -34,7 +36,7 @@ const areDisksSeen = ({ volumes }: ClusterNode): boolean =>
  */
 const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: Message } => {
   const nodes = listDataNodes(survey)
-  const unseen = nodes.filter((node) => !areDisksSeen(node))
+  const unseen = nodes.filter((node) => !areDisksKnown(node))
   if (unseen.length === 0 || !nodes.every(({ state }) => isKnownAs(state, 'stopped'))) return {}
   const [hint = `mount or attach the disks of ${joinTruncatedNames(unseen)}`] = unseen
     .flatMap(({ volumes }) => volumes)
@@ -47,6 +49,7 @@ const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: Message } => {
 const allDisksLostRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'complete-loss',
+  // No broker can start, so the diagnosis evaluates this rule even if it knows no broker ids.
   blocksAllBrokers: true,
   doNot: [KEEP_BACKUPS, NO_NEW_TOPICS],
   evaluate: ({ survey, status }) => {
@@ -69,13 +72,14 @@ const allDisksLostRule: DiagnosisRule = {
         intact[0]?.state.by ?? '',
       )
 
+    // kdr cannot read a volume claim that no pod mounts. As long as the claim is Bound, it may still have the data.
     const uninspected = nodes.filter(hasUninspectedDisks)
     const whyExcluded =
       `the volume claims of ${joinTruncatedNames(uninspected)} are Bound; ` +
       'a recovery looks at their data before it starts a broker'
     if (uninspected.length > 0) return ruleExcluded('complete-loss', whyExcluded, survey.members.by)
 
-    if (nodes.length === 0 || !nodes.every(areDisksSeen))
+    if (nodes.length === 0 || !nodes.every(areDisksKnown))
       return {
         ...ruleUnknown('whether the volumes of the brokers still have their data'),
         ...adviseOnUnseenDisks(survey),
@@ -105,8 +109,8 @@ const keptVolumesRule: DiagnosisRule = {
 }
 
 /**
- * Tells the diagnosis whether this recovery would agree to begin, which a result with a `target` means. If the
- * cluster's volumes still exist, it always does, because it then starts the cluster on them and needs no proof of a
+ * Tells the diagnosis whether this recovery would agree to begin. An answer with a `target` means yes. If the cluster's
+ * volumes still exist, the answer is always yes, because kdr then starts the cluster on them and needs no proof of a
  * loss.
  */
 const decideOnRebuild: ScenarioDecision = (now) =>
@@ -123,6 +127,7 @@ export const completeLossScenario: Scenario = {
     'ZooKeeper ensemble or controller quorum also down',
     'Complete data loss scenario',
   ],
+  // With `rpoWindow`, the operator may accept the loss of the last hour of records, and the target is still met.
   objectives: { rto: RESTORE_RTO_MS, rpoRecords: 0, rpoWindow: hours(1) },
   flags: {
     gone: 'nodes whose disks are lost for good, by id, name or data directory',
@@ -133,6 +138,7 @@ export const completeLossScenario: Scenario = {
     noFence: 'do not keep clients out with DENY ACLs, which make some producers drop records (else restore.fence)',
     connectStopped: 'you confirm that the Kafka Connect workers outside the platform are stopped',
   },
+  // These are the examples in the help. Each follows `kdr recover complete-loss`.
   usages: [
     '--cluster prod --dry-run',
     '--namespace kafka --store s3://backups/kafka --deployment ./manifests',
@@ -143,20 +149,31 @@ export const completeLossScenario: Scenario = {
     '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.5.0 --offsets mapped',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
+  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },
+  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if every node and
+  // disk were lost.
   example: (now) => projectEverythingLost(now),
+  // kdr needs all its permissions on the platform, or those to create the Kubernetes resources that a backup has.
   need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),
+  // The scenario builds a new cluster, so its options have the field `rebuild`.
   rebuilds: true,
+  // Besides the usual state of the cluster, the steps read everything that a rebuild creates or uses.
   aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment', 'declarations'],
+  // The survey asks the platform about these applications and deployment files.
   about: ({ rebuild }) => ({
     applications: rebuild?.applications.map(({ name }) => name) ?? [],
     deployment: rebuild?.deployment ?? [],
   }),
+  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
+  // fault. The drill first `prepares` backups, and the cluster needs a sample application (`services`).
   drill: {
     faults: { 'lose-everything': { prepares: 'backups' } },
     usual: 'lose-everything',
     services: ['application'],
   },
+  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
+  // code that carries them out.
   outline: toOutline(COMPLETE_LOSS_STEPS),
   page: async () => (await import('./page.ts')).writeCompleteLossPage,
   steps: async (sources) => {

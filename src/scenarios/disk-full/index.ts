@@ -1,7 +1,9 @@
 // Defines the scenario in which the disk of one broker is full, or nearly full. kdr frees disk space in safe ways, and
 // starts the broker if it is down. This file has the scenario's diagnosis rules, flags and drill.
 //
-// `Scenario` in ../scenario.ts explains the fields of a scenario. A survey is one reading of the cluster's state.
+// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
+// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
+// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
@@ -30,7 +32,7 @@ const diskFullRule: DiagnosisRule = {
     const answer = oneBrokerDownRule.evaluate(facts)
     const [broker] = answer.brokers
     // Do not match if the rule for one broker advises another scenario or a repair by hand, as it does after a power
-    // cut.
+    // cut. `holds` says whether that rule has matched.
     const isPlainFailure = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
     if (!isPlainFailure || broker === undefined) return RULE_NOT_APPLICABLE
     const { freeSpace, because } = getDiskSpaceStatus(facts.survey, broker)
@@ -44,6 +46,7 @@ const diskFullRule: DiagnosisRule = {
 const diskNearlyFullRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
+  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [KEEP_FULL_BROKER_RUNNING, KEEP_SEGMENTS],
   evaluate: ({ survey, ids, status }) => {
@@ -74,26 +77,35 @@ export const diskFullScenario: Scenario = {
     broker: 'the broker whose disk is full, if kdr cannot tell',
     ifNeeded: 'with --broker: if that broker runs and has room again, verify the cluster instead of refusing',
   },
+  // These are the examples in the help. Each follows `kdr recover disk-full`.
   usages: ['--cluster prod --dry-run', '--cluster prod --broker 2', '--cluster prod --broker 2 --if-needed'],
+  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {
     rules: [diskFullRule, diskNearlyFullRule],
     applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),
   },
+  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if `broker`, or
+  // else the first broker, were down with a full disk.
   example: (now, broker) => {
-    const lost = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
+    const withBrokerDown = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
     const id = broker ?? listSurveyedBrokerIds(now)[0]
     const node = id === undefined ? undefined : findBrokerNode(now, id)
-    if (lost === null || node === undefined) return null
+    if (withBrokerDown === null || node === undefined) return null
     const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))
     return {
-      survey: projectNode(lost.survey, node.name, { volumes }),
+      survey: projectNode(withBrokerDown.survey, node.name, { volumes }),
       description: `as if the disk of broker ${id} were full`,
     }
   },
-  /** kdr needs the usual permissions on the platform, such as stopping and starting nodes. */
+  // kdr needs the usual permissions on the platform, such as stopping and starting nodes.
   need: () => 'recover',
+  // Besides the usual state of the cluster, the steps read the replication throttles.
   aspects: ['throttles'],
+  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
+  // fault.
   drill: { faults: { 'fill-disk': {} }, usual: 'fill-disk' },
+  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
+  // code that carries them out.
   outline: toOutline(DISK_FULL_STEPS),
   page: async () => (await import('./page.ts')).writeDiskFullPage,
   steps: async (sources) => {

@@ -1,9 +1,9 @@
 // Defines the scenario in which several brokers are down, and partitions have no leader. This file has its diagnosis
 // rule, flags and drill, and steps.ts lists its steps.
 //
-// `Scenario` in ../scenario.ts explains the fields of a scenario. A survey is one reading of the cluster's state.
-// A `nodeless` broker still has replicas, but the platform has no node for it. An "idless" node is a stopped one whose
-// broker id kdr cannot read.
+// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
+// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
+// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -32,6 +32,7 @@ import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 import { MULTI_BROKER_STEPS } from './steps.ts'
 
+/** Describes the outage. A `nodeless` broker still has replicas, but the platform has no node for it any more. */
 const describeBrokersDown = (down: readonly number[], { ids, nodeless }: DiagnosisFacts): string => {
   const total = ids.length - nodeless.length
   const majorityState = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
@@ -52,6 +53,7 @@ const severalBrokersDownRule: DiagnosisRule = {
   evaluate: (facts) => {
     const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
     const total = facts.ids.length
+    // A stopped node counts as a failed broker even if kdr cannot read its broker id.
     const unidentified = listUnidentifiedDeadNodes(facts, down)
     if (unidentified.length > 0 && down.length + unidentified.length >= 2) {
       const text =
@@ -70,9 +72,11 @@ const severalBrokersDownRule: DiagnosisRule = {
         ...adviseBeforeRestart(facts, ['multi-broker', '--if-needed']),
       }
 
-    // One missing broker and one stopped node without an id are probably the same, which the rule for one broker
-    // handles.
+    // If one broker is missing and one stopped node has no known id, they are probably the same. The rule for one
+    // broker handles that.
     if (diagnoseIdlessNode(facts) !== null) return RULE_NOT_APPLICABLE
+
+    // The answer is unknown if the unreadable brokers could make it two failures, or if no other broker is down.
     if (
       down.length + unknown.length + nodesWithoutId.length >= 2 ||
       (down.length === 0 && unknown.length + nodesWithoutId.length > 0)
@@ -102,12 +106,18 @@ export const multiBrokerScenario: Scenario = {
     gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers',
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
   },
+  // These are the examples in the help. Each follows `kdr recover multi-broker`.
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed', '--cluster prod --gone 3,4'],
+  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
-  // The example loses the smallest majority of the brokers.
+  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if just over half
+  // of the brokers were down.
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
-  /** In addition to the usual permissions on the platform, kdr may need to recreate a StatefulSet. */
+  // In addition to the usual permissions on the platform, kdr may need to recreate a StatefulSet.
   need: () => 'recreate',
+  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
+  // fault. On Kubernetes, which restarts killed pods by itself, the default is `revived`. A fault with `undoneOn` has
+  // no lasting effect on that platform, and one with `loses` may cost records.
   drill: {
     faults: {
       'kill-two': { undoneOn: 'kubernetes' },
@@ -118,6 +128,8 @@ export const multiBrokerScenario: Scenario = {
     usual: 'kill-two',
     revived: 'scale-to-zero',
   },
+  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
+  // code that carries them out.
   outline: toOutline(MULTI_BROKER_STEPS),
   page: async () => (await import('./page.ts')).writeMultiBrokerPage,
   steps: async (sources) => {

@@ -1,7 +1,9 @@
 // Defines the scenario in which the Schema Registry fails, or schemas are lost. This file has its diagnosis rule, flags
 // and drill, and steps.ts lists its steps.
 //
-// `Scenario` in ../scenario.ts explains the fields of a scenario. A survey is one reading of the cluster's state.
+// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
+// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
+// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
@@ -43,6 +45,7 @@ export const schemaRegistryScenario: Scenario = {
     schemas: 'the file that kdr schemas export wrote',
     backup: 'take the schemas from this backup, or from the latest',
   },
+  // These are the examples in the help. Each follows `kdr recover schema-registry`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod',
@@ -50,14 +53,22 @@ export const schemaRegistryScenario: Scenario = {
     '--cluster prod --schemas schemas.json',
     '--cluster prod --backup latest',
   ],
+  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [registryFailureRule], applies: resolveRecoverableRegistry },
+  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if the registry
+  // had failed.
   example: (now) => projectRegistryLost(now),
-  /** kdr needs the permissions to restart and scale the registry on the platform. */
+  // kdr needs the permissions to restart and scale the registry on the platform.
   need: () => 'roll',
+  // Besides the usual state of the cluster, the steps read the registry's schemas.
   aspects: ['schemas'],
+  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
+  // fault. `services` lists what that cluster needs besides Kafka.
   drill: {
-    // After `lose-schemas`, the diagnosis says `healthy`, because only an export shows that an empty registry has lost
-    // schemas. After `schemas-leaderless`, it is Kafka that needs the repair, so this recovery must refuse.
+    // The drill expects this scenario's verdict and a recovery, unless a fault says otherwise:
+    // - After `lose-schemas`, the diagnosis says `healthy`, because only an export shows that an empty registry has
+    //   lost schemas. The drill `prepares` that export.
+    // - After `schemas-leaderless`, it is Kafka that needs the repair, so this recovery must refuse.
     faults: {
       'stop-registry': {},
       'kill-registry': {},
@@ -67,6 +78,8 @@ export const schemaRegistryScenario: Scenario = {
     usual: 'stop-registry',
     services: ['schema-registry'],
   },
+  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
+  // code that carries them out.
   outline: toOutline(SCHEMA_REGISTRY_STEPS),
   page: async () => (await import('./page.ts')).writeSchemaRegistryPage,
   steps: async () => {

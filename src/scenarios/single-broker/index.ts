@@ -1,7 +1,9 @@
 // Defines the scenario in which one broker is down and the others serve. This file has its diagnosis rules, flags and
 // drill, and steps.ts lists its steps.
 //
-// `Scenario` in ../scenario.ts explains the fields of a scenario. A survey is one reading of the cluster's state.
+// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
+// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
+// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -52,6 +54,7 @@ export const oneBrokerDownRule: DiagnosisRule = {
     if (down.length > 1)
       return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
 
+    // Exactly one broker is down. Name the partitions that have no leader without it.
     const leaderless = listPartitionRows(facts.survey).filter((row) => row.leader < 0)
     const hasLeaderless = leaderless.length > 0
     const leaderlessSentence = hasLeaderless
@@ -70,6 +73,7 @@ export const oneBrokerDownRule: DiagnosisRule = {
       brokers: [broker],
       ...adviseBeforeRestart(facts, ['single-broker', ...nameDiagnosedBroker(broker)]),
     }
+
     // Two cases need the multi-broker recovery. If this broker crashed as the last leader of a partition, the
     // controller would elect it at once although it may lack unflushed records, so the disks must be compared first.
     // And if its disk is lost, only that recovery can elect another replica.
@@ -84,6 +88,7 @@ export const oneBrokerDownRule: DiagnosisRule = {
 const flappingBrokerRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
+  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
   evaluate: ({ survey, status }) => {
@@ -110,6 +115,7 @@ export const singleBrokerScenario: Scenario = {
     ifNeeded: 'with --broker: if that broker has recovered by itself, leave it running and only verify',
     ifStalled: 'like --if-needed, but also restart the broker if one of its replicas lags and copies nothing',
   },
+  // These are the examples in the help. Each follows `kdr recover single-broker`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod --broker 2',
@@ -117,13 +123,18 @@ export const singleBrokerScenario: Scenario = {
     '--cluster prod --broker 2 --if-stalled',
     '--cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
   ],
+  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {
     rules: [oneBrokerDownRule, flappingBrokerRule],
     applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),
   },
+  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if `broker`, or
+  // else the first broker, were down.
   example: (now, broker) => projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
-  /** kdr needs the usual permissions on the platform, such as stopping and starting nodes. */
+  // kdr needs the usual permissions on the platform, such as stopping and starting nodes.
   need: () => 'recover',
+  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
+  // fault. On Kubernetes, which restarts killed pods by itself, the default is `revived`.
   drill: {
     faults: {
       'kill-broker': {},
@@ -140,6 +151,8 @@ export const singleBrokerScenario: Scenario = {
     usual: 'kill-broker',
     revived: 'stop-broker',
   },
+  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
+  // code that carries them out.
   outline: toOutline(SINGLE_BROKER_STEPS),
   page: async () => (await import('./page.ts')).writeSingleBrokerPage,
   steps: async (sources) => {

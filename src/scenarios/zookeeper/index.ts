@@ -1,8 +1,10 @@
 // Defines the scenario in which the ZooKeeper ensemble, or the controller quorum of KRaft, is lost, was recreated, or
-// has lost a node. Most of this file is its diagnosis rules. Each rule reads a survey, which is one reading of the
-// cluster's state, and answers that it matches, that it is ruled out, or that it cannot tell.
+// has lost a node. The scenario and its verdict are called `zookeeper` in both cases.
 //
-// `Scenario` in ../scenario.ts explains the fields of a scenario.
+// Most of this file is its diagnosis rules. A rule's `evaluate` answers that the rule matches, that it is ruled out, or
+// that kdr cannot tell. If it matches, `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also
+// called `now`, is one reading of the cluster's state. Its `coordination` describes the quorum, and each `by` names the
+// source of a fact.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -131,9 +133,12 @@ const metadataLostRule: DiagnosisRule = {
     const lossProof = findMetadataLossProof(survey)
     if (lossProof !== null && !usesKraft(survey))
       return { ...ruleMatches('zookeeper', lossProof, survey.coordination.by), advice: getMetadataLossAdvice(survey) }
+
+    // Under KRaft, kdr can repair this by rebuilding the quorum.
     const whyRebuild = explainForgetfulQuorum(survey)
     if (whyRebuild !== null)
       return ruleMatches('zookeeper', `${whyRebuild}; ${BROKER_COPY_NOTE}`, survey.coordination.by)
+
     const whyUnproven = findUnfollowedQuorum(survey)
     return whyUnproven === null
       ? RULE_NOT_APPLICABLE
@@ -148,23 +153,26 @@ const metadataLostRule: DiagnosisRule = {
 const brokerDetachedRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'at-risk',
+  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [],
   evaluate: ({ survey, context }) => {
-    const doubt = findMetadataDoubt(survey)
-    if (doubt !== null) return ruleUnknown(doubt)
+    const whyUnproven = findMetadataDoubt(survey)
+    if (whyUnproven !== null) return ruleUnknown(whyUnproven)
     const vanished = findVanishedTopics(survey, context.earlier ?? [])
     if (vanished !== null)
       return ruleUnknown(advise`whether the quorum has lost the metadata of this cluster: ${vanished}`)
-    const { length } = listServingBrokers(survey)
+
+    const { length: servingCount } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
+    // A cluster without any topic may be new, or may have lost all of them.
     const stillUnknown = isEmpty
       ? {
           stillUnknown: advise`whether topics were lost: the cluster has none. A saved state or a backup from before shows it: ${kdr('assess')}`,
         }
       : {}
-    if (length === 0) return RULE_NOT_APPLICABLE
-    const because = `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`
+    if (servingCount === 0) return RULE_NOT_APPLICABLE
+    const because = `the quorum knows the ${servingCount === 1 ? 'broker that serves' : `${servingCount} brokers that serve`}`
     return { ...ruleExcluded('zookeeper', because, survey.coordination.by), ...stillUnknown }
   },
 }
@@ -207,6 +215,9 @@ const quorumLostRule: DiagnosisRule = {
         .filter(({ signals }) => findLoggedDamage(survey, valueOr(signals, [])) === null)
         .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
         .map(({ name }) => name)
+
+      // If every node of the quorum has lost its data, KRaft still has a copy of the metadata log on each broker.
+      // ZooKeeper has no such copy.
       const areAllBlank = nodes.length > 0 && !nodes.some(mayHaveData)
       const mayHaveCopy = filterNodesByRole(survey.members, 'broker').some(mayHaveData)
       if (areAllBlank && view.kind === 'kraft' && mayHaveCopy)
@@ -311,8 +322,9 @@ const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts,
 
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
 
-  // The quorum's recovery would begin if the classification has a `target`. If it would not, skip the voters that are
-  // failed brokers, and leave any other silent broker to the recovery of one broker.
+  // `isQuorumCase` says that this scenario's recovery would agree to begin. If it would not, voters that are failed
+  // brokers are left to the rules for brokers, and any other broker that does not fetch goes to the single-broker
+  // recovery.
   const isQuorumCase = 'target' in classifyQuorumFailure(survey)
   const isFailedBroker = (id: number): boolean =>
     status.has(id) ? status.get(id)?.status !== 'up' : allControllers.some(({ name }) => nodesWithoutId.includes(name))
@@ -352,12 +364,14 @@ export const zookeeperScenario: Scenario = {
       'folders or .tar.gz files, separated by commas',
     ifNeeded: 'if every node of the quorum serves again, verify the cluster instead of refusing',
   },
+  // These are the examples in the help. Each follows `kdr recover zookeeper`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod',
     '--cluster prod --if-needed',
     '--cluster prod --snapshot ./zk1-data.tar.gz',
   ],
+  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {
     rules: [
       clusterIdChangedRule,
@@ -369,9 +383,17 @@ export const zookeeperScenario: Scenario = {
     ],
     applies: (now) => classifyQuorumFailure(now),
   },
+  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if the quorum
+  // were lost.
   example: (now) => projectQuorumLost(now),
+  // With --snapshot, kdr also needs the permission to put that copy on the disk of a stopped node.
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),
+  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
+  // fault, and `kraft` is the default without ZooKeeper.
   drill: {
+    // The drill expects this scenario's verdict and a recovery, unless a fault says otherwise. With `grantsLoss`, the
+    // recovery warns of a possible loss, and the drill accepts it. On the platforms in `refusedOn`, nothing formats an
+    // empty disk, so the recovery must refuse.
     faults: {
       'stop-zookeeper': {},
       'stop-controllers': {},
@@ -389,6 +411,8 @@ export const zookeeperScenario: Scenario = {
     usual: 'stop-zookeeper',
     kraft: 'stop-controllers',
   },
+  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
+  // code that carries them out.
   outline: toOutline(QUORUM_STEPS),
   page: async () => (await import('./page.ts')).writeQuorumPage,
   steps: async (sources) => {

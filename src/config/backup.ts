@@ -124,6 +124,7 @@ export interface BackupSettings {
   readonly excludeTopics?: readonly string[] | undefined
   readonly protect: NonNullable<BackupSection['protect']>
   readonly retryTimeout?: Millis | undefined
+  /** Whether kdr copies the journals of its runs to the store, so that colleagues can see and resume them. */
   readonly shareRuns: boolean
 }
 
@@ -192,11 +193,11 @@ export const readBackupSecrets = (
   request: ConfigRequest,
 ): BackupSecrets => {
   const { identity, passphrase } = mergeBackupSections(config, cluster).encryption ?? {}
-  const isOwn = findClusterSection(config, cluster)?.backup?.encryption !== undefined
+  const isClusterSetting = findClusterSection(config, cluster)?.backup?.encryption !== undefined
   const { secret } = createReferenceResolver(
     getConfigBaseDir(config, request.cwd),
     request,
-  )(`${isOwn ? `clusters.${cluster}.` : ''}backup.encryption`)
-  const keys = identity === undefined ? null : secret('identity', identity)
-  return { identity: keys, passphrase: passphrase === undefined ? null : secret('passphrase', passphrase) }
+  )(`${isClusterSetting ? `clusters.${cluster}.` : ''}backup.encryption`)
+  const privateKeys = identity === undefined ? null : secret('identity', identity)
+  return { identity: privateKeys, passphrase: passphrase === undefined ? null : secret('passphrase', passphrase) }
 }

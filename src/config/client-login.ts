@@ -48,6 +48,7 @@ export const parseJaas = (text: string): JaasConfig | null => {
     return sign === undefined && word === undefined ? [] : [{ value: all, sign: sign !== undefined }]
   })
 
+  // After the module and a control flag such as `required`, each option has three tokens: key, `=` and value.
   const [module, control, ...rest] = tokens
   const end = rest.findIndex(({ sign, value }) => sign && value === ';')
   if (module === undefined || module.sign || control === undefined || control.sign || end < 0 || end % 3 !== 0)
@@ -65,7 +66,7 @@ export const parseJaas = (text: string): JaasConfig | null => {
 
 type JaasOptions = JaasConfig['options']
 
-/** Reads `ssl.*` keys. */
+/** Reads the `ssl.*` keys. The caller passes this function in, because it is in a file that imports this one. */
 type ReadTlsSettings = (properties: ClientPropertiesReader) => Pick<OAuthServer, 'ca' | 'cert' | 'key' | 'anyHost'>
 
 const isTrue = (value: string | undefined): boolean => value?.toLowerCase() === 'true'
@@ -99,7 +100,10 @@ const readAwsIamLogin = (options: JaasOptions): KafkaLogin => {
   return { ...login, role }
 }
 
-/** Lists the fields of the token request. Strimzi's login module also has the grants by password and refresh token. */
+/**
+ * Lists the fields of the request for a token. Strimzi's login module can also ask for a token with a password or a
+ * refresh token.
+ */
 const listTokenParameters = ({ get }: ClientPropertiesReader, options: JaasOptions): OAuthServer['parameters'] => {
   const [refreshToken, username] = [options.get('oauth.refresh.token'), options.get('oauth.password.grant.username')]
   const password = options.get('oauth.password.grant.password') ?? ''

@@ -76,7 +76,7 @@ const TRUSTSTORE_SETTINGS = ['ssl.truststore.certificates', 'ssl.truststore.loca
 const KEY_SETTINGS = ['ssl.keystore.key', 'ssl.keystore.location', 'ssl.key.location', 'ssl.key.pem']
 const CERTIFICATE_SETTINGS = ['ssl.keystore.certificate.chain', 'ssl.certificate.location', 'ssl.certificate.pem']
 
-const readOwnCertificate = (properties: ClientPropertiesReader): Record<'cert' | 'key', string | null> => {
+const readClientCertificate = (properties: ClientPropertiesReader): Record<'cert' | 'key', string | null> => {
   const key = findStore(properties, KEY_SETTINGS, 'ssl.keystore.password')
   const cert = findStore(properties, CERTIFICATE_SETTINGS, 'ssl.keystore.password')
   if (key === null && cert !== null)
@@ -85,9 +85,9 @@ const readOwnCertificate = (properties: ClientPropertiesReader): Record<'cert' |
   const keyPassword = readStorePassword(properties, 'ssl.key.password')
   // Java accepts a keystore without a key, and many files name their truststore as the keystore too.
   const isKeyOptional = key.setting === 'ssl.keystore.location'
-  const own = readKeyStore({ cert: cert ?? key, key, keyPassword, isKeyOptional }, properties.invalid)
-  properties.registerSecrets(compact([own.key]))
-  return own
+  const clientCertificate = readKeyStore({ cert: cert ?? key, key, keyPassword, isKeyOptional }, properties.invalid)
+  properties.registerSecrets(compact([clientCertificate.key]))
+  return clientCertificate
 }
 
 const HOST_CHECK_SETTING = 'ssl.endpoint.identification.algorithm'
@@ -98,10 +98,11 @@ const readTlsSettings = (properties: ClientPropertiesReader): NonNullable<Cluste
     findStore(properties, TRUSTSTORE_SETTINGS, 'ssl.truststore.password') ??
     findLibrdkafkaTrustStore(properties) ??
     findJavaTrustStore(properties)
+  // As in Kafka, an empty value turns off the check of the host name. So does librdkafka's `none`.
   const anyHost = has(HOST_CHECK_SETTING) && (get(HOST_CHECK_SETTING) ?? 'none').toLowerCase() === 'none'
   return {
     ca: trusted === null ? null : readTrustStore(trusted, invalid),
-    ...readOwnCertificate(properties),
+    ...readClientCertificate(properties),
     ...(anyHost ? { anyHost } : {}),
   }
 }
@@ -122,23 +123,26 @@ const readLogin = (properties: ClientPropertiesReader, librdkafka: boolean): Kaf
   const { get, invalid } = properties
   // Kafka's own default is GSSAPI.
   const mechanism = (get('sasl.mechanism') ?? get('sasl.mechanisms') ?? 'GSSAPI').toUpperCase()
-  const own = get('sasl.jaas.config')
-  const hasOwnLogin = own !== undefined || LIBRDKAFKA_LOGIN_SETTINGS.some(properties.has)
+  const inlineJaas = get('sasl.jaas.config')
+  const hasOwnLogin = inlineJaas !== undefined || LIBRDKAFKA_LOGIN_SETTINGS.some(properties.has)
   const jaasFile = hasOwnLogin ? null : readJaasFile(mechanism, properties)
   const module =
-    own ?? jaasFile?.module ?? (librdkafka ? translateLibrdkafkaLogin(mechanism, get, properties) : undefined)
-  const found = new Map([
+    inlineJaas ?? jaasFile?.module ?? (librdkafka ? translateLibrdkafkaLogin(mechanism, get, properties) : undefined)
+
+  // `readSaslLogin` knows only Java's two keys. Give it a reader in which they have the values from above.
+  const resolvedSettings = new Map([
     ['sasl.mechanism', mechanism],
     ['sasl.jaas.config', module],
   ])
-  const rename = (text: string): string =>
+  const nameJaasFile = (text: string): string =>
     jaasFile === null ? text : text.replaceAll('sasl.jaas.config', `KafkaClient in ${jaasFile.file}`)
   const reader: ClientPropertiesReader = {
     ...properties,
-    get: (key) => found.get(key) ?? get(key),
-    invalid: (why, hint, cause) => invalid(rename(why), rename(hint), cause),
+    get: (key) => resolvedSettings.get(key) ?? get(key),
+    invalid: (why, hint, cause) => invalid(nameJaasFile(why), nameJaasFile(hint), cause),
   }
 
+  // `spelling` lets later error messages name a setting as the operator has written it.
   const withoutFile = librdkafka ? 'librdkafka' : 'java'
   return { ...readSaslLogin(reader, readTlsSettings), spelling: jaasFile === null ? withoutFile : 'jaas-file' }
 }
@@ -231,10 +235,10 @@ export const readClientProperties = (
  * if an address has another protocol than the file.
  */
 export const toKafkaAccess = (
-  { path, protocol, tls, sasl, clientInputs, bootstrap: own }: ClientProperties,
+  { path, protocol, tls, sasl, clientInputs, bootstrap: fileBootstrap }: ClientProperties,
   bootstrap?: { readonly text: string; readonly source: string },
 ): Required<Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'commandConfig' | 'clientInputs'>> => {
-  const { text, source } = bootstrap ?? { text: own, source: `bootstrap.servers in ${path}` }
+  const { text, source } = bootstrap ?? { text: fileBootstrap, source: `bootstrap.servers in ${path}` }
   const listeners = text === null ? [] : requireBootstrap(text, source)
   const other = listeners.find((listener) => listener.protocol !== null && listener.protocol !== protocol)
   if (other !== undefined)

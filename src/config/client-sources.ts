@@ -68,9 +68,11 @@ export const openClientSources = (
      * `moved`.
      */
     listFolder: (from: string): readonly string[] => {
-      const inside = moved.flatMap((file) => (resolve(dirname(file.from)) === resolve(from) ? [file.from] : []))
+      const movedFromFolder = moved.flatMap((file) =>
+        resolve(dirname(file.from)) === resolve(from) ? [file.from] : [],
+      )
       const inspect = (file: string) => statSync(locateFile(file), { throwIfNoEntry: false })
-      if (inside.length > 0 || inspect(from)?.isDirectory() !== true) return inside
+      if (movedFromFolder.length > 0 || inspect(from)?.isDirectory() !== true) return movedFromFolder
       return readdirSync(locateFile(from))
         .map((name) => join(from, name))
         .filter((file) => inspect(file)?.isFile())
@@ -91,6 +93,9 @@ export const openClientSources = (
     },
     invalid: (why: string, hint: string, cause?: unknown): KdrError =>
       clientConfigError(`${path}: ${why}`, hint, cause),
+    /**
+     * Lists the files and variables that were read. `inCurrentFolder` has the paths that work only from this folder.
+     */
     listUsed: () => ({
       files: Array.from(files, ([from, to]) => ({ from, to })),
       variables: [...variables],
@@ -118,6 +123,7 @@ const PLACEHOLDER_PATTERN = /\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}/g
 interface ProviderLookup {
   /** The setting that has the placeholder. */
   readonly setting: string
+  /** The middle part of the placeholder: the path of a file or folder. It is empty for a variable. */
   readonly place: string
   readonly key: string
 }
@@ -167,11 +173,11 @@ type GetProperty = (key: string) => string | undefined
 export const withConfigProviders =
   (all: ReadonlyMap<string, string>, sources: ClientSources): GetProperty =>
   (setting) => {
-    const resolvePlaceholder = (whole: string, name: string, place: string | undefined, key: string): string => {
+    const resolvePlaceholder = (placeholder: string, name: string, place: string | undefined, key: string): string => {
       const prefix = `config.providers.${name}`
       if (!splitList(all.get('config.providers')).includes(name)) {
         // As in Kafka, leave an unknown placeholder as it is, because a password may look like one.
-        if (!['file', 'env', 'dir'].includes(name)) return whole
+        if (!['file', 'env', 'dir'].includes(name)) return placeholder
         throw sources.invalid(
           `${setting} refers to the config provider ${name}, which config.providers does not list`,
           `add ${name} to config.providers, and set ${prefix}.class`,
@@ -223,12 +229,15 @@ export const readJaasFile = (
   mechanism: string,
   { javaProperty, readFile, readVariable }: ClientSources,
 ): Record<'file' | 'module', string> | null => {
+  // Java also accepts the path as a URL, and after a second `=`.
   const file = javaProperty(JAAS_FILE_PROPERTY)?.replace(/^=?(?:file:(?:\/\/)?)?/, '')
   if (file === undefined) return null
   const text = decodeJavaProperties(readFile(file, 'the JAAS file')).replaceAll(/\r\n?/g, '\n')
-  const sections = text.replaceAll(QUOTED_OR_COMMENT_PATTERN, (_, quoted?: string) => quoted ?? ' ')
-  const section = [...sections.matchAll(JAAS_SECTION_PATTERN)].find(([, name]) => name === 'KafkaClient')
+  // Remove the comments, but not text in quotes that looks like one.
+  const withoutComments = text.replaceAll(QUOTED_OR_COMMENT_PATTERN, (_, quoted?: string) => quoted ?? ' ')
+  const section = [...withoutComments.matchAll(JAAS_SECTION_PATTERN)].find(([, name]) => name === 'KafkaClient')
   const modules: readonly string[] = section?.[2]?.match(JAAS_MODULE_PATTERN) ?? []
+  // Take the module of the mechanism, such as SCRAM for SCRAM-SHA-512, or else the first one.
   const wanted = MODULE_BY_MECHANISM[mechanism.replace(/-.*/, '')] ?? ''
   const module = modules.find((each) => each.includes(wanted)) ?? modules[0]
   if (module === undefined)
@@ -238,13 +247,12 @@ export const readJaasFile = (
     )
 
   // As Java does, replace `${name}` in the values by the system property of that name.
-  const expand = (whole: string, name: string): string =>
-    javaProperty(name) ?? (name === 'user.home' ? readVariable('HOME') : undefined) ?? whole
+  const expand = (placeholder: string, name: string): string =>
+    javaProperty(name) ?? (name === 'user.home' ? readVariable('HOME') : undefined) ?? placeholder
   return { file, module: module.replaceAll(/\$\{([\w.]+)\}/g, expand).trim() }
 }
 
-// Matches the keys that only librdkafka has. kcat and the clients for Python, Go and .NET use such files.
-
+/** Matches the keys that only librdkafka has. kcat and the clients for Python, Go and .NET use such files. */
 const LIBRDKAFKA_KEY_PATTERN =
   /^(?:sasl\.(?:mechanisms|username|password|kerberos\.(?:keytab|principal)|oauthbearer\.client\.id)|ssl\.(?:ca|certificate|key)\.(?:location|pem))$/
 

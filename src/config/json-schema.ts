@@ -29,10 +29,10 @@ const allowEmpty = (node: SchemaNode): SchemaNode => ({
 const IGNORED_KEYS = { '^(?:x-|<<$)': {} }
 
 /** Adds the descriptions, and allows the empty values and templates that kdr removes before it validates a file. */
-const complete = (node: SchemaNode, path: readonly string[]): SchemaNode => {
-  const { anyOf, items, properties, required = [], additionalProperties: rest, minimum, ...others } = node
+const adaptForEditors = (node: SchemaNode, path: readonly string[]): SchemaNode => {
+  const { anyOf, items, properties, required = [], additionalProperties: restSchema, minimum, ...others } = node
   const toProperty = ([key, value]: [string, SchemaNode]) => {
-    const inner = complete(value, [...path, key])
+    const inner = adaptForEditors(value, [...path, key])
     const description = value.description ?? findKeyDescription([...path, key])
     return [key, { description, ...(required.includes(key) ? inner : allowEmpty(inner)) }]
   }
@@ -40,15 +40,15 @@ const complete = (node: SchemaNode, path: readonly string[]): SchemaNode => {
     ...others,
     // Drop the minimum of a duration: it is in milliseconds, but the file has a text such as `5s`.
     ...(minimum !== undefined && node.type !== 'string' && { minimum }),
-    ...(anyOf && { anyOf: anyOf.map((each) => complete(each, path)) }),
-    ...(items && { items: allowEmpty(complete(items, path)) }),
+    ...(anyOf && { anyOf: anyOf.map((each) => adaptForEditors(each, path)) }),
+    ...(items && { items: allowEmpty(adaptForEditors(items, path)) }),
     ...(properties && {
       properties: Object.fromEntries(Object.entries(properties).map(toProperty)),
       ...(required.length > 0 && { required }),
       patternProperties: IGNORED_KEYS,
       additionalProperties: false,
     }),
-    ...(!properties && rest && { additionalProperties: allowEmpty(complete(rest, path)) }),
+    ...(!properties && restSchema && { additionalProperties: allowEmpty(adaptForEditors(restSchema, path)) }),
   }
 }
 
@@ -62,7 +62,7 @@ export const buildConfigJsonSchema = (): object => {
     ignoreActions: ['regex'],
   })
   const { $schema, ...root } = derived
-  return { $schema, title: 'kdr.yaml', ...allowEmpty(complete(root as SchemaNode, [])) }
+  return { $schema, title: 'kdr.yaml', ...allowEmpty(adaptForEditors(root as SchemaNode, [])) }
 }
 
 export const renderConfigJsonSchema = (): string => `${JSON.stringify(buildConfigJsonSchema(), null, 2)}\n`

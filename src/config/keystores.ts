@@ -33,8 +33,7 @@ interface StoreContent {
   readonly keys: readonly ((password: string) => KeyObject)[]
 }
 
-// Kafka accepts PEM on one line, with blanks for line ends.
-
+/** Matches a PEM block. Kafka also accepts one on a single line, with blanks for line ends. */
 const PEM_BLOCK_PATTERN = /-+BEGIN ([A-Z0-9 ]+)-+([\s\S]*?)-+END \1-/g
 
 /** Extracts the PEM blocks of this kind, and breaks their lines as OpenSSL wants them. */
@@ -80,7 +79,9 @@ const openJks = (bytes: Buffer, password: string): StoreContent => {
       .flatMap((entry) => ('chain' in entry ? entry.chain : [entry.cert]))
       .map(({ value }) => new X509Certificate(value)),
     keys: entries.flatMap((entry) =>
-      'chain' in entry ? [(own: string) => createPrivateKey(decrypt(entry.protectedPrivateKey, own))] : [],
+      'chain' in entry
+        ? [(keyPassword: string) => createPrivateKey(decrypt(entry.protectedPrivateKey, keyPassword))]
+        : [],
     ),
   }
 }
@@ -89,7 +90,7 @@ const openPkcs12 = (bytes: Buffer, password: string): StoreContent => {
   const { certificates, keys } = readPkcs12(bytes, password)
   return {
     certificates: certificates.map((der) => new X509Certificate(der)),
-    keys: keys.map((der) => (own) => openPkcs8Key(der, own)),
+    keys: keys.map((der) => (keyPassword) => openPkcs8Key(der, keyPassword)),
   }
 }
 
@@ -162,6 +163,7 @@ interface KeyStoreFiles {
   readonly isKeyOptional?: boolean
 }
 
+/** Returns the private keys that can be opened. It tries the key's password, the store's, and an empty one. */
 const openKeys = ({ keys }: StoreContent, { key: store, keyPassword }: KeyStoreFiles, invalid: StoreErrorFactory) => {
   if (keys.length === 0)
     throw invalid(`${store.setting} has no private key`, "name the file with kdr's own key, not a truststore")
@@ -196,8 +198,9 @@ const openKeys = ({ keys }: StoreContent, { key: store, keyPassword }: KeyStoreF
 }
 
 /** Returns the certificate followed by its issuers, which a store may have in any order. */
-const buildChain = (own: X509Certificate, all: readonly X509Certificate[]): readonly X509Certificate[] => {
-  const chain = new Set([own])
+const buildChain = (leaf: X509Certificate, all: readonly X509Certificate[]): readonly X509Certificate[] => {
+  const chain = new Set([leaf])
+  // A loop over a Set also visits the items that it adds, so this follows the issuers up to the root.
   for (const certificate of chain) for (const other of all) if (certificate.checkIssued(other)) chain.add(other)
   return [...chain]
 }
@@ -224,6 +227,7 @@ export const readKeyStore = (
   const { certificates } = files.cert === files.key ? content : openStore(files.cert, invalid)
   if (certificates.length === 0) throw noCertificateError(files.cert.setting, invalid)
 
+  // Pair each key with the certificate that belongs to it (`own`).
   const pairs = keys.flatMap((key) =>
     certificates.filter((own) => own.checkPrivateKey(key)).map((own) => ({ key, own })),
   )

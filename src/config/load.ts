@@ -72,17 +72,17 @@ const swapYamlExtension = (path: string): string =>
  * as empty.
  */
 const findConfigFile = (path: string): ConfigFileText | null => {
-  const twin = swapYamlExtension(path)
+  const otherSpelling = swapYamlExtension(path)
   const tryRead = (file: string) => (existsSync(file) ? readConfigIfExists(file) : null)
-  const [text, other] = [tryRead(path), tryRead(twin)]
-  if (text !== null && other !== null)
+  const [text, otherText] = [tryRead(path), tryRead(otherSpelling)]
+  if (text !== null && otherText !== null)
     throw usageError(
-      `${path} and ${twin} both exist`,
+      `${path} and ${otherSpelling} both exist`,
       'remove one of them, or name one with --config',
       'config-ambiguous',
     )
   if (text !== null) return { path, text }
-  return other === null ? null : { path: twin, text: other }
+  return otherText === null ? null : { path: otherSpelling, text: otherText }
 }
 
 /** Reads the file that --config or KDR_CONFIG names. Throws `config-not-found`. */
@@ -90,10 +90,10 @@ const readNamedConfigFile = (file: string, cwd: string): ConfigFileText => {
   const path = resolve(cwd, file)
   const text = readConfigIfExists(path)
   if (text !== null) return { path, text }
-  const twin = swapYamlExtension(path)
+  const otherSpelling = swapYamlExtension(path)
   const hint =
-    twin !== path && existsSync(twin)
-      ? `${twin} exists: name that file`
+    otherSpelling !== path && existsSync(otherSpelling)
+      ? `${otherSpelling} exists: name that file`
       : advise`${kdrNext('config', 'init')} writes a commented example`
   throw usageError(`there is no configuration file ${path}`, hint, 'config-not-found')
 }

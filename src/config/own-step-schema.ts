@@ -48,8 +48,12 @@ const commandSchema = v.pipe(
  */
 const MAX_BODY_VALUES = 10_000
 
+/**
+ * Describes the first problem with the placeholders in a text or in nested values, or returns null if there is none.
+ */
 const findUnknownPlaceholder = (content: unknown): string | null => {
   const values = [content]
+  // The loop also visits the nested values that it appends.
   for (const value of values) {
     if (values.length > MAX_BODY_VALUES) return `has more than ${MAX_BODY_VALUES} values`
     for (const [key, each] of typeof value === 'object' && value !== null ? Object.entries(value) : []) {
@@ -84,17 +88,18 @@ const requestSchema = v.pipe(
   checkForProblem(({ url, headers = {}, token, auth }) => {
     if (token !== undefined && auth !== undefined) return 'has both token and auth: remove one'
     if (typeof url === 'string' && url.includes('{{')) return 'has {{…}} in its url: kdr fills in facts only in body'
-    const [plain] = Object.entries(headers).filter(
+    const [plainSecret] = Object.entries(headers).filter(
       ([name, value]) => typeof value === 'string' && SECRET_HEADER_PATTERN.test(name),
     )
-    return plain === undefined
+    return plainSecret === undefined
       ? null
-      : `has a secret in the header ${plain[0]}, which must be a reference: write { env: NAME } or { file: PATH }`
+      : `has a secret in the header ${plainSecret[0]}, which must be a reference: write { env: NAME } or { file: PATH }`
   }),
 )
 
 const nameSchema = (what: string) => v.pipe(textSchema(what), v.toLowerCase())
 
+/** The value of `before` or `after`, which says where in a recovery the step runs. */
 const anchorSchema = v.optional(
   nameSchema(`run, or the id of a phase or a step (${nameCommand('config steps')} lists them)`),
 )
@@ -157,7 +162,9 @@ export const ownStepsSchema = v.pipe(
   v.array(v.pipe(stepKeysSchema, checkForProblem(findStepProblem)), 'expected a list of steps, each with a title'),
   checkForProblem((all) => {
     const ids = all.map(getOwnStepId)
-    const twice = ids.findIndex((id, index) => ids.indexOf(id) < index)
-    return twice < 0 ? null : `has two steps with the same id or title: give steps.${twice} an id of its own`
+    const duplicateIndex = ids.findIndex((id, index) => ids.indexOf(id) < index)
+    return duplicateIndex < 0
+      ? null
+      : `has two steps with the same id or title: give steps.${duplicateIndex} an id of its own`
   }),
 )

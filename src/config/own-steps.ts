@@ -32,6 +32,7 @@ export interface ConfiguredStep extends OwnStep {
 type StepReferences = ReturnType<ReferenceResolver>
 type RequestSection = NonNullable<OwnStepSection['http']>
 
+/** Returns the values with each reference to a secret replaced by that secret. */
 const readValues = (
   values: Readonly<Record<string, string | SecretReference>>,
   read: (name: string, reference: SecretReference) => string,
@@ -78,6 +79,7 @@ const describeUrl = (url: RequestSection['url']): string => {
   return url.replace(/\?.*/, '?…')
 }
 
+/** Resolves the command or the HTTP request of a step. `sentence` and `commands` describe it to the operator. */
 const resolveCall = (
   { command = [], env = {}, http }: OwnStepSection,
   path: string,
@@ -96,12 +98,12 @@ const resolveCall = (
 
   const [program = '', ...args] = command
   const line = command.map(shellQuote).join(' ')
-  const absolute = [program.includes('/') ? resolveConfigPath(program, cwd, config.home) : program, ...args]
+  const argv = [program.includes('/') ? resolveConfigPath(program, cwd, config.home) : program, ...args]
 
   return {
     sentence: `run ${line}`,
-    commands: [`(cd ${shellQuote(cwd)} && ${absolute.map(shellQuote).join(' ')})`],
-    prepare: () => ({ command: absolute, cwd, env: readValues(env, resolver(`${path}.env`).secret) }),
+    commands: [`(cd ${shellQuote(cwd)} && ${argv.map(shellQuote).join(' ')})`],
+    prepare: () => ({ command: argv, cwd, env: readValues(env, resolver(`${path}.env`).secret) }),
   }
 }
 
@@ -119,14 +121,15 @@ const resolveOwnStep = (
     effect,
     position: before === undefined ? 'after' : 'before',
     anchor: before ?? after ?? RUN_ANCHOR,
-    // kdr no longer has the task `stop-registry`, which came right before `replay-schemas`. Move steps that name it
-    // there.
+    // An older kdr had the task `stop-registry` right before `replay-schemas`. A step that still names it runs at that
+    // place.
     ...((before ?? after) === 'stop-registry' && { position: 'before' as const, anchor: 'replay-schemas' }),
     when,
-    // A notification is optional by default, so that its failure does not stop a recovery. After the run, this is not
-    // needed.
+    // A notification is optional by default, so that its failure does not stop a recovery. After the run, there is no
+    // recovery left to stop.
     optional: section.optional ?? (effect === 'notify' && manual === undefined && after !== RUN_ANCHOR),
     timeout: section.timeout ?? DEFAULT_TIMEOUT_MS[manual === undefined ? 'call' : 'manual'],
+    // The hash lets a resumed run notice that the step's configuration has changed.
     digest: createHash('sha256').update(toCanonicalJson(section)).digest('hex').slice(0, 8),
     action: manual === undefined ? resolveCall(section, path, config, request) : { instruction: manual },
     path,

@@ -53,6 +53,7 @@ const mirrorSchema = v.pipe(
 )
 
 const principalsSchema = v.pipe(
+  // `User:*` is refused, because an ACL that denies everyone would also stop the mirror.
   v.array(patternSchema(/^\w+:(?!\*$)./, 'expected an application by name, as User:shop'), WRITE_BLOCK_MESSAGE),
   v.minLength(1, WRITE_BLOCK_MESSAGE),
 )
@@ -75,6 +76,8 @@ const pairSchema = strictObjectSchema({
       keep: v.optional(durationSchema),
     }),
   ),
+  // `size` sets max.message.bytes to 0, `acl` denies writes to these principals, and `stop` only stops the
+  // applications.
   fence: v.optional(
     v.union([v.picklist(['size', 'stop']), strictObjectSchema({ acl: principalsSchema })], WRITE_BLOCK_MESSAGE),
   ),
@@ -90,6 +93,7 @@ export const pairsSectionSchema = v.record(
 
 type PairSection = v.InferOutput<typeof pairSchema>
 
+/** Returns how kdr stops and starts one direction of the mirror, or null if that direction is not configured. */
 const resolveControl = (
   { connect, service, manual }: PairSection['mirror'],
   direction: 'forward' | 'reverse',
@@ -119,6 +123,7 @@ export const resolvePairSettings = (name: string, section: PairSection): PairSet
       every: bookmarks?.every ?? defaults.bookmarks.every,
       keep: bookmarks?.keep ?? defaults.bookmarks.keep,
     },
+    // The code calls the key `fence` a write block, because a restore has a fence of another kind.
     writeBlock: typeof fence === 'string' ? { kind: fence } : { kind: 'acl', principals: fence.acl },
     objectives: { rto: objectives?.rto ?? defaults.objectives.rto, rpo: objectives?.rpo ?? defaults.objectives.rpo },
   }

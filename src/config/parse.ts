@@ -36,6 +36,7 @@ const toYamlProblem = (counter: LineCounter, offset: number | null, message: str
   message,
 })
 
+/** Returns the line of the key at `path`. If the file lacks that key, it returns the line of the nearest parent. */
 const findKeyLine = (document: Document, counter: LineCounter, path: readonly unknown[]): number | null => {
   for (let depth = path.length; depth > 0; depth -= 1) {
     const parent = document.getIn(path.slice(0, depth - 1), true)
@@ -58,7 +59,7 @@ const findKeyLine = (document: Document, counter: LineCounter, path: readonly un
  * Returns a problem for an alias that has no anchor, or that is inside its own anchor and so would expand forever.
  */
 const linkAliases = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
-  const found: ConfigProblem[] = []
+  const problems: ConfigProblem[] = []
   // An alias refers to the last earlier node with its name.
   const anchors = new Map<string, Exclude<Node, Alias>>()
   loadYaml().visit(document, {
@@ -68,15 +69,16 @@ const linkAliases = (document: Document, counter: LineCounter): readonly ConfigP
     Alias: (_, alias, ancestors) => {
       const target = anchors.get(alias.source)
       if (target !== undefined && !ancestors.includes(target)) {
+        // Replace the alias's own lookup by the target that was found here.
         Object.assign(alias, { resolve: () => target, toJSON: target.toJSON.bind(target) })
         return
       }
       const message =
         'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
-      found.push(toYamlProblem(counter, alias.range?.[0] ?? 0, message))
+      problems.push(toYamlProblem(counter, alias.range?.[0] ?? 0, message))
     },
   })
-  return found
+  return problems
 }
 
 /** Names the limit that the document exceeds once its aliases are written out. Returns null if it exceeds none. */
@@ -95,19 +97,19 @@ const findExceededLimit = (document: Document, text: string): string | null => {
  * Finds duplicate keys. The parser's own check compares each key with every other, which takes minutes for a long file.
  */
 const findDuplicateKeys = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
-  const found: ConfigProblem[] = []
+  const problems: ConfigProblem[] = []
   loadYaml().visit(document, {
     Map: (_, map) => {
-      const seen = new Set<unknown>()
+      const keysSoFar = new Set<unknown>()
       for (const { key } of map.items) {
         if (!loadYaml().isScalar(key) || key.value === '<<') continue
-        if (seen.has(key.value))
-          found.push(toYamlProblem(counter, key.range?.[0] ?? 0, 'is not valid YAML (duplicate key)'))
-        seen.add(key.value)
+        if (keysSoFar.has(key.value))
+          problems.push(toYamlProblem(counter, key.range?.[0] ?? 0, 'is not valid YAML (duplicate key)'))
+        keysSoFar.add(key.value)
       }
     },
   })
-  return found
+  return problems
 }
 
 const isEmpty = (value: unknown): boolean => value === null || value === undefined || value === ''
@@ -170,6 +172,7 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
           errors.length > 0 || !(contents === null || (loadYaml().isScalar(contents) && contents.value === null)),
       )
     : []
+
   const errors = documents.flatMap((document) => document.errors)
   if (errors.length > 0) {
     const codeBlock = MARKDOWN_CODE_BLOCK_PATTERN.exec(text)
@@ -181,6 +184,7 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
       return toYamlProblem(counter, offset, `is not valid YAML (${why})`)
     })
   }
+
   const [document, second] = documents
   if (document === undefined) return { value: {}, lineOf: () => null }
   if (second !== undefined)
@@ -191,6 +195,7 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
         'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:',
       ),
     ]
+
   const problems = [...findDuplicateKeys(document, counter), ...linkAliases(document, counter)]
   if (problems.length > 0) return problems
 
@@ -248,17 +253,20 @@ const withoutOwnNames = (key: string, section: unknown): unknown =>
     ? Object.values(section)
     : section
 
-/** Finds every value whose key looks secret, so that kdr can hide it in messages. References are not secrets. */
-const findLiteralSecrets = (value: unknown, secret = false): readonly string[] => {
-  if (typeof value === 'string') return secret ? [value] : []
-  if (typeof value === 'number' || typeof value === 'bigint') return secret ? [String(value)] : []
+/**
+ * Finds every value below a key that looks secret, so that kdr can hide it in messages. `isSecret` is true below such a
+ * key. A reference, such as `{ env: NAME }`, is not a secret itself.
+ */
+const findLiteralSecrets = (value: unknown, isSecret = false): readonly string[] => {
+  if (typeof value === 'string') return isSecret ? [value] : []
+  if (typeof value === 'number' || typeof value === 'bigint') return isSecret ? [String(value)] : []
   if (value === null || typeof value !== 'object') return []
-  if (Array.isArray(value)) return value.flatMap((item) => findLiteralSecrets(item, secret))
+  if (Array.isArray(value)) return value.flatMap((item) => findLiteralSecrets(item, isSecret))
   const entries = Object.entries(value)
   return entries.flatMap(([key, item]) =>
-    secret && entries.length === 1 && (key === 'env' || key === 'file')
+    isSecret && entries.length === 1 && (key === 'env' || key === 'file')
       ? []
-      : findLiteralSecrets(withoutOwnNames(key, item), secret || SECRET_KEY_PATTERN.test(key)),
+      : findLiteralSecrets(withoutOwnNames(key, item), isSecret || SECRET_KEY_PATTERN.test(key)),
   )
 }
 
@@ -269,6 +277,9 @@ const findWebhookKeys = (value: unknown, path = ''): readonly string[] => {
   return Object.entries(value).flatMap(([key, item]) => findWebhookKeys(item, `${path}.${key}`))
 }
 
+/**
+ * Lists the keys that are allowed at `path`. The table has `*` for names of clusters and pairs, and for list indexes.
+ */
 const listKnownKeys = (path: readonly string[]): readonly string[] =>
   KNOWN_CONFIG_KEYS[
     path
@@ -282,6 +293,10 @@ const listKnownKeys = (path: readonly string[]): readonly string[] =>
 
 const OBJECT_ISSUE_TYPES = new Set(['strict_object', 'object_with_rest', 'record'])
 
+/**
+ * Turns an issue of the schema library into a message. The library's own messages begin with "Invalid" and quote the
+ * value, so they are replaced.
+ */
 const describeIssue = (issue: v.BaseIssue<unknown>, path: readonly string[]): string => {
   const key = path.at(-1) ?? ''
   const isObject = OBJECT_ISSUE_TYPES.has(issue.type)
@@ -308,13 +323,13 @@ export const parseConfig = (
   origin: string,
   registerSecrets: (secrets: readonly string[]) => void,
 ): ConfigFileContent => {
-  const read = parseYamlDocument(text)
-  if (!('value' in read)) throw new ConfigError(origin, read)
-  registerSecrets([...findLiteralSecrets(read.value), ...findWebhookKeys(read.value)])
+  const parsed = parseYamlDocument(text)
+  if (!('value' in parsed)) throw new ConfigError(origin, parsed)
+  registerSecrets([...findLiteralSecrets(parsed.value), ...findWebhookKeys(parsed.value)])
 
-  const result = v.safeParse(configFileSchema, read.value)
+  const result = v.safeParse(configFileSchema, parsed.value)
   if (!result.success) {
-    const issues = result.issues.slice(0, MAX_PROBLEMS).map((issue) => toProblem(issue, read))
+    const issues = result.issues.slice(0, MAX_PROBLEMS).map((issue) => toProblem(issue, parsed))
     throw new ConfigError(origin, issues, result.issues.length - issues.length)
   }
 
@@ -322,7 +337,7 @@ export const parseConfig = (
   if (settings.default !== undefined && !Object.hasOwn(settings.clusters ?? {}, settings.default)) {
     const suggestion = formatDidYouMean(settings.default, Object.keys(settings.clusters ?? {}))
     const message = `is not a cluster in this file${suggestion}`
-    throw new ConfigError(origin, [{ path: 'default', line: read.lineOf(['default']), message }])
+    throw new ConfigError(origin, [{ path: 'default', line: parsed.lineOf(['default']), message }])
   }
   return settings
 }

@@ -73,6 +73,7 @@ const PBES2_CIPHERS = {
 /** Decrypts PBES2 (RFC 8018), the default of OpenSSL 3 and of today's Java. */
 const decryptPbes2: PasswordCipher = ([derivation, encryption], data, password) => {
   const [salt, iterations, ...optional] = listChildren(listChildren(derivation)[1])
+  // The optional parameters are a key length and a hash. Only the hash is a sequence (`constructed`).
   const hashAlgorithm = optional.find(({ constructed }) => constructed)
   const hash = hashAlgorithm === undefined ? 'sha1' : lookUp(PBES2_HASHES, listChildren(hashAlgorithm)[0])
   const [cipher, iv] = listChildren(encryption)
@@ -89,6 +90,7 @@ const createLegacyCipher =
     const toForge = (bytes: Buffer) => util.createBuffer(bytes.toString('latin1'))
     const derive = (purpose: number, length: number): string =>
       pkcs12.generateKey(password, toForge(readOctets(salt)), purpose, readIterations(iterations), length).getBytes()
+    // RFC 7292 numbers the purposes: 1 derives the key, and 2 the initialization vector.
     const [key, iv] = [derive(1, keyBytes), derive(2, 8)]
     if (name !== 'rc2') return decipher(name, Buffer.from(key, 'latin1'), Buffer.from(iv, 'latin1'), data)
     const cipher = rc2.createDecryptionCipher(key, keyBytes * 8)
@@ -127,6 +129,7 @@ export const openPkcs8Key = (der: Buffer, password: string): KeyObject => {
   try {
     return createPrivateKey({ key: der, format: 'der', type: 'pkcs8', passphrase: password })
   } catch {
+    // Node may lack the key's cipher, so decrypt the key here.
     const [algorithm, data] = listChildren(decodeAsn1(der))
     return createPrivateKey({ key: decrypt(algorithm, data, password), format: 'der', type: 'pkcs8' })
   }
@@ -142,6 +145,7 @@ const readTyped = (node: Asn1Node | undefined) => {
   return { type: readOid(type), value: listChildren(wrapper)[0] }
 }
 
+/** Returns the items in a part of the file, and decrypts the part first if it is encrypted. */
 const openContent = (node: Asn1Node | undefined, password: string): readonly Asn1Node[] => {
   const { type, value } = readTyped(node)
   if (type === PLAIN_CONTENT) return listChildren(decodeAsn1(readOctets(value)))

@@ -105,8 +105,9 @@ const TRUSTING_NOBODY = { ca: '\n', ...NO_CLIENT_CERTIFICATE }
 const resolveTls = (path: string, section: TlsSection, base: string, request: SecretSource): TlsPem => {
   const invalid = (why: string, hint: string, cause?: unknown) =>
     new KdrError(why, { code: 'bad-config', exit: 'usage', hint, cause })
-  const both = EXCLUSIVE_TLS_KEYS.find((pair) => pair.every((key) => section[key] !== undefined))
-  if (both !== undefined) throw invalid(`${path} has both ${both.join(' and ')}`, 'remove one of them')
+  const conflictingKeys = EXCLUSIVE_TLS_KEYS.find((pair) => pair.every((key) => section[key] !== undefined))
+  if (conflictingKeys !== undefined)
+    throw invalid(`${path} has both ${conflictingKeys.join(' and ')}`, 'remove one of them')
 
   const readPassword = (key: `${'truststore' | 'keystore' | 'key'}Password`): StorePassword => {
     const [setting, reference] = [`${path}.${key}`, section[key]]
@@ -133,23 +134,27 @@ const resolveTls = (path: string, section: TlsSection, base: string, request: Se
       : readAuthorities()
   const [cert, key] = [readStore('cert', ofKeystore), readStore('keystore', ofKeystore) ?? readStore('key', ofKeystore)]
 
-  const readOwn = (): Omit<TlsPem, 'ca'> => {
+  const readClientCertificate = (): Omit<TlsPem, 'ca'> => {
     if (key === null && cert !== null) throw invalid(`${path} has cert, but no key`, `set ${path}.key`)
     if (key === null) return NO_CLIENT_CERTIFICATE
     return readKeyStore({ cert: cert ?? key, key, keyPassword: readPassword('keyPassword') }, invalid)
   }
 
-  const isHalf = (section.cert === undefined) !== (section.key === undefined) && section.keyPassword === undefined
-  const own = isHalf
-    ? tolerateMistake(request, readOwn, NO_CLIENT_CERTIFICATE, 'kdr shows no client certificate')
-    : readOwn()
-  request.registerSecrets(compact([own.key]))
-  return { ca, ...own }
+  const lacksCertOrKey =
+    (section.cert === undefined) !== (section.key === undefined) && section.keyPassword === undefined
+  const client = lacksCertOrKey
+    ? tolerateMistake(request, readClientCertificate, NO_CLIENT_CERTIFICATE, 'kdr shows no client certificate')
+    : readClientCertificate()
+  request.registerSecrets(compact([client.key]))
+  return { ca, ...client }
 }
 
 export type ReferenceResolver = ReturnType<typeof createReferenceResolver>
 
-/** Reads the secrets, logins and certificates that the section at `path` refers to. */
+/**
+ * Returns a function that takes the path of a section, such as `clusters.prod.kafka`, and gives readers for its
+ * secrets, logins and certificates. The path appears in their errors. Relative files begin at the folder `base`.
+ */
 export const createReferenceResolver = (base: string, request: SecretSource) => (path: string) => ({
   secret: (key: string, reference: SecretReference): string =>
     resolveSecret(`${path}.${key}`, reference, base, request),

@@ -26,12 +26,13 @@ export const rereadOnChange = <T>(read: (isFirst: boolean) => T): (() => T) => {
   const versions = new Map<string, string | null>()
   const remember = (path: string) => void versions.set(path, readFileVersion(path))
   let current = recordConfigFiles(remember, () => read(true))
+  // A pipe cannot be read a second time, so keep the first result for ever if `read` has used one.
   if (versions.size === 0 || [...versions.values()].includes(null)) return () => current
 
   let isChecked = false
   return () => {
-    // Check the files only once per synchronous run of code. A caller that reads a certificate and then its key so gets
-    // a matching pair.
+    // Check the files only once in each synchronous run of code. So a caller that reads a certificate and then its key
+    // gets a matching pair.
     if (isChecked) return current
     isChecked = true
     queueMicrotask(() => {
@@ -39,6 +40,7 @@ export const rereadOnChange = <T>(read: (isFirst: boolean) => T): (() => T) => {
     })
 
     if ([...versions].every(([path, version]) => readFileVersion(path) === version)) return current
+    // Note the new versions first, so that a read that fails is not repeated until a file changes again.
     for (const path of versions.keys()) remember(path)
     try {
       current = recordConfigFiles(remember, () => read(false))

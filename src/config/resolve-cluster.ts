@@ -170,15 +170,16 @@ const resolveRebuild = (
   event: event ?? null,
 })
 
+/** Returns a function that finds the password of a SCRAM user: in `scramUsers`, or else in kdr's own login. */
 const createScramPasswordLookup =
-  ({ scramUsers = [] }: ClusterSection, own: KafkaLogin | null, path: string, resolver: ReferenceResolver) =>
+  ({ scramUsers = [] }: ClusterSection, kdrLogin: KafkaLogin | null, path: string, resolver: ReferenceResolver) =>
   (name: string): Known<string> => {
     const by = 'configuration'
     const index = scramUsers.findIndex(({ username }) => username === name)
     const found = scramUsers[index]
     if (found === undefined)
-      return own !== null && 'password' in own && own.username === name
-        ? known(own.password, by)
+      return kdrLogin !== null && 'password' in kdrLogin && kdrLogin.username === name
+        ? known(kdrLogin.password, by)
         : unknown(`scramUsers has no password for ${name}`, by)
     try {
       return known(resolver(`${path}.scramUsers.${index}`).user(found).password, by)
@@ -254,17 +255,19 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
   const resolver = createReferenceResolver(base, request)
   const follow = createFileFollower(base, request)
   const { connect, schemaRegistry } = cluster
-  const absolute = (file: string) => resolveConfigPath(file, base, config.home)
+  const toAbsolute = (file: string) => resolveConfigPath(file, base, config.home)
+
   const resolveAccess = (key: 'kafka' | 'rebuildLogin', section: ClusterSection['kafka'] = {}): KafkaAccess =>
-    resolveCommandConfig({ ...cluster, kafka: section }, `${path}.${key}`, request, absolute) ??
+    resolveCommandConfig({ ...cluster, kafka: section }, `${path}.${key}`, request, toAbsolute) ??
     resolveKafkaSection(section, `${path}.${key}`, follow)
   const kafka = resolveAccess('kafka', cluster.kafka)
   const mirrors = Object.entries(config.settings.pairs ?? {}).flatMap(([pair, section]) =>
     Object.values(section.clusters).includes(name) ? listMirrorServices(resolvePairSettings(pair, section)) : [],
   )
+
   const settings: ClusterSettings = {
     name,
-    platform: resolvePlatform(cluster.platform ?? {}, absolute),
+    platform: resolvePlatform(cluster.platform ?? {}, toAbsolute),
     ...kafka,
     ...resolveZooKeeper(cluster, `${path}.zookeeper`, follow),
     connect: connect === undefined ? null : follow((latest) => resolveRestService(connect, `${path}.connect`, latest)),
@@ -273,7 +276,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     ...omitUndefined({ readiness: cluster.readiness }),
     ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),
     stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
-    rebuild: resolveRebuild(cluster, absolute),
+    rebuild: resolveRebuild(cluster, toAbsolute),
     scramPassword: createScramPasswordLookup(cluster, kafka.sasl, path, resolver),
     ...(mirrors.length > 0 && { mirrors }),
     notes: cluster.notes ?? null,
@@ -300,6 +303,7 @@ type EscalationChannel =
   | { readonly kind: 'command'; readonly command: readonly string[] }
 
 export interface EscalationSettings {
+  /** How long a question may go unanswered before kdr calls people. */
   readonly patience: Millis
   readonly levels: readonly {
     readonly role: string
@@ -309,6 +313,9 @@ export interface EscalationSettings {
   }[]
 }
 
+/**
+ * Returns at how much of the time target kdr calls this level. By default, the levels get 50, 80 and 100 % in order.
+ */
 const resolveLevelPercent = (at: string | undefined, levelIndex: number): EscalationPercent =>
   ESCALATION_PERCENTS.find((percent) => `${percent}%` === at) ?? ESCALATION_PERCENTS[levelIndex] ?? 100
 
@@ -343,14 +350,14 @@ export const resolveEscalation = (
   cluster: string | null,
   request: ConfigRequest,
 ): EscalationSettings | null => {
-  const own = findClusterSection(config, cluster)?.escalation
-  const section = own ?? config.settings.escalation
+  const clusterEscalation = findClusterSection(config, cluster)?.escalation
+  const section = clusterEscalation ?? config.settings.escalation
   if (section === undefined) return null
 
   const base = getConfigBaseDir(config, request.cwd)
   const resolver = createReferenceResolver(base, request)
   const toAbsolute = (file: string) => resolveConfigPath(file, base, config.home)
-  const path = own === undefined ? 'escalation' : `clusters.${cluster}.escalation`
+  const path = clusterEscalation === undefined ? 'escalation' : `clusters.${cluster}.escalation`
 
   return {
     patience: section.patience ?? DEFAULT_ANSWER_TIMEOUT_MS,

@@ -165,8 +165,9 @@ const findSaslProblem = (section: SaslSection): string | null => {
     (key): key is SaslSectionKey => key !== 'mechanism' && section[key] !== undefined,
   )
   const { own, needed } = listMechanismKeys(section)
-  const foreign = given.find((key) => !own.includes(key))
-  if (foreign !== undefined) return `has ${foreign}, which ${section.mechanism} does not use; it has ${own.join(', ')}`
+  const unusedKey = given.find((key) => !own.includes(key))
+  if (unusedKey !== undefined)
+    return `has ${unusedKey}, which ${section.mechanism} does not use; it has ${own.join(', ')}`
   const missing = needed.filter((key) => section[key] === undefined)
   if (missing.length > 0)
     return `has no ${missing.join(', ')}${section.mechanism === 'oauthbearer' ? ', and no token' : ''}`
@@ -203,6 +204,7 @@ const kafkaKeysSchema = strictObjectSchema({
 
 type KafkaKeys = v.InferOutput<typeof kafkaKeysSchema>
 
+/** Returns what contradicts `commandConfig`, the client.properties that has its own TLS and login, or null. */
 const findCommandConfigConflict = ({
   commandConfig,
   movedFiles,
@@ -219,6 +221,7 @@ const findCommandConfigConflict = ({
     : `has commandConfig, which says the protocol: remove ${protocol}:// from bootstrap`
 }
 
+/** Returns the problem if the section has another login besides `user`, whose login is in a Secret. Otherwise null. */
 const findUserConflict = ({ user, sasl, commandConfig, tls }: KafkaKeys): string | null => {
   const logins = { sasl, commandConfig, 'tls.cert': tls?.cert, 'tls.keystore': tls?.keystore }
   const [other] = Object.keys(omitUndefined(logins))
@@ -243,6 +246,7 @@ const kafkaSchema = v.pipe(
   })),
 )
 
+/** The login that kdr uses for a rebuilt cluster, which has no ACLs and SCRAM users yet. */
 const rebuildLoginSchema = v.pipe(
   kafkaSchema,
   checkForProblem(({ commandConfig, sasl, tls, user }) =>
@@ -436,6 +440,7 @@ interface NestedSchemas {
   readonly entries?: Readonly<Record<string, NestedSchemas>>
 }
 
+/** Walks a schema, and lists the path of each object in it together with that object's keys. */
 const listKeysByPath = (
   { pipe, wrapped, item, value, entries }: NestedSchemas,
   path: readonly string[],

@@ -60,6 +60,7 @@ const kubernetesSchema = strictObjectSchema({
 
 const processSchema = strictObjectSchema({ state: pathSchema('the path of a state file') })
 
+/** A host for ssh. It must not begin with a dash, because ssh would take that for an option. */
 const hostSchema = patternSchema(
   /^[^\s-]\S*$/,
   'expected a host as ssh takes it, as kafka-1 or admin@kafka-1',
@@ -219,6 +220,7 @@ const channelSchema = v.pipe(
 )
 
 const LEVEL_PERCENTS = ESCALATION_PERCENTS.map((percent) => `${percent}%`)
+/** The share of the time target at which kdr calls a level. It may be written as `80%`, `80` or `0.8`. */
 const percentSchema = v.pipe(
   v.unknown(),
   v.transform((value) =>

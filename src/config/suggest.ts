@@ -1,23 +1,26 @@
 // "Did you mean": finds the known word that is nearest to a mistyped one.
 
+/** Returns the Levenshtein distance: how many letters must be inserted, deleted or replaced to turn `a` into `b`. */
 const computeEditDistance = (a: string, b: string): number => {
-  let before = Array.from({ length: b.length + 1 }, (_, index) => index)
+  let previousRow = Array.from({ length: b.length + 1 }, (_, index) => index)
   for (let i = 1; i <= a.length; i += 1) {
     const row = [i]
     for (let j = 1; j <= b.length; j += 1) {
-      const swap = (before[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1)
-      row.push(Math.min((before[j] ?? 0) + 1, (row[j - 1] ?? 0) + 1, swap))
+      const withReplacement = (previousRow[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1)
+      row.push(Math.min((previousRow[j] ?? 0) + 1, (row[j - 1] ?? 0) + 1, withReplacement))
     }
-    before = row
+    previousRow = row
   }
-  return before[b.length] ?? 0
+  return previousRow[b.length] ?? 0
 }
 
 /**
- * Returns the nearest candidate: one that starts with the word, or differs in at most a third of its letters or in 2.
+ * Returns the candidate that is nearest to the word, or undefined if none is near. A candidate is near if it starts
+ * with the word, or differs in at most 2 letters. A long one may differ in a third of its letters.
  */
 export const findNearestWord = (word: string, candidates: readonly string[]): string | undefined => {
   const typed = word.toLowerCase()
+  // A prefix counts as half an edit, so that only an exact match beats it.
   const countEdits = (candidate: string) =>
     candidate.startsWith(typed) && typed.length > 1 ? 0.5 : computeEditDistance(typed, candidate)
   return candidates

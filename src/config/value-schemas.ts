@@ -44,6 +44,7 @@ export const textSchema = (what: string) =>
     v.check((text) => !text.includes('\0'), `expected ${what}, without \\0`),
   )
 
+/** A text that matches `pattern`, after `normalize` has been applied to it. */
 export const patternSchema = (pattern: RegExp, message: string, normalize = (text: string) => text) =>
   v.pipe(v.string(message), v.transform(normalize), v.regex(pattern, message))
 
@@ -115,6 +116,7 @@ const zooKeeperServerSchema = v.pipe(
   v.string(ZOOKEEPER_MESSAGE),
   v.check((text) => {
     const [host = ''] = text.split('/')
+    // A server may lack its port, and then has ZooKeeper's default.
     return isHostPort(/^(?:\[[^\]]*\]|[^:]+)$/.test(host) ? `${host}:2181` : host) && !/[\s@?#]/.test(text)
   }, ZOOKEEPER_MESSAGE),
 )
@@ -127,6 +129,7 @@ export const zooKeeperServersSchema = v.pipe(
 
 const DURATION_MESSAGE = 'expected a duration such as 60s or 5m'
 const DURATION_PATTERN = String.raw`^\s*[\d.][\d.\s]*[mMsShHdD][sSeEcCiInN\s]*$`
+/** Parses a duration, and also accepts blanks, upper case and longer units, as in `30 sec` or `5 Mins`. */
 const parseLenientDuration = (text: string): Millis | undefined => {
   const joined = text.toLowerCase().replace(/\s+/g, '')
   return parseDuration(joined.replace(/(?<=\d)(s|m)(?:ec|in)s?$/, '$1'))

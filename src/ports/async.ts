@@ -36,6 +36,7 @@ export const callWithin = async <T>(
 ): Promise<T> => {
   const signal = clock.deadline(timeout, parent)
   return raceAbort(call(signal), signal).catch((error: unknown) => {
+    // Use the caller's own error only if the time has run out, and not if the parent signal has ended the call.
     throw signal.aborted && !parent?.aborted ? (buildError?.() ?? error) : error
   })
 }
@@ -57,6 +58,7 @@ export const forEachConcurrently = async <T>(
   await Promise.all(Array.from({ length: concurrency }, worker))
 }
 
+/** A timeout whose end can be moved while it runs. */
 export interface ExtendableTimeout {
   /** Aborted when the time is up, or as soon as the parent signal is. */
   readonly signal: AbortSignal

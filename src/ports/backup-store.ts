@@ -86,13 +86,14 @@ export interface ChunkSource extends AsyncIterable<Uint8Array> {
   readonly lasting?: number
 }
 
+/** A lock of the store that expires unless its holder renews it. */
 export interface StoreLease {
   /** Throws `store-locked` if the lock is lost, and the store's errors if kdr cannot tell. */
   check(): Promise<void>
   release(): Promise<void>
 }
 
-/** Object Lock, where the configuration asks for it. */
+/** Controls Object Lock, which keeps objects from being deleted. A store has it if the configuration asks for it. */
 export interface StoreRetention {
   /** Returns the time until which an object that is written now will be locked. The value changes once a day. */
   until(): Instant

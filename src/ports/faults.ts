@@ -6,7 +6,10 @@ import { KdrError } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { NodeRole, NodeState, PlatformKind } from '../model/node.ts'
 
-/** What a platform can do to one node. `wipe` kills it first if it runs; the last four are for containers only. */
+/**
+ * What a platform can do to one node. `freeze` leaves its process running without answering, `wipe` kills it and
+ * empties its disk, `damage` corrupts its files, and `fill` fills its disk. The last four are for containers only.
+ */
 export type NodeFaultAction =
   | 'kill'
   | 'stop'
@@ -60,6 +63,9 @@ const quorum = (role: NodeRole, keptDisks = Number.POSITIVE_INFINITY): FaultReci
   keptDisks,
 })
 const SEQUENCE: FaultRecipe = { hits: 'sequence' }
+
+// In the following tables, each fault has its recipe and the description that users see. A fault with the recipe
+// `SEQUENCE` has code of its own.
 
 /** Faults for every kind of cluster. */
 const COMMON_TABLE = {

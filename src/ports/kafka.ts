@@ -48,7 +48,7 @@ export interface BrokerPing {
   readonly loginRefused?: true
   /** The broker knows neither brokers nor a controller: no controller has reached it since its start. */
   readonly uninformed?: true
-  /** As in `BrokerServerInfo`. Omitted: the broker has not answered. */
+  /** The broker's release of Kafka, as in `BrokerServerInfo`. It is omitted if the broker has not answered. */
   readonly release?: string | null
   /** kdr refused the broker's certificate, which ended at this time. */
   readonly certificateExpiredAt?: Instant
@@ -84,6 +84,7 @@ export interface OffsetResult extends TopicPartition {
   readonly timestamp?: Instant
 }
 
+/** The offset at which a leader epoch ended in a partition, as OffsetForLeaderEpoch reports it. */
 export interface EpochEndResult extends TopicPartition {
   readonly endOffset: Known<bigint>
   readonly epoch: number | null
@@ -240,8 +241,8 @@ export interface KafkaReader {
   /** Tells whether it is proven that no ACL hides a transaction from the result of `transactions`. */
   readonly mayDescribeAllTransactions?: (signal: AbortSignal) => Promise<boolean>
   /**
-   * Lists the ACLs by which a restore marks its fence, which is the DENY ACLs that keep clients out. The list is empty
-   * if the cluster has no ACLs.
+   * Lists the ACLs that show that a restore is keeping clients out of its topics with DENY ACLs (its "fence"). The list
+   * is empty if the cluster has no ACLs.
    */
   readonly fenceMarkers?: (signal: AbortSignal) => Promise<Known<readonly AclBinding[]>>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
@@ -256,7 +257,7 @@ export interface KafkaReader {
     groups: readonly string[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<string, Known<readonly CommittedOffset[]>>>
-  /** By the id of each registered broker. Throws `no-broker-answered`. */
+  /** Reads the release and the certificate of each registered broker, by its id. Throws `no-broker-answered`. */
   servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>
   /**
    * DescribeGroups from the coordinator. A group that does not exist is `Dead`. Never creates `__consumer_offsets`.

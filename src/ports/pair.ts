@@ -1,13 +1,15 @@
-// Bundles the interfaces to the two clusters of a pair, which is a primary cluster and its standby. kdr controls a
-// MirrorMaker that runs on Kafka Connect through `connectors`, and a dedicated one through the platform and its topics.
+// Bundles the interfaces to the two clusters of a pair, which is a primary cluster and the standby that MirrorMaker 2
+// (the mirror) copies it to. If the mirror runs on Kafka Connect, kdr controls it through `connectors`. A dedicated
+// MirrorMaker is controlled through the platform and through its own topics.
 import type { MirrorControl, PairMember, PairSettings } from '../model/pair/pair.ts'
 import type { ConnectorReader } from './services.ts'
 import type { ReadPorts } from './world.ts'
 
+/** One cluster of a pair: its names, and the interfaces that read it. */
 export interface PairSide extends PairMember {
   readonly ports: ReadPorts
   readonly connectors: ConnectorReader
-  /** Configured Connect workers; empty: those of the platform. */
+  /** The configured workers of Kafka Connect. If the list is empty, kdr uses those that the platform runs. */
   readonly connectUrls: readonly string[]
 }
 
@@ -17,14 +19,14 @@ export interface PairPorts {
   readonly standby: PairSide
 }
 
-/** One direction of a pair. */
+/** One direction of the mirror: the cluster that it reads, the one that it writes, and how kdr stops and starts it. */
 export interface MirrorDirection {
   readonly source: PairSide
   readonly target: PairSide
   readonly control: MirrorControl
 }
 
-/** The direction that leads away from the cluster with this alias. */
+/** Returns the direction that copies from the cluster whose alias is `source`. */
 export const getMirrorDirection = ({ settings, primary, standby }: PairPorts, source: string): MirrorDirection =>
   source === primary.alias
     ? { source: primary, target: standby, control: settings.forward }

@@ -21,9 +21,9 @@ export interface RunFolder {
   read(): { readonly lines: readonly string[]; readonly torn: boolean }
   /** Removes an incomplete last line before anything is appended. */
   open(): JournalFile
-  /** Saves evidence in the run's folder, mode 0600. Returns its relative path. */
+  /** Saves a text as a file in the run's folder, with mode 0600. Returns its relative path. */
   evidence(name: string, content: string): string
-  /** Saves bytes unchanged, mode 0600. The file exists only if it is complete. Returns its relative path. */
+  /** Like `evidence`, but streams bytes into the file. The file exists only once it is complete. */
   keep(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
 }
 
@@ -57,11 +57,11 @@ export interface AcquiredLock {
 }
 
 export interface RunLock {
-  /** What the lock covers, as text: a lock file covers one host. */
+  /** Says for people whom the lock keeps out. For example, a lock file keeps out only the processes of one host. */
   readonly covers: string
   /**
-   * Throws `locked` (exit 8) with the holder; `takeOver` is the run whose lock may be taken. A run always gets its own
-   * lock back once its old process has ended.
+   * Takes the lock of a cluster for this run. Throws `locked` (exit 8), naming the holder, if another run has it,
+   * unless `takeOver` names that run. A run always gets its own lock back once its old process has ended.
    */
   acquire(target: TargetIdentity, run: string, takeOver: string | null): Promise<AcquiredLock>
   /** The current holder, and whether its process is still alive (unknown on another host). */

@@ -69,7 +69,7 @@ export interface ConnectorOffset {
   readonly offset: Readonly<Record<string, unknown>> | null
 }
 
-/** `url` is a worker. Errors: as for `ConnectReader`. */
+/** Reads single connectors from the worker at `url`. Its methods throw the same errors as `ConnectReader`. */
 export interface ConnectorReader {
   /** Returns the id of the Kafka cluster that the worker is connected to, or null if it does not say. */
   clusterId(url: string, signal: AbortSignal): Promise<string | null>
@@ -191,7 +191,10 @@ export interface Notifier {
   readonly levels: readonly EscalationLevel[]
   /** A question that waits this long also calls people. */
   readonly answerTimeout: Millis
-  /** Whether the service keeps an alert open until kdr resolves it. Such a service takes one key in each message. */
+  /**
+   * Whether the service of this channel keeps an alert open until kdr resolves it, as PagerDuty does. A message to such
+   * a service can open or resolve only one alert.
+   */
   keepsAlerts(level: number, channel: number): boolean
   /**
    * One attempt. Resolves when the service has accepted the message. Throws `page-failed`, as a `TransientError` if a
@@ -216,12 +219,13 @@ export interface OwnCallResult {
   readonly output: string
 }
 
+/** Runs the command or the HTTP request of a step that a team has added in its configuration. */
 export interface OwnStepExecutor {
   /** Throws `bad-reference` if this machine lacks the program. */
   check(call: OwnCommand | OwnRequest): void
   /** One attempt. A failure is part of the result. */
   execute(call: OwnCommand | OwnRequest, facts: OwnStepFacts, options: OwnCallOptions): Promise<OwnCallResult>
-  /** Whether it runs on this machine. */
+  /** Whether the process of a command still runs on this machine. */
   isRunning(process: OwnStepProcess): boolean
   /** Stops the process group. Returns false if a part of it still runs. */
   stop(process: OwnStepProcess): Promise<boolean>

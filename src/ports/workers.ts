@@ -104,11 +104,13 @@ export interface ProcessIdentity {
   readonly user: string
   readonly host: string
   /**
-   * Needed in addition to the host name, because those repeat (`localhost`, containers): process ids belong to one
-   * machine.
+   * The id of the machine. Host names are not enough to tell machines apart, because they repeat (`localhost`,
+   * containers).
    */
   readonly machine: string
+  /** The pid namespace of the process. */
   readonly namespace: string
+  /** The id of the machine's current boot. */
   readonly boot: string
   readonly pid: number
   readonly processStart: string
@@ -122,8 +124,8 @@ export interface ProcessLiveness {
    */
   isGone(process: ProcessIdentity): boolean
   /**
-   * Whether Kubernetes started this process to replace that one, which it does only after that one has ended. Omitted:
-   * the platform replaces none.
+   * Whether Kubernetes started this process to replace the given one. That proves that the given one has ended. It is
+   * omitted on a platform that replaces no processes.
    */
   readonly replaces?: (process: ProcessIdentity) => boolean
 }

@@ -78,14 +78,15 @@ export interface IncidentLog {
    */
   listBaselines(steps: readonly string[]): readonly { readonly baseline: unknown; readonly hasChanged: boolean }[]
   /**
-   * Stores a baseline for later runs. Set `isDecision` if it is also the result of the current step, which is
-   * journalled anyway.
+   * Stores a baseline for later runs. Set `isDecision` if the baseline is also the result of the current step, because
+   * the journal then has it already.
    */
   keepBaseline(baseline: unknown, about: { readonly isDecision: boolean; readonly showsLoss: boolean }): void
   /** Journals what one source of evidence shows about lost records, if that has changed. */
   recordLoss(finding: LossFinding): void
 }
 
+/** What every step gets: the ports that read, the surveys, and the run's folder. */
 export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {
   /**
    * The few Kafka requests that a step sends itself, because they depend on what it has read. All others are part of a
@@ -94,7 +95,7 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs'>
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
-  /** A fresh survey, or only these aspects, with the rest from the last one. */
+  /** Takes a new survey. With `aspects`, it reads only those parts, and takes the rest from the last survey. */
   survey(aspects?: readonly SurveyAspect[]): Promise<Survey>
   /**
    * Saves redacted evidence in the run's folder and returns its path. A dry run saves nothing, and does not call
@@ -105,17 +106,24 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
   /** The run's folder. The paths that `saveEvidence` and `saveFile` return are relative to it. */
   readonly folder: string
-  /** Whether this run has done the step with this key, also before a resume. A dry run counts what it has rehearsed. */
+  /**
+   * Whether this run has done the step with this key, also before a resume. In a dry run, it tells whether the step
+   * would have been done.
+   */
   readonly hasSettled: (key: string) => boolean
   /** Lists the topics and groups that this run has opened to clients, also before a resume. */
   readonly listOpened: () => readonly Opening[]
   readonly incident: IncidentLog
-  /** For `spellCommands`, where a step writes advice into a file, an error or a finding. */
+  /**
+   * The operator's flags that select the cluster, such as --cluster. A step needs them if it writes a kdr command into
+   * a file, an error or a finding (see `spellCommands`).
+   */
   readonly selection?: CommandSelection | undefined
   /** Shows the progress of long work. It may be called as often as is convenient. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }
 
+/** What a step's `act` gets in addition. `change` has the ports that change the cluster. */
 export interface WriteWorld extends ReadWorld {
   /**
    * Aborted by the first Ctrl-C. An `act` may then stop early, provided that a resume can see on the cluster how far it

@@ -47,6 +47,7 @@ const limitFlagsInHelp = (command: Command, shown: readonly string[]): void => {
   })
 }
 
+/** Gives a commander command the arguments, flags and help texts of its spec. */
 const applySpec = (
   command: Command,
   { arguments: argumentHelp, flags = {}, flagsInHelp, moreHelp, examples }: CommandSpec,

@@ -58,6 +58,7 @@ export const collectRepeated = (value: string, before: readonly string[] | undef
   value,
 ]
 
+/** Parses `--step ID=ANSWER`. The id may begin with `own:`, as it does in the journal. */
 const parseStepFlag = (
   value: string,
   before: readonly (readonly [string, OwnStepAnswer])[] = [],
@@ -126,6 +127,7 @@ export const APPROVAL_FLAGS = {
   '--allow <effects>': {
     help:
       'effects allowed without a question, separated by commas (at a terminal only restart and change): ' +
+      // The first three effects are harmless, and never need an approval.
       EFFECTS.slice(3).join(', '),
     parse: parseEffectsFlag,
   },

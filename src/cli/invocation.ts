@@ -78,6 +78,7 @@ export const readRequestedCluster = ({ globals, options }: Invocation): CommandS
   const given: Readonly<Record<string, unknown>> = { ...options, cluster: name }
   const flags = ['--cluster', ...Object.keys(CLUSTER_FLAGS)].flatMap((syntax) => {
     const [flag = ''] = syntax.split(' ')
+    // Commander stores `--kafka-user` as the option `kafkaUser`.
     const value = given[flag.slice(2).replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase())]
     return value ? [flag, String(value)] : []
   })

@@ -30,7 +30,7 @@ const isOutputFormat = (word: unknown): word is OutputFormat => OUTPUT_FORMATS.s
 /** Returns the command without the program's name, as `recover` or `lab up`. */
 const getCommandPath = (command: Command): string => {
   const words: string[] = []
-  for (let at: Command | null = command; at?.parent; at = at.parent) words.unshift(at.name())
+  for (let current: Command | null = command; current?.parent; current = current.parent) words.unshift(current.name())
   return words.join(' ')
 }
 
@@ -106,7 +106,9 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
 
     const args = command.processedArgs.map(joinArgument)
     const invocation = { argv: argv.slice(2), args, options, globals, terminal, env: host.env, interruption, program }
+    // These paths appear in the commands that kdr suggests, so they must never be hidden as secrets.
     registerPublicNames(Object.values(pick(options, ['config', 'deployment'])).flat())
+    // kdr adds these flags to every command that it suggests.
     refineSelection(terminal, {
       ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),
@@ -145,8 +147,10 @@ const reportFailure = (
 ): number => {
   const print = (failure: unknown): number =>
     printError(terminal, failure, (text, indent, hang) => wrapText(text, terminal.columns, indent, hang))
+  // `commander.help` means that a command was missing, and that commander has already printed the help.
   if (error instanceof CommanderError)
     return error.code === 'commander.help' ? EXIT_CODES.usage.code : print(toUsageError(error, words))
+  // After a signal, any error is probably its consequence, so report the signal instead.
   const cause = interruption.cause()
   if (cause === null) return print(error)
   return print(signalError(cause, interruption.acted()))

@@ -43,6 +43,7 @@ export class Screen {
   readonly #host: NodeJS.Process
   readonly #prepare: (line: string) => ScreenLine
   #footers: readonly Footer[] = []
+  /** The lines of the footer that are on the screen now. `#cursor` is the cursor's column in the last of them. */
   #drawn: readonly ScreenLine[] = []
   #cursor = 0
   #isListening = false
@@ -66,6 +67,7 @@ export class Screen {
     return { refresh: () => this.#draw(), close: () => this.#unpin(footer) }
   }
 
+  /** Removes a footer. The lines of a question stay on the screen, and later output begins below them. */
   #unpin(footer: Footer): void {
     if (!this.#footers.includes(footer)) return
     const last = this.#drawn.at(-1)
@@ -77,6 +79,7 @@ export class Screen {
     this.#draw()
   }
 
+  /** The footer on the screen: the newest question, or else the newest live line. */
   get #shown(): Footer | undefined {
     return this.#footers.findLast(({ isQuestion }) => isQuestion) ?? this.#footers.at(-1)
   }
@@ -129,7 +132,8 @@ export class Screen {
     const differing = lines.findIndex(({ text }, at) => text !== this.#drawn[at]?.text)
     if (differing < 0 && lines.length === this.#drawn.length && cursor === this.#cursor) return
 
-    const from = Math.max(
+    // Redraw at least the last line, both of the old footer and of the new one.
+    const firstToRedraw = Math.max(
       0,
       Math.min(differing < 0 ? lines.length : differing, lines.length - 1, this.#drawn.length - 1),
     )
@@ -138,13 +142,14 @@ export class Screen {
     const width = Math.max(last.width, cursor + 1)
     const text =
       lines
-        .slice(from)
+        .slice(firstToRedraw)
         .map((line) => line.text)
         .join('\n') + ' '.repeat(width - last.width)
 
     const columns = this.#columns
-    const back = `${moveUp(Math.floor((width - 1) / columns) - Math.floor(cursor / columns))}\u001b[${(cursor % columns) + 1}G`
-    this.#host.stderr.write(`${this.#eraseFrom(from)}${text}${back}`)
+    // After the text, move back to the row and column of the cursor. The last line may have wrapped.
+    const moveToCursor = `${moveUp(Math.floor((width - 1) / columns) - Math.floor(cursor / columns))}\u001b[${(cursor % columns) + 1}G`
+    this.#host.stderr.write(`${this.#eraseFrom(firstToRedraw)}${text}${moveToCursor}`)
     this.#drawn = lines
     this.#cursor = cursor
   }

@@ -31,8 +31,11 @@ export interface Interruption extends InterruptSource {
 interface RunProgressState {
   run: string | null
   resumeCommand: Message
+  /** The title of the current step. */
   title: string | null
+  /** The change or the background work that is under way, or null if there is none. */
   effect: string | null
+  /** Whether kdr has begun to change anything. */
   acted: boolean
   finished: boolean
 }
@@ -87,6 +90,7 @@ export const listenForSignals = (host: NodeJS.Process, printError: (text: Messag
   let cause: SignalName | null = null
   let onFirst = () => {}
   const raise = (signal: SignalName): void => {
+    // This is the second signal, so exit at once.
     if (cause !== null) {
       // A finished run has already printed its result.
       if (!state.finished) for (const line of formatForcedExit(state)) printError(line)

@@ -15,7 +15,10 @@ import { escapeControlChars } from '../model/escaping.ts'
 import { type CommandSelection, spellCommand } from '../model/kdr-command.ts'
 import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
-/** The secrets to hide. The set is global, because functions that cut or wrap text also need it. */
+/**
+ * The secrets to hide. `guessedSecrets` are the values of environment variables whose names suggest a secret. The sets
+ * are global, because functions that cut or wrap text also need them.
+ */
 const knownSecrets = new Set<string>()
 const guessedSecrets = new Set<string>()
 const publicNames = new Set<string>()
@@ -34,6 +37,9 @@ export const registerPublicNames = (names: readonly unknown[]): void => register
 
 const redactKnownSecrets: Redactor = (text, kind) => redactor(text, kind)
 
+/**
+ * Throws if a line contains a secret. Short secrets are ignored, because an ordinary word may contain one by chance.
+ */
 const requireNoSecret = (lines: readonly string[]): void => {
   const secrets = [...knownSecrets].filter(({ length }) => length >= UNAMBIGUOUS_SECRET_CHARS)
   const line = lines.find((each) => secrets.some((secret) => each.includes(secret)))
@@ -209,7 +215,7 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
   const stdout = ignoreClosedPipe(host.stdout)
   const stderr = ignoreClosedPipe(host.stderr)
   const environment = host.env
-  const atTerminal = !isEnvEnabled(environment['CI'])
+  const isOutsideCi = !isEnvEnabled(environment['CI'])
   register(guessedSecrets, findEnvSecrets(environment))
 
   const spell = (text: Message): string => spellCommands(text, terminal.selection)
@@ -222,8 +228,8 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
   const terminal: Terminal = {
     format,
     // Check stdin last, because Node opens it only on first access, and that is not needed without a terminal.
-    interactive: atTerminal && stdout.isTTY === true && stderr.isTTY === true && host.stdin.isTTY === true,
-    live: atTerminal && stderr.isTTY === true && environment['TERM'] !== 'dumb',
+    interactive: isOutsideCi && stdout.isTTY === true && stderr.isTTY === true && host.stdin.isTTY === true,
+    live: isOutsideCi && stderr.isTTY === true && environment['TERM'] !== 'dumb',
     colour: shouldUseColour(globals, environment, stderr),
     unicode: supportsUnicode(environment),
     get columns() {
@@ -315,11 +321,16 @@ export const printError = (terminal: Terminal, error: unknown, wrapText = keepOn
   return exitCode
 }
 
+/** Lists the error's code and its chain of causes, for -v. Errors that kdr has not made itself also get their stack. */
 const formatErrorCauses = (error: unknown): readonly string[] => {
   const lines: string[] = []
-  for (let at: unknown = error; at instanceof Error; at = at.cause) {
-    lines.push(at === error ? `code: ${at instanceof KdrError ? at.code : at.name}` : `because: ${at.message}`)
-    const [, ...frames] = at instanceof KdrError ? [] : mapStackToSource(at.stack ?? '').split('\n')
+  for (let current: unknown = error; current instanceof Error; current = current.cause) {
+    lines.push(
+      current === error
+        ? `code: ${current instanceof KdrError ? current.code : current.name}`
+        : `because: ${current.message}`,
+    )
+    const [, ...frames] = current instanceof KdrError ? [] : mapStackToSource(current.stack ?? '').split('\n')
     lines.push(...frames)
   }
   return lines

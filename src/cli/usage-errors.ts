@@ -10,7 +10,7 @@ import { ALL_SCENARIOS } from '../scenarios/index.ts'
 import { formatNamespaceHint } from './flags.ts'
 import { SCENARIO_IDS_TEXT } from './tree.ts'
 
-const GRANT_HINT =
+const APPROVAL_HINT =
   'name the effects that you allow, as in --non-interactive --allow restart,change; --dry-run lists them'
 const DIAGNOSE_HINT = advise`${kdrNext('diagnose')} says what is broken, and changes nothing`
 const UNDO_HINT = advise`${kdrNext('runs', 'show')} lists what the last run has changed; kdr has no command that undoes a run`
@@ -31,8 +31,9 @@ const HINT_BY_COMMAND: ReadonlyMap<string, Message> = new Map([
 
 const NAMESPACE_HINT = formatNamespaceHint('NAME')
 
+/** Hints for flags that people know from other tools. */
 const HINT_BY_FLAG: ReadonlyMap<string, string> = new Map([
-  ...['-y', '--yes', '--auto-approve', '-auto-approve', '--assume-yes'].map((flag) => [flag, GRANT_HINT] as const),
+  ...['-y', '--yes', '--auto-approve', '-auto-approve', '--assume-yes'].map((flag) => [flag, APPROVAL_HINT] as const),
   ['-n', NAMESPACE_HINT],
 ])
 
@@ -48,7 +49,8 @@ const adviseOnCommand = (word: string, argv: readonly string[]): Message | undef
     : HINT_BY_COMMAND.get(word)
 }
 
-const findPointer = ({ code }: CommanderError, quoted: string, argv: readonly string[]): Message | undefined => {
+/** Returns the hint for an error, if kdr has one. `quoted` is the word that commander's message has in quotes. */
+const findUsageHint = ({ code }: CommanderError, quoted: string, argv: readonly string[]): Message | undefined => {
   if (code === 'commander.unknownCommand') return adviseOnCommand(quoted, argv)
   if (code === 'commander.unknownOption') return HINT_BY_FLAG.get(quoted.replace(/=.*/s, ''))
   if (code === 'commander.excessArguments' && argv.includes('-n')) return NAMESPACE_HINT
@@ -67,5 +69,5 @@ export const toUsageError = (error: CommanderError, argv: readonly string[]): Kd
     .split(', ')
     .find((word) => isTypingError(quoted, word))
   const message = problem.replace(/\s*\n\s*/g, ' ') + (meant === undefined ? '' : ` (Did you mean ${meant}?)`)
-  return usageError(message, findPointer(error, quoted, argv) ?? 'kdr --help, or --help after the command')
+  return usageError(message, findUsageHint(error, quoted, argv) ?? 'kdr --help, or --help after the command')
 }

@@ -2,6 +2,8 @@
 //
 // The pods of the Job are called workers. kdr reads their logs, which mix text for people with the JSON lines that kdr
 // prints with --output ndjson. After Ctrl-C, the operator decides whether the Job continues without kdr.
+//
+// `CoordinatorLock` keeps a kdr from starting or removing Jobs once another kdr has taken its run over.
 import process from 'node:process'
 import type { Gate } from '../../engine/events.ts'
 import { parseStoredHint } from '../../engine/old-journals.ts'
@@ -93,7 +95,8 @@ export const followJobToResult = async <T>(
 
   const onEvent = (event: WorkerEvent): void => {
     if (event.type === 'note') {
-      // A note means that the Job is still going on. So an earlier error of a worker has not ended it: only print that.
+      // A note means that the Job is still going on. An earlier error of a worker has then not ended the Job, so print
+      // that error instead of throwing it later.
       if (workerError !== null) task.note(`worker ${workerError.worker}: ${workerError.error.message}`)
       workerError = null
       task.note(event.text)
@@ -108,6 +111,7 @@ export const followJobToResult = async <T>(
   }
 
   const end = await jobs.follow(job, onEvent, AbortSignal.any([signal, hasResult.signal])).catch((error: unknown) => {
+    // kdr itself stops following as soon as it has the result, which is no error.
     if (result !== null) return null
     // Pass on the errors that are clear. The exit `refused` means that the Job could not start.
     if (signal.aborted || isJobGoneOrUnknown(error) || (error instanceof KdrError && error.exit === 'refused'))
@@ -184,11 +188,15 @@ export class CoordinatorLock implements RunLock {
   async assertCoordinator(): Promise<void> {
     if (this.#acquired === null) return
     const { fence: fencingToken, run } = this.#acquired.holder
-    const now = await this.#readHolder(this.#acquired)
-    const isNext = now !== null && now.run === run && now.fence !== fencingToken
-    const last = this.#atEnd === null ? now : await this.#atEnd
-    if (last?.fence === fencingToken && !isNext) return
-    const why = isNext ? `${now.user}@${now.host} leads run ${run} now` : `this kdr no longer leads run ${run}`
+    const currentHolder = await this.#readHolder(this.#acquired)
+    const isRunResumedElsewhere =
+      currentHolder !== null && currentHolder.run === run && currentHolder.fence !== fencingToken
+    // After the run has released the lock, go by who held it at that moment.
+    const lastHolder = this.#atEnd === null ? currentHolder : await this.#atEnd
+    if (lastHolder?.fence === fencingToken && !isRunResumedElsewhere) return
+    const why = isRunResumedElsewhere
+      ? `${currentHolder.user}@${currentHolder.host} leads run ${run} now`
+      : `this kdr no longer leads run ${run}`
     throw new KdrError(why, { code: RUN_TAKEN_CODE, exit: 'locked' })
   }
 
@@ -226,11 +234,11 @@ export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: st
   }
 }
 
-const buildDeleteJobGate = (job: string, remove: string, loses: string): Gate => ({
+const buildDeleteJobGate = (job: string, remove: string, warning: string): Gate => ({
   effect: 'stop',
   ask: 'yes',
   challenge: 'y',
-  text: [`Delete Job ${job}? ${loses} Enter keeps the Job: it finishes without kdr.`],
+  text: [`Delete Job ${job}? ${warning} Enter keeps the Job: it finishes without kdr.`],
   flags: [],
   commands: [remove],
 })
@@ -263,6 +271,7 @@ export const detachOrDeleteJob = async (
 
   const answer = await prompter.approver.ask(
     buildDeleteJobGate(job, jobs.commands.remove(job), task.deleteWarning),
+    // Ctrl-C has already aborted the usual signal, so the question needs a new one.
     new AbortController().signal,
   )
   if (!answer.approved) {

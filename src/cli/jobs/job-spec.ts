@@ -48,9 +48,9 @@ export const isInClusterRequested = ({ options }: PodInvocation): boolean => {
   if (options.inCluster) return true
   const { image, secret, claim, follow, runAs, cpuLimit, mesh } = options
   const flags = { image, secret, claim, follow, 'run-as': runAs, 'cpu-limit': cpuLimit, mesh }
-  const [stray] = Object.keys(omitUndefined(flags))
-  if (stray !== undefined)
-    throw usageError(`--${stray} needs --in-cluster`, `add --in-cluster, or leave out --${stray}`)
+  const [strayFlag] = Object.keys(omitUndefined(flags))
+  if (strayFlag !== undefined)
+    throw usageError(`--${strayFlag} needs --in-cluster`, `add --in-cluster, or leave out --${strayFlag}`)
   return false
 }
 
@@ -140,7 +140,16 @@ const listWorkerVariables = (needsCluster: boolean) =>
 /** Builds the spec of a pod that runs kdr. `config` is the source of config.yaml in a projected volume. */
 export const buildKdrPodSpec = (
   { args, needsCluster, workers, namesCluster, image: ownImage, resources = KDR_POD_RESOURCES }: KdrPodCommand,
-  { account, image, secret, config: own, cluster, folder, scheme = 's3', policy: { user, cpuLimit } }: KdrPodSettings,
+  {
+    account,
+    image,
+    secret,
+    config: podConfig,
+    cluster,
+    folder,
+    scheme = 's3',
+    policy: { user, cpuLimit },
+  }: KdrPodSettings,
   config: KubernetesManifest,
 ) => ({
   // Even a pod that does not read the cluster needs the account, because its cloud role may give access to the bucket.
@@ -166,9 +175,9 @@ export const buildKdrPodSpec = (
         { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
         { name: 'XDG_STATE_HOME', value: '/state' },
         ...(workers === null ? [] : listWorkerVariables(needsCluster)),
-        ...[...new Set([...own.variables, ...(folder === null ? BUCKET_VARIABLES[scheme] : [])])].map((name) => ({
+        ...[...new Set([...podConfig.variables, ...(folder === null ? BUCKET_VARIABLES[scheme] : [])])].map((name) => ({
           name,
-          valueFrom: { secretKeyRef: { name: secret, key: name, optional: !own.variables.includes(name) } },
+          valueFrom: { secretKeyRef: { name: secret, key: name, optional: !podConfig.variables.includes(name) } },
         })),
         ...(folder === null ? PROXY_VARIABLES : []).map((name) => ({
           name,
@@ -195,7 +204,7 @@ export const buildKdrPodSpec = (
   volumes: compact([
     {
       name: 'config',
-      projected: { sources: compact([config, own.options.length > 0 && { secret: { name: secret } }]) },
+      projected: { sources: compact([config, podConfig.options.length > 0 && { secret: { name: secret } }]) },
     },
     { name: 'state', emptyDir: {} },
     { name: 'tmp', emptyDir: {} },
@@ -224,15 +233,15 @@ const findStorageAccount = (env: Invocation['env']): string | undefined =>
   /\bAccountName=([a-z0-9]+)/.exec(env['AZURE_STORAGE_CONNECTION_STRING'] ?? '')?.[1] ?? env['AZURE_STORAGE_ACCOUNT']
 
 /**
- * Builds the settings that all of kdr's pods for a cluster share: their configuration, Secret and backup store. `seen`
- * is the pod policy of the namespace, or null if it is not known. Throws a usage error outside Kubernetes.
+ * Builds the settings that all of kdr's pods for a cluster share: their configuration, Secret and backup store.
+ * `namespacePolicy` is null if it is not known. Throws a usage error outside Kubernetes.
  */
 export const buildKdrPodSettings = (
   invocation: PodInvocation,
   chosen: ChosenCluster,
   store: ChosenStore,
   account: string,
-  seen: NamespacePolicy | null,
+  namespacePolicy: NamespacePolicy | null,
   { withPairs = false } = {},
 ): KdrPodSettings => {
   const location = getKubernetesLocation(chosen.settings.platform)
@@ -244,11 +253,11 @@ export const buildKdrPodSettings = (
   const bucket = parseBucketLocation(store.where)
 
   // The pods of drills get no folder as their store: they run in another namespace, and cannot mount its volume.
-  const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
+  const podStore = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
   // Put the Azure storage account into the configuration. With a workload identity, there is no Secret to name it.
   const storageAccount = bucket?.scheme === 'az' && findStorageAccount(invocation.env)
   const azure = storageAccount && { azure: { account: storageAccount, ...store.settings.azure } }
-  const backup = { ...general, ...cluster.backup, ...azure, store: reached }
+  const backup = { ...general, ...cluster.backup, ...azure, store: podStore }
   const pairs = withPairs ? readPodPairs(invocation, chosen.name) : undefined
   for (const other of pairs?.unreachable ?? [])
     printWrapped(
@@ -278,7 +287,7 @@ export const buildKdrPodSettings = (
     config,
     configText: formatYamlDocuments([config.settings]),
     cluster: name,
-    policy: choosePodPolicy(invocation.options, seen),
+    policy: choosePodPolicy(invocation.options, namespacePolicy),
     scheme: bucket?.scheme,
     folder: bucket ? null : { path: store.where, claim: claim ?? DEFAULT_BACKUP_CLAIM, create: claim === undefined },
   }
@@ -290,6 +299,7 @@ export const formatCreateSecretCommand = ({ namespace, secret, config: { options
     ? null
     : `kubectl -n ${namespace} create secret generic ${shellQuote(secret)} ${options.join(' ')}`
 
+/** If a worker ends with one of these exits, another attempt would end the same way, so the whole Job fails at once. */
 const NON_RETRYABLE_EXITS: readonly ExitName[] = [
   'usage',
   'approvalMissing',
@@ -329,6 +339,7 @@ export const buildIndexedJobSpec = (workers: number, template: KubernetesManifes
   template,
 })
 
+/** The annotation of a pod that has its config.yaml. The downward API turns it into a file. */
 const CONFIG_ANNOTATION = 'kdr.dev/config'
 const CONFIG_ANNOTATION_SOURCE = {
   downwardAPI: {
@@ -345,24 +356,24 @@ const JOB_TTL_SECONDS = 24 * 60 * 60
 export const buildJobManifest = (
   name: string,
   command: WorkerCommand,
-  setting: KdrPodSettings,
+  settings: KdrPodSettings,
   by: { user: string; host: string },
 ): KubernetesManifest => {
   const labels = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/job': name }
   const template = {
     metadata: buildJobPodMetadata(
-      setting.policy,
-      { ...labels, ...buildIdentityLabels(setting) },
-      { [CONFIG_ANNOTATION]: setting.configText },
+      settings.policy,
+      { ...labels, ...buildIdentityLabels(settings) },
+      { [CONFIG_ANNOTATION]: settings.configText },
     ),
-    spec: buildKdrPodSpec(command, setting, CONFIG_ANNOTATION_SOURCE),
+    spec: buildKdrPodSpec(command, settings, CONFIG_ANNOTATION_SOURCE),
   }
   return {
     apiVersion: 'batch/v1',
     kind: 'Job',
     metadata: {
       name,
-      namespace: setting.namespace,
+      namespace: settings.namespace,
       labels,
       annotations: { 'kdr.dev/started-by': `${by.user}@${by.host}` },
     },
@@ -382,6 +393,7 @@ export const readJobWorker = (
   const { env } = invocation
   const [jobToken, index] = [env['KDR_JOB'], Number(env['JOB_COMPLETION_INDEX'] || Number.NaN)]
   const of = invocation.options.workers ?? 1
+  // Outside an Indexed Job, the index is NaN, which is not less than any number.
   if (jobToken === undefined || !(index < of)) throw usageError('--workers needs --in-cluster', hints.machines)
   // Before Kubernetes 1.27, pods lack the label with the Job's UID, so workers of different Jobs could not be told
   // apart.

@@ -96,18 +96,21 @@ interface PodPairs {
 /** Reads the pairs that the cluster belongs to, reduced to what a pod needs to watch their mirror. */
 export const readPodPairs = (invocation: Invocation, cluster: string): PodPairs => {
   const { pairs, clusters } = loadConfig(buildConfigRequest(invocation)).settings
-  const own = Object.entries(pairs ?? {}).flatMap(([name, pair]) => {
+  const clusterPairs = Object.entries(pairs ?? {}).flatMap(([name, pair]) => {
     const names = Object.values(pair.clusters)
     const other = names.find((each) => each !== cluster) ?? ''
     return names.includes(cluster) ? { name, pair, other, kafka: clusters?.[other]?.kafka } : []
   })
 
-  const reached = own.filter(({ kafka }) => kafka?.bootstrap !== undefined && kafka.user === undefined)
+  // A pod has no kubeconfig for the other cluster. So it can neither look up that cluster's addresses, nor read the
+  // Secret of a `user` there.
+  const reachable = clusterPairs.filter(({ kafka }) => kafka?.bootstrap !== undefined && kafka.user === undefined)
   const toText = (length: number) => `${length}ms`
-  const toPodPair = ({ name, pair }: (typeof own)[number]) => {
+  const toPodPair = ({ name, pair }: (typeof clusterPairs)[number]) => {
     const { policy, bookmarks, objectives } = resolvePairSettings(name, pair)
     return {
       clusters: pair.clusters,
+      // The pods only watch the mirror, and never stop or start it.
       mirror: { manual: true, ...(policy !== null && { policy }) },
       bookmarks: { every: toText(bookmarks.every), keep: toText(bookmarks.keep) },
       objectives: { rpo: toText(objectives.rpo) },
@@ -115,9 +118,9 @@ export const readPodPairs = (invocation: Invocation, cluster: string): PodPairs 
   }
 
   return {
-    pairs: Object.fromEntries(reached.map((each) => [each.name, toPodPair(each)])),
-    clusters: Object.fromEntries(reached.map(({ other, kafka }) => [other, { kafka }])),
-    unreachable: own.filter((each) => !reached.includes(each)).map(({ other }) => other),
+    pairs: Object.fromEntries(reachable.map((each) => [each.name, toPodPair(each)])),
+    clusters: Object.fromEntries(reachable.map(({ other, kafka }) => [other, { kafka }])),
+    unreachable: clusterPairs.filter((each) => !reachable.includes(each)).map(({ other }) => other),
   }
 }
 
@@ -128,10 +131,10 @@ export const readPodPairs = (invocation: Invocation, cluster: string): PodPairs 
 export const buildPodConfig = (
   name: string,
   cluster: ConfigSection,
-  { platform, backup, base, home, variables: ofClient, pairs }: PodConfigSources,
+  { platform, backup, base, home, variables: clientVariables, pairs }: PodConfigSources,
 ): PodConfig => {
   const files = new Map<string, string>()
-  const variables = new Set(ofClient)
+  const variables = new Set(clientVariables)
   const moveToSecret = (file: string): string => {
     const path = resolveConfigPath(file, base, home)
     const key = chooseSecretKey(path, files)
@@ -139,27 +142,28 @@ export const buildPodConfig = (
     return key
   }
 
-  const copy = (value: ConfigValue, key: string): ConfigValue => {
+  /** Copies a value. On the way, it moves files into the Secret, and notes the variables that the pods need. */
+  const copyForPod = (value: ConfigValue, key: string): ConfigValue => {
     if (typeof value === 'string') return FILE_KEYS.has(key) ? moveToSecret(value) : value
     if (typeof value === 'number' && DURATION_KEYS.has(key)) return `${value}ms`
-    if (Array.isArray(value)) return value.map((each) => copy(each, ''))
+    if (Array.isArray(value)) return value.map((each) => copyForPod(each, ''))
     if (!isConfigSection(value)) return value
     if (typeof value['file'] === 'string' && Object.keys(value).length === 1)
       return { file: moveToSecret(value['file']) }
     if (typeof value['env'] === 'string' && Object.keys(value).length === 1) variables.add(value['env'])
-    return Object.fromEntries(Object.entries(value).map(([inner, each]) => [inner, copy(each, inner)]))
+    return Object.fromEntries(Object.entries(value).map(([inner, each]) => [inner, copyForPod(each, inner)]))
   }
 
   const sections: ConfigSection = { ...cluster, backup }
-  const own = Object.fromEntries(
-    POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copy(sections[key], key)]])),
+  const clusterSections = Object.fromEntries(
+    POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copyForPod(sections[key], key)]])),
   )
-  const others = copy(pairs?.clusters ?? {}, '') as ConfigSection
+  const otherClusters = copyForPod(pairs?.clusters ?? {}, '') as ConfigSection
 
   return {
     settings: {
-      clusters: { [name]: { platform, ...own }, ...others },
-      ...(Object.keys(others).length > 0 && { pairs: pairs?.pairs }),
+      clusters: { [name]: { platform, ...clusterSections }, ...otherClusters },
+      ...(Object.keys(otherClusters).length > 0 && { pairs: pairs?.pairs }),
     },
     variables: [...variables],
     options: [
@@ -175,30 +179,37 @@ export const buildPodConfig = (
  * Returns the section `kafka` for the login that flags or a client.properties have set, or null if they set none. A
  * client.properties goes into the Secret unchanged, with every file that it names.
  */
-const buildKafkaSection = ({ kind, settings }: ChosenCluster, own?: ClusterSection['kafka']): ConfigSection | null => {
+const buildKafkaSection = (
+  { kind, settings }: ChosenCluster,
+  configured?: ClusterSection['kafka'],
+): ConfigSection | null => {
   const { commandConfig, clientInputs, tls, kafkaUser: user } = settings
   const bootstrap = settings.bootstrap.length > 0 ? { bootstrap: settings.bootstrap } : {}
   if (commandConfig !== undefined) return { ...bootstrap, commandConfig, movedFiles: clientInputs?.files ?? [] }
   if (user !== undefined) {
-    const { cert, key, keystore, keystorePassword, keyPassword, ...trust } = own?.tls ?? {}
+    // The user's Secret has the login, so keep only the certificate authorities.
+    const { cert, key, keystore, keystorePassword, keyPassword, ...trust } = configured?.tls ?? {}
     return { ...bootstrap, ...(tls !== null && { tls: trust }), user }
   }
   return kind !== 'config' && tls !== null ? { ...bootstrap, tls: {} } : null
 }
 
-/** Returns the configuration of this cluster as it is in the file, with the login that is in effect. */
+/**
+ * Returns the configuration of this cluster as it is in the file, with the login that is in effect. In the result,
+ * `general` is the top-level section `backup`, and `base` and `home` resolve relative paths.
+ */
 export const readClusterSections = (invocation: Invocation, chosen: ChosenCluster) => {
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
-  const own = chosen.kind === 'config' ? config.settings.clusters?.[chosen.name] : undefined
+  const configured = chosen.kind === 'config' ? config.settings.clusters?.[chosen.name] : undefined
   // If kdr logs in with `rebuildLogin`, the pods must too. During a restore, kdr keeps clients out with DENY ACLs, and
   // these would also block the usual login.
-  const rebuildLogin = own !== undefined && chosen.settings.isRebuildLogin ? mergeRebuildLogin(own) : null
-  const kafka = buildKafkaSection(chosen, rebuildLogin ?? own?.kafka) ?? rebuildLogin
+  const rebuildLogin = configured !== undefined && chosen.settings.isRebuildLogin ? mergeRebuildLogin(configured) : null
+  const kafka = buildKafkaSection(chosen, rebuildLogin ?? configured?.kafka) ?? rebuildLogin
   return {
     base: getConfigBaseDir(config, request.cwd),
     home: config.home,
-    cluster: { ...own, ...(kafka === null ? {} : { kafka }) },
+    cluster: { ...configured, ...(kafka === null ? {} : { kafka }) },
     general: config.settings.backup ?? {},
   }
 }

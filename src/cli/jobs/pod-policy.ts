@@ -39,17 +39,17 @@ export interface PodPolicy {
 const DEFAULT_POD_USER = 10001
 const DEFAULT_CPU_LIMIT = '1'
 
-/** Combines the flags with the namespace's policy. `seen` is null if kdr could not read that policy. */
+/** Combines the flags with the namespace's policy, which is null if kdr could not read it. */
 export const choosePodPolicy = (
   { runAs, cpuLimit, mesh }: OptionsOf<typeof POD_POLICY_FLAGS>,
-  seen: NamespacePolicy | null,
+  namespacePolicy: NamespacePolicy | null,
 ): PodPolicy => {
-  const user = runAs ?? (seen?.assignsUsers ? 'auto' : DEFAULT_POD_USER)
-  const limit = cpuLimit ?? (seen?.needsCpuLimit ? DEFAULT_CPU_LIMIT : 'none')
+  const user = runAs ?? (namespacePolicy?.assignsUsers ? 'auto' : DEFAULT_POD_USER)
+  const limit = cpuLimit ?? (namespacePolicy?.needsCpuLimit ? DEFAULT_CPU_LIMIT : 'none')
   return {
     user: user === 'auto' ? null : user,
     cpuLimit: limit === 'none' ? null : limit,
-    joinsMesh: mesh === undefined ? seen?.hasMesh === true : mesh === 'join',
+    joinsMesh: mesh === undefined ? namespacePolicy?.hasMesh === true : mesh === 'join',
   }
 }
 

@@ -94,16 +94,17 @@ const openJobJournal = ({ terminal, interruption }: Invocation, localState: Loca
 /** Lists the Jobs for this cluster that were started on this machine and never recorded as gone, newest first. */
 export const listLeftoverJobs = (store: RunStore, cluster: string): readonly RecordedJob[] => {
   const gone = new Set<string>()
-  const left = new Map<string, RecordedJob>()
+  const leftover = new Map<string, RecordedJob>()
   for (const { started, replayed } of listRunsOf(store, JOB_SCENARIO_ID)) {
     const follow = started === null || started.cluster !== cluster ? null : getFollowJobCommand(started.options)
     for (const [key, { status }] of follow === null ? [] : (replayed?.steps ?? [])) {
+      // The key is `job/NAME`, and the entry is `settled` once the Job is gone.
       const job = key.slice(key.indexOf('/') + 1)
       if (status === 'settled') gone.add(job)
-      else left.set(job, { job, follow: follow ?? '' })
+      else leftover.set(job, { job, follow: follow ?? '' })
     }
   }
-  return [...left.values()].filter(({ job }) => !gone.has(job))
+  return [...leftover.values()].filter(({ job }) => !gone.has(job))
 }
 
 const formatFollowCommand = (words: readonly string[], { name }: ChosenCluster, job: string): Message =>
@@ -135,19 +136,19 @@ const reportOtherJobs = async (
   followCommand: (job: string) => Message,
   signal: AbortSignal,
 ) => {
-  const kind = job.slice(0, job.lastIndexOf('-') + 1)
-  const limit = () => AbortSignal.any([signal, AbortSignal.timeout(JOB_API_TIMEOUT_MS)])
-  const own = listLeftoverJobs(localState.store, chosen.name).filter((each) => each.job.startsWith(kind))
-  for (const left of own) {
+  const namePrefix = job.slice(0, job.lastIndexOf('-') + 1)
+  const startDeadline = () => AbortSignal.any([signal, AbortSignal.timeout(JOB_API_TIMEOUT_MS)])
+  const startedHere = listLeftoverJobs(localState.store, chosen.name).filter((each) => each.job.startsWith(namePrefix))
+  for (const left of startedHere) {
     // If the Job's state cannot be read, assume that it is still running.
-    const state = await jobs.runner.state(left.job, limit()).catch(() => 'at-work')
+    const state = await jobs.runner.state(left.job, startDeadline()).catch(() => 'at-work')
     signal.throwIfAborted()
     if (state !== null)
       jobs.note(`Job ${left.job}, which kdr started earlier, is still in the cluster; to follow it: ${left.follow}`)
   }
 
-  const running = await jobs.listRunning(kind, 'other machines have started such a Job', signal, limit())
-  for (const other of running.filter((each) => !own.some((left) => left.job === each.job)))
+  const running = await jobs.listRunning(namePrefix, 'other machines have started such a Job', signal, startDeadline())
+  for (const other of running.filter((each) => !startedHere.some((left) => left.job === each.job)))
     jobs.note(
       advise`Job ${other.job}, which ${other.by ?? 'another kdr'} started, does the same work;
         to follow it: ${followCommand(other.job)}`,
@@ -194,8 +195,8 @@ export const startAndFollowJob = async <T>(
     if (signal.aborted) gone = await detachOrDeleteJob(invocation, jobs.runner, job, task, follow)
     else if (await jobs.removeAfterError(job, error)) {
       gone = true
-      const done = await task.cleanUp()
-      if (done !== '') jobs.note(done)
+      const cleanUpNote = await task.cleanUp()
+      if (cleanUpNote !== '') jobs.note(cleanUpNote)
     }
     endRun(error instanceof KdrError ? error.exit : 'failed', errorMessage(error), gone)
     throw jobs.addSecretHint(error)

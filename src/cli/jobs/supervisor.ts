@@ -99,6 +99,7 @@ const requireSharedStore = async (
 ): Promise<void> => {
   if (folder === null) return
   const { path, claim } = folder
+  // `create` is set if the operator has named no volume claim for the folder.
   if (folder.create)
     throw usageError(
       `${path} is a folder of this machine, and the workers run in the cluster`,
@@ -145,8 +146,8 @@ export const openJobSupervisor = async (
 
   try {
     await requireJobPermissions(chosen.name, runner, interruption.signal)
-    const seen = request.onlyFollows || request.isRebuild ? null : await runner.policy(interruption.signal)
-    const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT, seen)
+    const namespacePolicy = request.onlyFollows || request.isRebuild ? null : await runner.policy(interruption.signal)
+    const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT, namespacePolicy)
     if (!request.onlyFollows) await requireSharedStore(runner, settings, interruption.signal, !request.isRebuild)
 
     const refreshSettings = async (): Promise<KdrPodSettings> => {

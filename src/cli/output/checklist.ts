@@ -52,6 +52,7 @@ export class Checklist {
   readonly #options: ChecklistOptions
   /** The titles of the tasks by key, because most events carry only the key. */
   readonly #titles = new Map<string, string>()
+  /** The keys of the tasks whose preview was marked as routine. */
   readonly #routine = new Set<string>()
   /** The keys of the tasks that have already appeared on the screen. The result of such a task is always shown. */
   readonly #announced = new Set<string>()
@@ -59,7 +60,9 @@ export class Checklist {
   #gate: Gate | null = null
   /** The sentence with which the plan (the list of upcoming changes) describes each task, by the task's key. */
   readonly #planned = new Map<string, string>()
+  /** The urgent follow-ups that have been printed, so that none is printed twice. */
   readonly #shownNeeds = new Set<string>()
+  /** The text of the last printed result. A task that only repeats it gets no line. */
   #lastResult = ''
 
   constructor(options: ChecklistOptions) {
@@ -200,15 +203,18 @@ export class Checklist {
     }
   }
 
+  /** Formats what a task is about to do, in a real run. */
   #formatLivePreview(event: RunEventOfType<'step.preview'>): readonly string[] {
     const { style, verbose, asks } = this.#options
     const { key, effect } = event
     if (event.routine === true) this.#routine.add(key)
     else this.#routine.delete(key)
     if (effect === 'read') return verbose ? this.formatPreview(event) : []
+    // A probe is a test that changes only kdr's own objects, such as its test topic.
     if (effect === 'probe' && !verbose) return []
 
     this.#announced.add(key)
+    // A gate shows the change itself, so the preview is left out. With -v, the checklist adds what the gate lacks.
     const hasGate = !isHarmlessEffect(effect)
     if (asks && (hasGate || isOwnStepKey(key))) return verbose ? this.formatCommands(event.preview.commands) : []
     if (hasGate && !verbose) return []
@@ -219,25 +225,30 @@ export class Checklist {
   #formatAnswer({ by, approved, answer }: RunEventOfType<'gate.answered'>): readonly string[] {
     const { style, verbose, asks, columns } = this.#options
     const gate = this.#gate
+    // A gate with more than one line lists risks or losses below its first sentence.
     const isRisky = gate !== null && (isDestructiveEffect(gate.effect) || listGateLines(gate, false).length > 1)
     const [first, ...more] = isRisky && (by === 'drill' || !asks) ? listGateLines(gate, verbose) : []
     return [
       ...(first === undefined ? [] : this.formatItem(`${style.yellow(style.warn)} ${first}`)),
       ...more.flatMap((text) => wrapText(text, columns(), '      ', '        ')),
+      // `grant` means that flags such as --allow have answered the gate.
       ...(by === 'grant' && (verbose || !approved || (gate !== null && isDestructiveEffect(gate.effect)))
         ? this.indent(approved ? `granted by ${answer}` : answer)
         : []),
     ]
   }
 
+  /**
+   * Formats the result of a task. Without -v, it leaves out routine and repeated results of tasks that change nothing.
+   */
   #formatResult(event: RunEventOfType<'step.settled'>): readonly string[] {
     const { key, effect, detail, brief, seconds, proves, shortfalls = [], followUps = [] } = event
     const { style, verbose } = this.#options
-    const whole = `${this.titleOf(key)}: ${detail}`
+    const fullText = `${this.titleOf(key)}: ${detail}`
     const isRoutine = (event.routine ?? this.#routine.has(key)) && shortfalls.length === 0
-    const isNews = isOwnStepKey(key) || !isHarmlessEffect(effect) || (!isRoutine && whole !== this.#lastResult)
+    const isNews = isOwnStepKey(key) || !isHarmlessEffect(effect) || (!isRoutine && fullText !== this.#lastResult)
     if (!isNews && !verbose && !this.#announced.has(key)) return this.formatUrgentNeeds(event)
-    this.#lastResult = whole
+    this.#lastResult = fullText
 
     // A task that only reads may have found something bad, so its result gets a bullet instead of a tick.
     const isFinding = !verbose && effect === 'read' && proves === null
@@ -255,7 +266,7 @@ export class Checklist {
             '        ',
           ),
     )
-    return [...this.formatItem(`${mark} ${verbose ? whole : (brief ?? whole)}${time}`), ...needs]
+    return [...this.formatItem(`${mark} ${verbose ? fullText : (brief ?? fullText)}${time}`), ...needs]
   }
 
   /** Formats a failed task. Its hint is printed later, with the question that follows or at the end of the run. */
@@ -289,6 +300,7 @@ export class Checklist {
     return this.formatItem(`${mark} ${this.titleOf(key)}: ${result}`)
   }
 
+  /** Keeps the line about a choice back until its step has something to show. With -v, it is printed at once. */
   #holdChoice(text: string): readonly string[] {
     this.headings.holdChoice(this.formatItem(text))
     return this.#options.verbose ? this.headings.take() : []

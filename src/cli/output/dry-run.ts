@@ -40,6 +40,9 @@ class DryRunSteps {
   #task = { effect: '', isListed: false, preview: null as RunEventOfType<'step.preview'> | null }
   /** The current numbered step: whether it has a line yet, and whether one of its tasks could not be evaluated. */
   #step = { number: 0, isListed: true, isUnevaluated: false }
+  /**
+   * The number of tasks that could not be evaluated and got no line, because they need the result of an earlier change.
+   */
   unevaluated = 0
 
   constructor(terminal: Terminal, style: TextStyle, checklist: Checklist, assumesFailure: boolean) {
@@ -50,10 +53,10 @@ class DryRunSteps {
   }
 
   format(event: RunEvent): readonly string[] {
-    const passed = 'number' in event && event.number !== undefined ? this.#passStepsBefore(event.number) : []
-    if (!('key' in event)) return [...passed, ...this.#checklist.format(event)]
+    const skippedSteps = 'number' in event && event.number !== undefined ? this.#passStepsBefore(event.number) : []
+    if (!('key' in event)) return [...skippedSteps, ...this.#checklist.format(event)]
     if (event.type === 'step.started') this.#checklist.format(event)
-    return [...passed, ...this.#list(event.key, this.#formatTask(event))]
+    return [...skippedSteps, ...this.#list(event.key, this.#formatTask(event))]
   }
 
   /** Returns the remaining lines. Call it after the last event. */
@@ -80,6 +83,7 @@ class DryRunSteps {
     return lines
   }
 
+  /** Returns the lines of a task below any headings that are due. Before the first prediction, it adds `ASSUMPTION`. */
   #list(key: string, lines: readonly string[]): readonly string[] {
     if (lines.length === 0) return []
     const { effect, isListed, preview } = this.#task
@@ -110,6 +114,7 @@ class DryRunSteps {
     )
   }
 
+  /** Puts the label `now`, `expected` or `assumed` before a statement. */
   #label(text: string): string {
     if (this.#task.preview?.projected ?? this.#isProjected) return `expected: ${text}`
     return this.#assumesFailure ? `assumed: ${text}` : `${this.#style.green('now:')} ${text}`
@@ -149,6 +154,7 @@ class DryRunSteps {
     }
   }
 
+  /** Formats the change that a task would make. A probe, which tests with kdr's own objects, gets only its title. */
   #formatAction({ key, effect, preview }: RunEventOfType<'step.preview'>): readonly string[] {
     const { verbose } = this.#terminal
     const isPlainProbe = effect === 'probe' && !verbose && !isOwnStepKey(key)
@@ -174,10 +180,12 @@ class DryRunSteps {
     return [...this.#formatLine(key, this.#label(text)), ...details, ...this.#checklist.formatCommands(commands)]
   }
 
+  /** Formats a task that the dry run did not carry out. `gate` is the question that a real run would ask, if any. */
   #formatWithheld(event: RunEventOfType<'step.withheld'>): readonly string[] {
     const { key, gate, evaluated, why, routine } = event
     const { verbose } = this.#terminal
     const { preview } = this.#task
+    // Without a preview, the task could not even work out what it would do.
     if (preview === null) {
       this.#step.isUnevaluated = true
       if (verbose) return this.#formatLine(key, `NOT EVALUATED: ${why}`)
@@ -185,11 +193,13 @@ class DryRunSteps {
       return []
     }
 
+    // The preview of a change is already printed. From here on, the cluster's state is a prediction if it has a gate.
     if (preview.effect !== 'read' || gate !== null) {
       this.#isProjected ||= gate !== null
       return [...this.#formatGate(gate, preview), ...(verbose ? this.#checklist.indent('not done in a dry run') : [])]
     }
 
+    // What remains is a task that would only wait or read.
     if (preview.routine && routine && !verbose) return []
     const { sentence, changes, commands } = preview.preview
     const state = routine && !verbose ? [] : this.#checklist.indent(this.#label(why))
@@ -218,8 +228,8 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
   const steps = new DryRunSteps(terminal, style, checklist, assumesFailure)
   const gates = new Map<string, Gate>()
   let buffered: (readonly string[])[] = []
-  let doing: string | null = null
-  const live = terminal.live ? openLiveLine(terminal, () => doing && `${style.busy} ${doing}`) : null
+  let activity: string | null = null
+  const live = terminal.live ? openLiveLine(terminal, () => activity && `${style.busy} ${activity}`) : null
 
   const printSteps = (): void => {
     const lines = [...buffered, steps.finish()].flat()
@@ -241,8 +251,8 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     isPrinted = true
   }
   const sink = (event: RunEvent): void => {
-    if (event.type === 'step.started') doing = event.title
-    if (event.type === 'step.progress') doing = event.detail
+    if (event.type === 'step.started') activity = event.title
+    if (event.type === 'step.progress') activity = event.detail
     if (event.type === 'step.withheld' && event.gate !== null) gates.set(event.key, event.gate)
 
     if (event.type === 'run.started') printLines(terminal, checklist.format(event))

@@ -14,8 +14,10 @@ export const formatStepNumber = (number: number, total: number): string => `[${n
 export class Headings {
   readonly #style: TextStyle
   #outline: NonNullable<RunEventOfType<'run.started'>['outline']> = []
+  /** The number of the step that the run is in. `#shown` is that of the last heading that was printed. */
   #current: number | null = null
   #shown: number | null = null
+  /** The lines of a phase's title that are not printed yet. `#choice` has those about the branch. */
   #phase: readonly string[] = []
   #choice: readonly string[] = []
 
@@ -48,6 +50,7 @@ export class Headings {
     this.#current = number
   }
 
+  /** Keeps the lines about the branch until the next `take`. They are dropped if the step shows nothing. */
   holdChoice(lines: readonly string[]): void {
     this.#choice = lines
   }

@@ -49,6 +49,7 @@ export const formatJunitXml = (suite: string, cases: readonly Readonly<JunitCase
   )
 }
 
+/** A case counts as an error until an event gives its result. */
 const UNFINISHED = { seconds: 0, result: 'error', message: 'did not finish' } as const
 const PASSED_BEFORE = { result: 'skipped', message: 'passed before the resume' } as const
 
@@ -59,14 +60,14 @@ export const createJunitReport = (): JunitReport => {
   let phase = 'run'
   const suite = () => started?.scenario ?? 'kdr'
 
-  const at = (key: string): JunitCase => {
+  const getCase = (key: string): JunitCase => {
     const found = cases.get(key) ?? { name: key, group: `${suite()}.${phase}`, ...UNFINISHED }
     cases.set(key, found)
     return found
   }
 
-  const settle = (key: string, result: JunitCase['result'], message: string, seconds = 0): void => {
-    cases.set(key, { ...at(key), result, message, seconds })
+  const setResult = (key: string, result: JunitCase['result'], message: string, seconds = 0): void => {
+    cases.set(key, { ...getCase(key), result, message, seconds })
   }
 
   const sink = (event: RunEvent): void => {
@@ -74,19 +75,19 @@ export const createJunitReport = (): JunitReport => {
     else if (event.type === 'phase.started') phase = event.phase
     else if (event.type === 'step.started')
       cases.set(event.key, {
-        ...at(event.key),
+        ...getCase(event.key),
         name: event.title,
         ...(event.passedBefore ? PASSED_BEFORE : UNFINISHED),
       })
-    else if (event.type === 'step.settled') settle(event.key, 'passed', '', event.seconds)
-    else if (event.type === 'step.nothing') settle(event.key, 'skipped', event.why)
-    else if (event.type === 'step.skipped') settle(event.key, 'skipped', event.reason)
-    else if (event.type === 'step.withheld') settle(event.key, 'skipped', event.why)
+    else if (event.type === 'step.settled') setResult(event.key, 'passed', '', event.seconds)
+    else if (event.type === 'step.nothing') setResult(event.key, 'skipped', event.why)
+    else if (event.type === 'step.skipped') setResult(event.key, 'skipped', event.reason)
+    else if (event.type === 'step.withheld') setResult(event.key, 'skipped', event.why)
     else if (event.type === 'step.failed')
-      settle(event.key, event.kind === 'failed' || event.kind === 'refused' ? 'failure' : 'error', event.why)
-    else if (event.type === 'guard.refused') guard(event)
+      setResult(event.key, event.kind === 'failed' || event.kind === 'refused' ? 'failure' : 'error', event.why)
+    else if (event.type === 'guard.refused') addGuardCase(event)
     else if (event.type === 'run.finished')
-      settle(
+      setResult(
         'run',
         event.exitCode === 0 ? 'passed' : 'failure',
         formatRunVerdict(event, started).join('\n'),
@@ -94,10 +95,10 @@ export const createJunitReport = (): JunitReport => {
       )
   }
 
-  const guard = (event: RunEventOfType<'guard.refused'>): void => {
+  const addGuardCase = (event: RunEventOfType<'guard.refused'>): void => {
     const key = `${event.key} ${event.guard}`
-    settle(key, event.forced ? 'skipped' : 'failure', `${event.forced ? 'forced: ' : ''}${event.because}`)
-    cases.set(key, { ...at(key), name: `${event.guard} before ${event.key}`, group: `${suite()}.guards` })
+    setResult(key, event.forced ? 'skipped' : 'failure', `${event.forced ? 'forced: ' : ''}${event.because}`)
+    cases.set(key, { ...getCase(key), name: `${event.guard} before ${event.key}`, group: `${suite()}.guards` })
   }
 
   const listCases = () => [...cases.values()]

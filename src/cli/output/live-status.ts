@@ -49,6 +49,7 @@ export class LiveStatus {
 
   /** Updates the status with an event. `now` is passed in, because a resumed run first replays an old event. */
   update(event: RunEvent, now: Instant): void {
+    // `begin` starts a new activity with its own time. `show` changes the text, and lets the time run on.
     const begin = (title: string, detail: string): void => {
       this.#activity = { title, detail, since: now, endsAt: null }
     }
@@ -115,6 +116,7 @@ export class LiveStatus {
     if (this.#isProved) return null
     const left = this.#rtoEndsAt - now
     if (left < 0) return 'RTO missed'
+    // Round down to whole minutes, except in the last minute.
     return `RTO ${formatRoughDuration(left < minutes(1) ? left : left - (left % minutes(1)))} left`
   }
 }

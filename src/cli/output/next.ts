@@ -34,7 +34,10 @@ export const formatRepair = (
 export const describeNextCommand = ({ text }: AdviceRecord, selection: CommandSelection | undefined): string | null =>
   text.every(isCommandPart) ? null : spellParts(text, selection)
 
-/** Formats the `Next:` lines at the end of a run. */
+/**
+ * Formats the `Next:` lines at the end of a run. If the advice has one `command` to run next, its sentence goes above
+ * that as a note.
+ */
 export const formatNext = (advice: AdviceRecord, layout: AdviceLayout): readonly string[] => {
   if (advice.command === null) return formatRepair(advice.text, layout, 'Next: ', '  ')
   const note = describeNextCommand(advice, layout.selection)

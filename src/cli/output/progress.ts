@@ -23,9 +23,9 @@ const REDRAW_INTERVAL_MS: Millis = 1000
 /** Opens a last line that is rewritten once a second until it is closed. It is hidden while `text` returns null. */
 export const openLiveLine = (terminal: Terminal, text: () => string | null): PinnedFooter => {
   const lines = (): readonly string[] => {
-    const now = text()
+    const line = text()
     // One column shorter than the terminal, so that it never wraps.
-    return now === null ? [] : [clipText(now, terminal.columns - 1, terminal.unicode ? '…' : '...')]
+    return line === null ? [] : [clipText(line, terminal.columns - 1, terminal.unicode ? '…' : '...')]
   }
 
   const { refresh, close } = terminal.pin({ isQuestion: false, lines, cursor: () => 0 })
@@ -45,9 +45,9 @@ export const openLiveLine = (terminal: Terminal, text: () => string | null): Pin
 export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => {
   if (terminal.quiet) return { update: () => {}, close: () => {} }
   let doing = ''
-  let late = false
+  let isDelayOver = false
   const line = terminal.live
-    ? openLiveLine(terminal, () => (late && doing !== '' ? `${style.busy} ${doing}` : null))
+    ? openLiveLine(terminal, () => (isDelayOver && doing !== '' ? `${style.busy} ${doing}` : null))
     : null
 
   const show = (): void => {
@@ -57,7 +57,7 @@ export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => 
   }
 
   const timer = setTimeout(() => {
-    late = true
+    isDelayOver = true
     show()
   }, BUSY_DELAY_MS)
   timer.unref()
@@ -65,7 +65,7 @@ export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => 
   return {
     update: (text) => {
       doing = text
-      if (late) show()
+      if (isDelayOver) show()
     },
     close: () => {
       clearTimeout(timer)
@@ -87,7 +87,7 @@ export interface TransferProgress {
 }
 
 export interface TransferLine extends Pick<StatusLine, 'note' | 'close'> {
-  update(now: TransferProgress): void
+  update(progress: TransferProgress): void
 }
 
 const STATUS_INTERVAL_MS: Millis = 15_000
@@ -133,13 +133,14 @@ export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () =>
   const print = (line: Message): void => printWrapped(terminal, line)
   if (!terminal.live) {
     const timer = setInterval(() => {
-      const now = text()
-      if (now !== null) print(now)
+      const line = text()
+      if (line !== null) print(line)
     }, STATUS_INTERVAL_MS)
     timer.unref()
     return { changed: () => {}, note: print, close: () => clearInterval(timer) }
   }
 
+  // The line appears with the first change. From then on, its timer redraws it once a second.
   let hasChanged = false
   const line = openLiveLine(terminal, () => (hasChanged ? `${style.busy} ${text() ?? ''}` : null))
   return {
@@ -161,8 +162,8 @@ export const openTransferLine = (terminal: Terminal, style: TextStyle, monotonic
     latest === null ? null : formatTransferProgress(latest, monotonic() - began),
   )
   return {
-    update: (now) => {
-      latest = now
+    update: (progress) => {
+      latest = progress
       line.changed()
     },
     note: line.note,
@@ -183,11 +184,11 @@ export const throttleProgress = <T>(
   report: (value: T) => void,
 ): ((value: T) => void) => {
   const interval = isJobWorker(env) ? WORKER_PROGRESS_INTERVAL_MS : JSON_PROGRESS_INTERVAL_MS
-  let last = Number.NEGATIVE_INFINITY
+  let lastReportAt = Number.NEGATIVE_INFINITY
   return (value) => {
     const now = monotonic()
-    if (now - last < interval) return
-    last = now
+    if (now - lastReportAt < interval) return
+    lastReportAt = now
     report(value)
   }
 }

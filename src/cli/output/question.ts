@@ -21,6 +21,7 @@ const MIN_CHANGE_ROWS = 3
 
 const getEllipsis = ({ terminal }: QuestionLayout): string => (terminal.unicode ? '…' : '...')
 
+/** Formats the plan's first line. `endsAt` is the reason why kdr cannot plan to the end, or null if it can. */
 const formatPlanTitle = ({ done, changes, revision, endsAt }: ChangePlan): string => {
   const total = done + changes.length
   const all = endsAt === null ? plural(total, 'change') : `${total} or more changes`
@@ -62,16 +63,17 @@ export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infi
 
   const head = [layout.style.bold(formatPlanTitle(plan))]
   const end = endsAt === null ? [] : [`  kdr cannot plan further yet: ${endsAt}`]
-  const whole = [
+  const unshortened = [
     ...head,
     ...entries.flatMap(({ label, sentence, effect }) =>
       wrapText(`${sentence}${effect}`, columns, label, ' '.repeat(label.length)),
     ),
     ...end.flatMap((text) => wrapText(text.trim(), columns, '  ', '    ')),
   ]
-  if (whole.length <= rows) return { lines: whole, listed: changes }
+  if (unshortened.length <= rows) return { lines: unshortened, listed: changes }
 
   const room = rows - head.length - end.length
+  // If not all changes fit, one row is needed to say how many are left out.
   const shown = entries.length <= room ? entries.length : Math.max(0, room - 1)
   const rest = changes.slice(shown)
   const lines = compact([
@@ -94,6 +96,7 @@ export const formatChange = (
   gate: Gate,
   verbose = terminal.verbose === true,
 ): readonly string[] => {
+  // Skip the line about the loss here, because it is printed separately in red.
   const [sentence, ...details] = listGateLines(gate, verbose).slice(gate.loss === undefined ? 0 : 1)
   return [
     ...(gate.loss === undefined ? [] : wrapText(gate.loss, terminal.columns).map(style.red)),
@@ -129,10 +132,11 @@ export const formatGateScreen = (
   const listPlan = (rows: number): PlanLines =>
     plan !== undefined && showsPlan ? formatPlan(layout, plan, rows) : { lines: [], listed: [] }
   const room = layout.terminal.rows - RESERVED_ROWS - hint.length
-  const whole = formatChange(layout, gate)
-  const change = foldLines(layout, whole, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).lines.length))
+  const unshortened = formatChange(layout, gate)
+  // The change gets the rows that the shortest plan leaves, and the plan then gets the rows that the change leaves.
+  const change = foldLines(layout, unshortened, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).lines.length))
   const { lines, listed } = listPlan(room - change.length)
-  return { lines: [...lines, ...change, ...hint], listed, isFolded: change !== whole }
+  return { lines: [...lines, ...change, ...hint], listed, isFolded: change !== unshortened }
 }
 
 /**

@@ -84,7 +84,7 @@ export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = f
    * Whether to skip this progress event. Counts and quoted log lines change with every poll, so they are printed only
    * every 10 s.
    */
-  const tooSoon = ({ key, at, done, activity }: RunEventOfType<'step.progress'>): boolean => {
+  const shouldSkipProgress = ({ key, at, done, activity }: RunEventOfType<'step.progress'>): boolean => {
     const now = Date.parse(at)
     if ((done !== null || activity) && lastProgress?.key === key && now - lastProgress.at < LOG_PROGRESS_INTERVAL_MS)
       return true
@@ -92,8 +92,9 @@ export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = f
     return false
   }
 
+  /** Returns the lines that only a log gets, because a terminal shows the same in its status line or question. */
   const formatLogOnly = (event: RunEvent): readonly string[] => {
-    if (event.type === 'step.progress' && !tooSoon(event)) {
+    if (event.type === 'step.progress' && !shouldSkipProgress(event)) {
       const clock = started === null ? '' : ` (${formatRtoClock(Date.parse(event.at) - started.at, started.target)})`
       const detail = event.activity ? clipText(event.detail, MAX_ACTIVITY_COLUMNS, style.busy) : event.detail
       const text = `  ${style.busy} ${checklist.titleOf(event.key)}: ${formatStepProgress({ ...event, detail })}${clock}`
@@ -114,6 +115,7 @@ export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = f
   }
 
   const note = (text: string): void => {
+    // The blanks are as wide as the time before the other lines.
     if (!quiet) terminal.err(`         ${text}`)
   }
 

@@ -63,15 +63,13 @@ const getOutcomeLabel = (outcome: PlainWord<JournalOutcome>): string =>
 
 export const formatDurationSeconds = (seconds: number): string => formatDuration(seconds * 1000)
 
-/**
- * Formats the time against its target, as in `RTO 42.0 s of 10 min 00 s`. Once the target is exceeded, it adds `OVER`.
- */
+/** Formats the time against its target, as in `RTO 42 s of 10 min`. Once the target is exceeded, it adds `OVER`. */
 export const formatRtoClock = (elapsed: Millis, targetSeconds: number): string => {
   const over = elapsed > targetSeconds * 1000 ? ', OVER' : ''
   return `RTO ${formatDuration(elapsed)} of ${formatDurationSeconds(targetSeconds)}${over}`
 }
 
-/** Formats a mark such as `RTO 2 h 00 min of 4 h 00 min: 50 % used`, with the loss that is known at that time. */
+/** Formats a mark such as `RTO 2 h of 4 h: 50 % used`, with the loss that is known at that time. */
 export const formatRtoUsage = ({
   percent,
   elapsedSeconds,
@@ -159,16 +157,18 @@ export const formatResumeCommand = ({
   run,
   options,
 }: RunEventOfType<'run.started'>): Message => {
+  // A Job in the cluster and a prune of backups both have the platform `store`. For a prune, `cluster` names the store.
   if (platform === 'store') return getFollowJobCommand(options) ?? formatPruneAgainHint(cluster)
   if (platform === 'simulated') return kdr('drill', scenario, '--simulated')
   return scenario === VERIFY_RUNBOOK_ID ? kdr('verify') : kdr('runs', 'resume', run)
 }
 
+/** Returns the first words of a run's ending, such as `RECOVERED and verified`. */
 const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: RunKind): string => {
   const { cause, missedTargets } = finished.verdict
   if (cause === 'incomplete') return 'RECOVERED, but the restore is INCOMPLETE'
-  const other = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
-  if (other !== undefined) return other
+  const successLabel = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
+  if (successLabel !== undefined) return successLabel
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
   if (dryRun && finished.outcome === 'unknown') return 'DRY RUN: kdr cannot see what it needs'
   if (dryRun) return 'DRY RUN: kdr would refuse this recovery'
@@ -219,6 +219,8 @@ const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.st
     return Number.isNaN(elapsed) ? null : `Time: ${formatDuration(elapsed)} so far; ${rto}`
   }
   const verdict = finished.verdict.missedTargets.includes('rto') ? 'TARGET MISSED' : 'target met'
+
+  // If earlier runs have tried to repair the same failure (the incident), also show the time since the first of them.
   const earlierSeconds = (Date.parse(started.at) - Date.parse(finished.verdict.incident?.startedAt ?? '')) / 1000
   if (earlierSeconds > 0) {
     const total = earlierSeconds + rtoSeconds
@@ -239,6 +241,7 @@ const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.starte
   const isFinal = outcome === 'recovered' && !isIncomplete(judged)
   const loss = readLoss(finished)
   const records = formatLostRecords(loss)
+  // `rpoSeconds` is the length of the period whose records are lost, if the run has measured one.
   if (rpoSeconds) {
     const isAccepted = lossAccepted.length > 0
     const acceptance = isAccepted ? ', as accepted' : ', which no one has accepted'
@@ -354,6 +357,7 @@ export const formatRunEnding = (
   layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
 ): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
+  // Point to the run's record, unless the next command is its report anyway.
   const isReportNext = isMeasuredRun(started) && finished.hint === null && isRunFinal(finished)
   const record = compact([
     !dryRun && !isReportNext && finished.run !== '' && advise`Record: ${kdr('runs', 'show', finished.run)}`,

@@ -59,11 +59,13 @@ export const measureColumns = (text: string): number => countColumns(stripColour
  */
 const KUBECTL_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+ )*?(?:patch|taint|delete node) .*)$/
 
+/** Matches the same for a `kafka-storage format` command. */
 const FORMAT_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )([^:]*kafka-storage\S* format -.*)$/
 
 /** Matches a kubectl command without a sentence before or after it. */
 const BARE_KUBECTL_PATTERN = /^kubectl (?!.*[,;.:] )/
 
+/** Splits a text at the places where a line may break. A command counts as one word. */
 const splitIntoWords = (text: string): readonly string[] => {
   if (BARE_KUBECTL_PATTERN.test(text)) return [text]
   const [, prose = text, ...command] =
@@ -81,18 +83,18 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   const lines: string[] = []
   let line = indent
   let used = measureColumns(indent)
-  let empty = true
+  let isLineEmpty = true
   for (const word of splitIntoWords(sanitiseText(text))) {
-    const more = measureColumns(word)
-    if (!empty && used + 1 + more > width) {
+    const wordColumns = measureColumns(word)
+    if (!isLineEmpty && used + 1 + wordColumns > width) {
       lines.push(line)
       line = hang
       used = measureColumns(hang)
-      empty = true
+      isLineEmpty = true
     }
-    line += empty ? word : ` ${word}`
-    used += empty ? more : more + 1
-    empty = false
+    line += isLineEmpty ? word : ` ${word}`
+    used += isLineEmpty ? wordColumns : wordColumns + 1
+    isLineEmpty = false
   }
 
   return [...lines, line]

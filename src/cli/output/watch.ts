@@ -25,14 +25,15 @@ const openScreen = (
   return (lines) => {
     // A terminal without a known size reports 0 columns.
     const columns = stdout.columns || terminal.columns
+    // Keep one row free for the cursor, or the screen would scroll.
     const maxRows = (stdout.rows || 24) - 1
     const shown: string[] = []
     let used = 0
     for (const line of lines) {
-      const more = countScreenRows(line, columns)
-      if (used + more > maxRows) break
+      const lineRows = countScreenRows(line, columns)
+      if (used + lineRows > maxRows) break
       shown.push(line)
-      used += more
+      used += lineRows
     }
     terminal.redraw(rows, shown)
     rows = used
@@ -106,11 +107,11 @@ const createViewPrinter = async <View>(
     }
   }
 
-  let before: string | null = null
+  let lastKey: string | null = null
   return (view) => {
-    const now = key(view)
-    if (now === before) return
-    before = now
+    const currentKey = key(view)
+    if (currentKey === lastKey) return
+    lastKey = currentKey
     if (terminal.format === 'ndjson') terminal.json(json(view))
     else terminal.out(line(view))
   }
@@ -134,23 +135,24 @@ export const watchUntilQuit = async <View>(
   // Every connection of a poll listens to this signal. Lift the limit, or Node would warn of a leak.
   setMaxListeners(0, signal)
 
-  let last: View | null = null
+  let lastView: View | null = null
   try {
     for (;;) {
       const view = await source.poll(signal)
       if (view !== null) {
-        last = view
+        lastView = view
         show(view)
       }
       await clock.sleep(interval, signal)
     }
   } catch (error) {
     if (!signal.aborted) throw error
-    if (last === null) {
+    if (lastView === null) {
+      // The operator has pressed a key before the first view. Treat that as Ctrl-C, so that kdr exits as interrupted.
       if (!interruption.signal.aborted) interruption.raise('SIGINT')
       throw error
     }
-    return source.exit(last)
+    return source.exit(lastView)
   } finally {
     restoreTerminal()
   }

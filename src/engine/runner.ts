@@ -3,6 +3,7 @@
 //
 // 1. Take the lock of the cluster, and write the start or the resume to the journal.
 // 2. For a new run without a terminal, make a dry run first (the preflight), to find refusals and missing flags.
+//    The engine's word for a dry run is "rehearsal".
 // 3. For a new run, save a survey, which is one reading of the cluster's state.
 // 4. Execute the steps in order (walk.ts and live.ts).
 // 5. Whether the steps have succeeded or not: judge the result, undo temporary changes, choose the advice, run the
@@ -330,8 +331,9 @@ const runLocked = async (
   const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']) }
   const context = new RunContext(deps, folder, journal, past, parts, earlier)
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
-  // At a terminal, each question comes with the list of the remaining changes. Without one, kdr needs that list only to
-  // name all losses that lack their approval flags.
+  // At a terminal, each question comes with the list of the remaining changes. A run without a terminal needs that list
+  // only if it stops at a loss that no flag approves. kdr then names the later losses too, so that the operator can add
+  // all flags at once.
   context.planFrom =
     deps.approver.needsPlan === true ? createPlanner(context) : (change) => planUngrantedLoss(context, change)
   const pager = startPaging(context)
@@ -354,7 +356,8 @@ const runLocked = async (
       weaveOwnSteps(parts, deps.ownSteps),
       createLiveInterpreter(context, (step, key) => ownStepRunner.run(step, key)),
     )
-    // A resume may no longer visit an item of a loop. Run the team's own steps for it, and note its unfinished changes.
+    // A resumed run skips the items of a loop that need no more work, such as a broker that is healthy by now. Run the
+    // team's own steps that are still due for those items, and note the changes whose end was never journalled.
     await ownStepRunner.runLeftovers()
     noteOpenIntents(context)
   }
@@ -365,8 +368,9 @@ const runLocked = async (
   )
   stopRtoWatch()
 
-  // A restore that ends early may leave its fence behind, the DENY ACLs that keep clients out. The result then says so.
   const stoppedAt = thrown === null ? undefined : findStepPosition(deps.scenario.outline, journal.stepNumber)
+  // A restore that ends early may leave the DENY ACLs behind that keep clients out. `reportRemainingFence` adds that to
+  // the result. This "fence" has nothing to do with the lock's fencing token.
   const judged =
     thrown === null
       ? judgeCompletedRun(context)

@@ -133,8 +133,8 @@ export interface RecordReadJob {
   /** The list to which the reader adds the reasons why the backup is incomplete, apart from gaps. */
   readonly incomplete: string[]
   /**
-   * Called if Kafka has deleted records without which the backup is inconsistent for an application. It may throw, to
-   * stop the backup.
+   * Called if Kafka has deleted or compacted records before kdr could read them, and an application needs them to be
+   * consistent at the backup's end offsets (the "cut"). It may throw, to stop the backup.
    */
   readonly onCutLost: (application: InconsistentApplication) => void
 }

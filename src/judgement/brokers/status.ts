@@ -33,7 +33,10 @@ export interface BrokerStatus {
  */
 export const BROKER_STARTUP_MS = minutes(2)
 
-/** True only if a live coordinator reports a quorum. Without one, registrations and metadata mean nothing. */
+/**
+ * Whether ZooKeeper or the KRaft controllers are known to have a quorum. Without one, the brokers' registrations and
+ * the metadata may be out of date.
+ */
 export const hasQuorum = (survey: Survey): boolean =>
   survey.coordination.known && isKnownTrue(survey.coordination.value.quorum)
 

@@ -1,7 +1,9 @@
-// The lists of guards that run before a broker or a quorum node stops or starts, and those guards among them that
-// protect the quorum. A guard is a safety check that returns a refusal or null. A stop is dangerous because it takes
-// replicas and votes away, and a start because a broker that lacks records may become leader. A guard also refuses if
-// it lacks information.
+// Lists the guards that run before a broker or a node of the quorum stops or starts. A guard is a safety check that
+// returns a refusal or null. The guards that protect the quorum are defined here too; the others come from
+// partitions.ts and platform.ts.
+//
+// A stop is dangerous because it takes replicas and votes away. A start is dangerous because a broker that lacks
+// records may become leader. A guard also refuses if it lacks information.
 //
 // Users know some guards by an id: G2 is the guard against stale and empty disks, and G5 protects the quorum's
 // majority. The engine runs all guards once more on a fresh reading of the cluster right before it acts.
@@ -166,7 +168,10 @@ export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({
   check: checkQuorumBeforeStop,
 })
 
-/** Checks a stop like a start, if the platform starts every stopped node again. */
+/**
+ * Checks before a stop that the broker's next start cannot cause an unclean election. This is needed if the platform
+ * restarts a stopped node by itself, because kdr then gets no chance to check that start.
+ */
 const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   findBrokerNode(now, target.broker)?.restartPolicy === 'always' ? checkUncleanKnown(now, target) : null
 
@@ -183,7 +188,10 @@ const buildStopGuards = <T extends BrokerTarget>(replicaGuard: Guard<T>): readon
 /** Returns the guards for the stop of a broker, including one that hangs. */
 export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(minIsrGuard())
 
-/** Returns the guards for the stop of a hung process, while several brokers are dead. */
+/**
+ * Returns the guards for the stop of a hung process, while several brokers are dead. `checkNotSurvivor` refuses if the
+ * broker may still serve, because it may then have the last in-sync replicas.
+ */
 export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
   buildStopGuards<T>({ name: MIN_ISR_GUARD, check: checkNotSurvivor })
 
@@ -503,7 +511,10 @@ export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<
 
 // The last guards are for a KRaft quorum that is rebuilt from a copy of its metadata log.
 
-/** Refuses to stop or overwrite controllers that have a quorum and may know this cluster (G5). */
+/**
+ * Refuses to stop or overwrite controllers that have a quorum, unless they are proven to have lost this cluster's
+ * metadata (G5).
+ */
 export const intactQuorumGuard = <T>(): Guard<T> => ({
   name: MAJORITY_GUARD,
   check: (now) => {
@@ -511,6 +522,7 @@ export const intactQuorumGuard = <T>(): Guard<T> => ({
     if (!status.known) return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${status.why}`, [])
     const { hasQuorum, members: nodes, majority } = status.value
     const mayHaveLog = nodes.filter(({ disk }) => disk !== 'blank').length >= majority
+    // `explainForgetfulQuorum` returns that proof, or null if there is none.
     if (hasQuorum === false || explainForgetfulQuorum(now) !== null || (hasQuorum === null && !mayHaveLog)) return null
     return hasQuorum === null
       ? buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', listNames(nodes))

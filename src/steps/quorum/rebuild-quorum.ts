@@ -8,8 +8,11 @@
 // one of those as the best copy.
 //
 // A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A "held" node
-// is one that kdr keeps stopped, and a "set" is a StatefulSet. The "seal" consists of the records that kdr appends to
-// the copy, in the later epoch.
+// is one that kdr keeps stopped, and a "set" is a StatefulSet.
+//
+// The "seal" consists of the records that kdr appends to the copy in step 3. Their later epoch keeps every old
+// controller from leading the new quorum. They may also take replicas that lack records out of the ISR, and switch
+// unclean leader election off.
 
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
@@ -344,6 +347,7 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
       const backup = findBackupCommand(now)
 
       const resolveTo = (target: InstallTarget) => {
+        // Volume claims whose volumes are gone must be replaced before the copy can be written.
         const lostClaims = target.members.flatMap((name) => planOperatedStart(now, name)?.lostClaims ?? [])
         return { target: { ...target, lostClaims } }
       }
@@ -372,7 +376,8 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
     expect: projectInstalled,
     summary: (_, { members, source }) => `${source} is on ${joinTruncated(members)}`,
   })
-  // A resumed run that has skipped this step has no plan, and uses the doubt of the first comparison.
+  // `doubt` returns why the chosen copy may have cost records, or null. A resumed run that skips this step has no plan,
+  // so it takes the answer from step 1, which has compared the copies.
   const doubt = () => (prepared === null ? (compared.valueOrNull()?.doubt ?? null) : prepared.plan.doubt)
   return { step, doubt }
 }
@@ -412,6 +417,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       const members = listNames(stopped).toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
       if (members.length === 0) return { nothing: 'every controller runs' }
 
+      // A controller whose disk has other metadata than this cluster's must not start.
       const withoutCopy = isQuorumBack(now) ? [] : await listForgetfulControllers(world, now)
       if (withoutCopy.length > 0)
         return {

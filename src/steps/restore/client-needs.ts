@@ -37,7 +37,10 @@ interface ClientFacts {
   readonly statefulGroups: readonly string[]
   /** The topics that no fence protects. */
   readonly unfenced: readonly string[]
-  /** The topics and groups that clients have used during the restore, or that the fence has closed to them. */
+  /**
+   * The topics and groups whose clients have met the restore: a client has used them before they were restored, or the
+   * fence has refused it.
+   */
   readonly met: { readonly topics: readonly string[]; readonly groups: readonly string[] }
   /** When clients were refused, or null if the cluster has no authorizer. */
   readonly refusal: RefusalPeriod | null
@@ -103,7 +106,12 @@ const listNeedsBeforeOpening = (facts: ClientFacts): readonly FollowUp[] =>
     },
   ]).map((need) => ({ ...need, when: 'before-opening', command: null }))
 
-const listNeedsAfterOpening = ({ outsideConnect, met, refusal, idleGroups }: ClientFacts): readonly FollowUp[] =>
+const listNeedsAfterOpening = ({
+  outsideConnect,
+  met: affected,
+  refusal,
+  idleGroups,
+}: ClientFacts): readonly FollowUp[] =>
   compact<Omit<FollowUp, 'command'>>([
     {
       kind: 'restart-clients',
@@ -112,7 +120,7 @@ const listNeedsAfterOpening = ({ outsideConnect, met, refusal, idleGroups }: Cli
         refusal !== null &&
           'Also restart every client that was refused: an authorization error is final for many of them',
       ]).join('. '),
-      ...met,
+      ...affected,
     },
     outsideConnect.length > 0 && {
       kind: 'start-connect',
@@ -161,8 +169,10 @@ export const showClientNeeds = (
     const metadata = await readChosenMetadata(progress.result, world)
     const { fenced, groups, connect, decidedAt } = progress.order.value()
 
-    // Three kinds of topics are not ready: `planned` ones are not loaded yet, `unrestored` ones got a client's records
-    // too early, and `unconfirmed` ones wait until the operator confirms that the Connect workers are stopped.
+    // Three kinds of topics are not ready:
+    // - `planned` topics are not loaded yet.
+    // - `unrestored` topics were written to by a client before their records were restored.
+    // - `unconfirmed` topics wait until the operator confirms that the Connect workers are stopped.
     const { unrestored, unconfirmed, planned } = progress.next(world)
     const times = fence.readTimes()
 

@@ -8,6 +8,7 @@ import {
   readdirSync,
   readFileSync,
   renameSync,
+  rmdirSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
@@ -198,8 +199,9 @@ const tryClaim = (file: string, lab: string): boolean => {
  * `offsets` from there is free. Throws `no-free-ports`.
  */
 export const claimLabPorts = async (lab: string, offsets: readonly number[]): Promise<number> => {
-  mkdirSync(getClaimsFolder(), { recursive: true, mode: 0o700 })
   for (let base = FIRST_PORT; base < LAST_PORT; base += PORTS_PER_BLOCK) {
+    // Another kdr removes the folder when it releases the last claim, which may happen during this loop.
+    mkdirSync(getClaimsFolder(), { recursive: true, mode: 0o700 })
     if (!tryClaim(join(getClaimsFolder(), String(base)), lab)) continue
     if (await arePortsFree(offsets.map((offset) => base + offset))) return base
     rmSync(join(getClaimsFolder(), String(base)), { force: true })
@@ -218,6 +220,10 @@ export const releaseLabPorts = (lab: string): void => {
     const file = join(getClaimsFolder(), name)
     if (readClaim(file)?.lab === lab) rmSync(file, { force: true })
   }
-  // Removes the folder when no claims are left.
-  if (readdirSync(getClaimsFolder()).length === 0) rmSync(getClaimsFolder(), { recursive: true, force: true })
+  try {
+    // This removes only an empty folder, so the claim that another kdr is writing just now stays.
+    rmdirSync(getClaimsFolder())
+  } catch {
+    // Other labs have claims, or another kdr has removed the folder.
+  }
 }

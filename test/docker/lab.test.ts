@@ -69,6 +69,10 @@ describe('a Kafka test cluster in Docker (kdr lab)', () => {
         code: 'lab-exists',
         exit: 'usage',
       })
+      await expect(startLab(makeLabOptions(name, { with: ['schema-registry'] }))).rejects.toMatchObject({
+        code: 'lab-exists',
+        message: expect.stringContaining('without schema-registry'),
+      })
       expect(await listLeftovers(name)).toEqual(found)
     } finally {
       await takeLabDown(name, home)

@@ -136,7 +136,7 @@ const testContainerFaults = (getLab: () => DockerRegistryLab): void => {
         60_000,
       )
       const diagnosis = await runDiagnose(lab)
-      expect(diagnosis).toMatchObject({ verdict: 'multi-broker' })
+      expect(diagnosis.verdict, JSON.stringify(diagnosis)).toBe('multi-broker')
     } finally {
       for (const id of [1, 2]) await repair(`kafka-${id}`)
     }

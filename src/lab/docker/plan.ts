@@ -64,7 +64,7 @@ const COMPOSE_SERVICES = {
 } as const satisfies Readonly<Record<LabService, readonly string[]>>
 
 /** Lists the compose services in start order. Registries come first, because the others read their schemas there. */
-const listComposeServices = (services: readonly LabService[]) =>
+export const listComposeServices = (services: readonly LabService[]) =>
   LAB_SERVICES.filter((each) => services.includes(each)).flatMap((each) => COMPOSE_SERVICES[each])
 
 /** Ports that a lab publishes on the engine's host, as offsets from its base. */

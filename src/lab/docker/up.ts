@@ -1,7 +1,7 @@
 // Starts a lab, which is a disposable Kafka cluster for drills and tests, in Docker. It is the compose file that kdr
 // ships, made small, as a project of its own. The quorum starts first, then the brokers, then the services. After any
 // failure or interruption, kdr removes the containers, networks and volumes of that project.
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { waitForComposeServices } from '../../adapters/docker/control.ts'
 import { generateClusterId } from '../../adapters/system/cluster-id.ts'
@@ -38,7 +38,7 @@ import {
   toLabProjectName,
   writeDockerLab,
 } from './lab-file.ts'
-import { type DockerLabPlan, listDockerPortOffsets, planDockerLab } from './plan.ts'
+import { type DockerLabPlan, listComposeServices, listDockerPortOffsets, planDockerLab } from './plan.ts'
 import { openLabEngine, removeDockerLab } from './project.ts'
 import { startDockerPair } from './standby.ts'
 
@@ -103,6 +103,16 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
   progress(`${DOCKER_APP_SERVICE} serves after ${elapsed()}`)
 }
 
+/** Throws `lab-exists` if the options ask for a service that the existing lab does not have. */
+const requireServices = async ({ kafka, files }: DockerLabFile, { name, with: requested = [] }: LabUpOptions) => {
+  if (requested.length === 0) return
+  const { parse } = await import('yaml')
+  const { services } = parse(readFileSync(files[0] ?? '', 'utf8')) as { readonly services: object }
+  const missing = requested.filter((each) => listComposeServices([each]).some((service) => !(service in services)))
+  if (missing.length > 0)
+    throw labExistsError(name, `Kafka ${kafka} without ${missing.join(' and ')}`, `${kafka} with it`)
+}
+
 /**
  * Starts a lab in Docker, and resolves when every broker lists all brokers. It starts no Docker daemon and installs
  * nothing. Throws `docker-missing`, `compose-missing`, `image-missing`, `image-not-built`, `lab-exists`, `lab-busy`,
@@ -119,7 +129,10 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     () => readDockerLab(getLabStateFile(folder)),
     removeDockerLab,
   )
-  if (existing?.kafka === release.version) return requireSameStandby(folder, options)
+  if (existing?.kafka === release.version) {
+    await requireServices(existing, options)
+    return requireSameStandby(folder, options)
+  }
   if (existing !== null) throw labExistsError(name, `Kafka ${existing.kafka}`, release.version)
 
   const services = options.with ?? []

@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { basename, delimiter, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { pollUntilTrue } from '../adapters/system/clock.ts'
+import { pollUntilTrue, systemClock } from '../adapters/system/clock.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
 import { findProgram, runProgram, startProgram } from '../adapters/system/programs.ts'
 import { errorMessage, KdrError, usageError } from '../errors.ts'
@@ -387,7 +387,7 @@ export const ensureClassArchive = async (
     mkdirSync(root, { recursive: true })
     folder = mkdtempSync(join(root, `.${version}-`))
     renameSync(
-      await recordClassArchive(input, folder, AbortSignal.any([signal, AbortSignal.timeout(RECORDING_TIMEOUT_MS)])),
+      await recordClassArchive(input, folder, AbortSignal.any([signal, systemClock.deadline(RECORDING_TIMEOUT_MS)])),
       file,
     )
     return file

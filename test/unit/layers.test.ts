@@ -100,6 +100,11 @@ describe('the source', () => {
     )
   })
 
+  it('never uses AbortSignal.timeout, whose timeout Node 20 can lose in a garbage collection', () => {
+    const users = files.filter((file) => readFileSync(path.join(SRC, file), 'utf8').includes('AbortSignal.timeout('))
+    expect(users).toEqual([])
+  })
+
   it('has no import cycles, including type imports and dynamic imports', () => {
     const of = new Map(
       files.map((file) => [file, new Set(own.flatMap((each) => (each.file === file ? [each.what] : [])))]),

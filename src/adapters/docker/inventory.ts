@@ -3,6 +3,7 @@
 // list of containers shows no change.
 import { raceAbort } from '../../ports/async.ts'
 import { minutes } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 import { type DockerContainer, listProjectContainers } from './containers.ts'
 import type { DockerEngine } from './engine.ts'
 
@@ -39,7 +40,7 @@ export const createContainerInventory = (engine: DockerEngine, project: string):
     inspectAll: (signal) => list(signal, []),
     update: (signal) => {
       signal.throwIfAborted()
-      updating ??= list(AbortSignal.any([closed.signal, AbortSignal.timeout(LIST_TIMEOUT_MS)]), last.all).finally(
+      updating ??= list(AbortSignal.any([closed.signal, systemClock.deadline(LIST_TIMEOUT_MS)]), last.all).finally(
         () => {
           updating = null
         },

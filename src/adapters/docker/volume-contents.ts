@@ -15,6 +15,7 @@ import { raceAbort } from '../../ports/async.ts'
 import { formatInstant, MIB, seconds } from '../../units.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas } from '../log-dir/replicas.ts'
 import type { DirectoryReader } from '../nodes/data-folders.ts'
+import { systemClock } from '../system/clock.ts'
 import { isTopicPartitionFolder } from '../system/platforms.ts'
 
 export interface VolumeData {
@@ -162,7 +163,7 @@ export const describeVolumeData = async (
   const key = `${path} ${changedAt}`
   const reading = logEnds.get(key) ?? readLogDirReplicas(path).then(formatLogEnds)
   logEnds.set(key, reading)
-  const ends = await raceAbort(reading, AbortSignal.timeout(LOG_END_TIMEOUT_MS)).catch(async () => {
+  const ends = await raceAbort(reading, systemClock.deadline(LOG_END_TIMEOUT_MS)).catch(async () => {
     const checkpoint = await readFile(join(path, HIGH_WATERMARK_FILE), 'utf8')
     return `log end offsets not read, high watermarks ${sumBy(checkpoint.match(/ \d+$/gm) ?? [], Number)} in all`
   })

@@ -22,6 +22,7 @@ import {
 } from '../nodes/data-folders.ts'
 import { hasKafkaRole, listNodeDataPaths } from '../nodes/environment.ts'
 import type { ListenerChoice } from '../nodes/listeners.ts'
+import { systemClock } from '../system/clock.ts'
 import { isInsideFolder, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { createChunkCollector, readTarEntries, type TarEntry, type TarReadOptions } from '../system/tar.ts'
 import type { ComposeService } from './compose.ts'
@@ -105,7 +106,7 @@ const runDf = async (
 ): Promise<DataFolderSpace> => {
   const by = `df of ${path} in ${container.name}`
   if (container.status !== 'running') return unknownFolderSpace('df needs a running container', by)
-  const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(DF_TIMEOUT_MS)])
+  const timeoutSignal = AbortSignal.any([signal, systemClock.deadline(DF_TIMEOUT_MS)])
   const { code, stdout } = await execInContainer(engine, container, ['df', '-Pk', path], timeoutSignal)
   return (code === 0 ? parseDfSpace(stdout, by) : null) ?? unknownFolderSpace(`df ended with ${code}`, by)
 }

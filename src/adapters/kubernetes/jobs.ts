@@ -307,7 +307,7 @@ const deleteJobAndWait = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const { batch, call, namespace } = client
-  const deadline = AbortSignal.any([signal, AbortSignal.timeout(DELETE_TIMEOUT_MS)])
+  const deadline = AbortSignal.any([signal, systemClock.deadline(DELETE_TIMEOUT_MS)])
   try {
     await retryKubeRequest(deadline, (timeout) =>
       call(timeout, { verb: 'delete', resource: 'jobs.batch', name }, (options) =>

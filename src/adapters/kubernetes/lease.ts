@@ -143,7 +143,7 @@ interface KubeLeaseReading {
 const openLeaseApi = (client: KubeClient, name: string) => {
   const { leases, namespace } = client
   const action = (verb: string): KubeAction => ({ verb, resource: 'leases.coordination.k8s.io', name })
-  const timeout = () => AbortSignal.timeout(LEASE_REQUEST_TIMEOUT_MS)
+  const timeout = () => systemClock.deadline(LEASE_REQUEST_TIMEOUT_MS)
 
   return {
     read: async (): Promise<KubeLeaseReading | null> => {

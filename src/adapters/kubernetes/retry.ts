@@ -15,7 +15,7 @@ const RETRY_INTERVAL_MS: Millis = 500
 export const KUBE_REQUEST_TIMEOUT_MS: Millis = 10_000
 
 export const withRequestTimeout = (signal: AbortSignal): AbortSignal =>
-  AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])
+  AbortSignal.any([signal, systemClock.deadline(KUBE_REQUEST_TIMEOUT_MS)])
 
 export const kubeOutcomeUnknownError = (message: string, hint: Message, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', hint, cause })
@@ -58,7 +58,7 @@ export const retryKubeRequest = <T>(deadline: AbortSignal, work: (signal: AbortS
   let timeout: AbortSignal
   let lastError: unknown
   const attempt = () => {
-    timeout = AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)
+    timeout = systemClock.deadline(KUBE_REQUEST_TIMEOUT_MS)
     return work(AbortSignal.any([deadline, timeout]))
   }
   const shouldRetry = (error: unknown): boolean => {

@@ -288,7 +288,7 @@ const deleteOrphaningPods = async (
     return apps.deleteNamespacedStatefulSet({ name, namespace, body }, options)
   }
 
-  await retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), async (signal) => {
+  await retryKubeRequest(systemClock.deadline(RECREATE_TIMEOUT_MS), async (signal) => {
     try {
       await client.call(signal, { verb: 'delete', resource: 'statefulsets.apps', name }, send)
     } catch (error) {
@@ -306,7 +306,7 @@ const deleteOrphaningPods = async (
 }
 
 const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet): Promise<unknown> =>
-  retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), (signal) => {
+  retryKubeRequest(systemClock.deadline(RECREATE_TIMEOUT_MS), (signal) => {
     const read = () => readStatefulSet(client, metadata?.name ?? '', signal)
     return poll(systemClock, read, {
       until: (current) => current?.metadata?.uid !== metadata?.uid,
@@ -320,7 +320,7 @@ const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet)
  * has the expected podManagementPolicy.
  */
 const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promise<void> =>
-  retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), async (signal) => {
+  retryKubeRequest(systemClock.deadline(RECREATE_TIMEOUT_MS), async (signal) => {
     try {
       await createStatefulSet(client, statefulSet, signal)
     } catch (error) {

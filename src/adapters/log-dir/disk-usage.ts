@@ -9,6 +9,7 @@ import { inChunks, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onCode } from '../../errors.ts'
 import type { BrokerDiskUsage, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
 import { KIB, MIB } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 import { runProgram } from '../system/programs.ts'
 import { parsePartitionDirName } from './replicas.ts'
 
@@ -93,7 +94,7 @@ export const findLargeForeignFiles = async (
   const minBytes = Math.min(...full.map(({ blocks, bsize }) => blocks * bsize)) * ratios.minReported
   if (full.length === 0 || used - kafkaBytes < minBytes) return []
 
-  const timeout = AbortSignal.any([signal, AbortSignal.timeout(DU_TIMEOUT_MS)])
+  const timeout = AbortSignal.any([signal, systemClock.deadline(DU_TIMEOUT_MS)])
   const sizes: PathSize[] = []
   for (const paths of inChunks(await listForeignPaths(folders), PATHS_PER_DU))
     sizes.push(...(await runDu(paths, timeout)))

@@ -10,6 +10,7 @@
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { StoredObject, StoreLease } from '../../ports/backup-store.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 import {
   type Bucket,
   type LegacyLock,
@@ -112,7 +113,7 @@ class BucketLease {
 
   #deleteIfPermitted(objects: readonly LeaseObject[]): Promise<void> {
     const names = objects.map(({ name }) => name)
-    return removeAtOnce(this.#bucket, names, AbortSignal.timeout(REQUEST_TIMEOUT_MS)).catch(() => {})
+    return removeAtOnce(this.#bucket, names, systemClock.deadline(REQUEST_TIMEOUT_MS)).catch(() => {})
   }
 
   /** Throws `store-locked` unless the object that this kdr has just created is the one that counts. */
@@ -184,7 +185,7 @@ class BucketLease {
   }
 
   async #writeRenewal(): Promise<void> {
-    const [sinceSent, signal] = [startStopwatch(), AbortSignal.timeout(REQUEST_TIMEOUT_MS)]
+    const [sinceSent, signal] = [startStopwatch(), systemClock.deadline(REQUEST_TIMEOUT_MS)]
     try {
       await this.#writeNext(signal)
       await this.#legacy?.hold(signal)
@@ -221,7 +222,7 @@ class BucketLease {
     clearInterval(this.#timer)
     await this.#renewing?.catch(() => {})
     if (this.#lost !== null) return undefined
-    const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)
+    const signal = systemClock.deadline(REQUEST_TIMEOUT_MS)
     if (this.#isCertain()) await this.#legacy?.release(signal).catch(() => {})
     this.#owner = { ...this.#owner, state: 'released' }
     return this.#writeNext(signal).then(

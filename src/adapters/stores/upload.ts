@@ -8,6 +8,7 @@ import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { copyIntoShared } from '../../model/memory.ts'
 import type { ChunkSource } from '../../ports/backup-store.ts'
 import { GIB, MIB, seconds } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 import { type Bucket, type PartUpload, StoreOutageError } from './bucket.ts'
 import { iterateUntilAborted, objectExistsError } from './objects.ts'
 import type { OutageRetry } from './outage.ts'
@@ -108,7 +109,7 @@ const publishOnce = async (target: UploadTarget, bytes: number, request: Publish
   try {
     await request(signal)
   } catch (error) {
-    const existing = await bucket.head(name, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch((failure: unknown) => {
+    const existing = await bucket.head(name, systemClock.deadline(CLEANUP_TIMEOUT_MS)).catch((failure: unknown) => {
       signal.throwIfAborted()
       // The existing object may be this upload's own, but an outage prevents the check. Throw the outage, so that a
       // retry finds out.
@@ -207,7 +208,7 @@ export const uploadObject = async (
     // Wait for the parts in transfer before abandoning the upload. A part that arrives afterwards would stay and cost
     // money.
     await bufferPool.drain()
-    await upload?.then(({ abandon }) => abandon(AbortSignal.timeout(CLEANUP_TIMEOUT_MS))).catch(() => {})
+    await upload?.then(({ abandon }) => abandon(systemClock.deadline(CLEANUP_TIMEOUT_MS))).catch(() => {})
     throw error
   }
 }

@@ -25,8 +25,8 @@ const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
   })
 
 /**
- * Returns a signal that aborts after `duration`, or with its parent. It is built by hand, because AbortSignal.any over
- * AbortSignal.timeout may be garbage-collected before it fires (nodejs/node#54614).
+ * Returns a signal that aborts after `duration`, or with its parent. kdr never uses `AbortSignal.timeout`: inside
+ * `AbortSignal.any`, Node 20 may garbage-collect that signal, and the timeout then never fires (nodejs/node#54614).
  */
 const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSignal => {
   const controller = new AbortController()

@@ -5,6 +5,7 @@ import { Duplex } from 'node:stream'
 import { omitUndefined } from '../../collections.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { systemClock } from './clock.ts'
 
 /** Returns options for `connect` that let a plain socket read directly into `intake`, the caller's buffer. */
 export const buildOnReadOptions = (intake: ReceiveBuffer | undefined): { readonly onread?: OnReadOpts } => {
@@ -44,7 +45,7 @@ class DeferredSocket extends Duplex {
   ) {
     super({ allowHalfOpen: true })
     this.#intake = intake
-    resolveTarget(AbortSignal.any([this.#lookup.signal, AbortSignal.timeout(CONNECT_TIMEOUT_MS)])).then(
+    resolveTarget(AbortSignal.any([this.#lookup.signal, systemClock.deadline(CONNECT_TIMEOUT_MS)])).then(
       (target) => this.#attach(target),
       (error: unknown) => this.destroy(error instanceof Error ? error : new Error(String(error))),
     )

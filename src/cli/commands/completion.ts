@@ -14,6 +14,7 @@ import { defineCommand, type Invocation } from '../invocation.ts'
 import { chooseBackupStore, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { listPairs } from '../wiring/pair.ts'
+import { abortAfter } from '../wiring/timeouts.ts'
 import { openLabLookup, openLocalState } from '../wiring/world.ts'
 
 export const spec = defineCommand({
@@ -57,7 +58,7 @@ const listClusterNames = async (invocation: Invocation): Promise<readonly string
 const listBackupNames = async (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> =>
   withStore(withoutOutageWait(chooseBackupStore(applyTypedFlags(invocation, words))), async (store) => {
     const names: string[] = []
-    for await (const { name } of store.list({}, AbortSignal.timeout(LOOKUP_TIMEOUT_MS)))
+    for await (const { name } of store.list({}, abortAfter(LOOKUP_TIMEOUT_MS)))
       if (name.endsWith(MANIFEST_SUFFIX)) names.push(name.slice(0, -MANIFEST_SUFFIX.length))
     // Sorted by time, which is the end of each name.
     return names.sort((one, other) => (one.replace(/^\D+/, '') < other.replace(/^\D+/, '') ? 1 : -1))

@@ -18,6 +18,7 @@ import type { Invocation } from '../invocation.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
 import { createPrompter } from '../run/approval.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
+import { abortAfter } from '../wiring/timeouts.ts'
 import type { WorkerCommand } from './job-spec.ts'
 
 export interface JobTask<T> extends WorkerCommand {
@@ -221,7 +222,7 @@ const JOB_REMOVAL_TIMEOUT_MS: Millis = minutes(2)
 /** Removes the Job. Returns false, and prints why, if it is still there. */
 export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: string) => void): Promise<boolean> => {
   try {
-    await jobs.remove(job, AbortSignal.timeout(JOB_REMOVAL_TIMEOUT_MS))
+    await jobs.remove(job, abortAfter(JOB_REMOVAL_TIMEOUT_MS))
     return true
   } catch (error) {
     const reason = errorMessage(error)

@@ -13,6 +13,7 @@ import type { Invocation } from '../invocation.ts'
 import { getFollowJobCommand } from '../output/run-messages.ts'
 import { createCommandRunId, openCommandJournal } from '../run/command-journal.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
+import { abortAfter } from '../wiring/timeouts.ts'
 import { type LocalState, openLocalState, resolveChosenCluster } from '../wiring/world.ts'
 import { detachOrDeleteJob, type JobTask } from './follow-job.ts'
 import type { PodInvocation } from './job-spec.ts'
@@ -137,7 +138,7 @@ const reportOtherJobs = async (
   signal: AbortSignal,
 ) => {
   const namePrefix = job.slice(0, job.lastIndexOf('-') + 1)
-  const startDeadline = () => AbortSignal.any([signal, AbortSignal.timeout(JOB_API_TIMEOUT_MS)])
+  const startDeadline = () => AbortSignal.any([signal, abortAfter(JOB_API_TIMEOUT_MS)])
   const startedHere = listLeftoverJobs(localState.store, chosen.name).filter((each) => each.job.startsWith(namePrefix))
   for (const left of startedHere) {
     // If the Job's state cannot be read, assume that it is still running.

@@ -6,6 +6,7 @@ import type { JobRunner } from '../../ports/workers.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { requireJobPermissions } from '../run/permissions.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
+import { abortAfter } from '../wiring/timeouts.ts'
 import { type LocalState, openClusterJobRunner, openLocalState } from '../wiring/world.ts'
 import {
   type CoordinatorLock,
@@ -47,10 +48,7 @@ export const createJobSupervisor = (
 
   /** Creates the Job. This cannot be interrupted, because after Ctrl-C kdr must know whether the Job exists. */
   start: async (job: string, command: WorkerCommand) =>
-    runner.start(
-      buildJobManifest(job, command, await refreshSettings(), actor),
-      AbortSignal.timeout(JOB_API_TIMEOUT_MS),
-    ),
+    runner.start(buildJobManifest(job, command, await refreshSettings(), actor), abortAfter(JOB_API_TIMEOUT_MS)),
 
   follow: <T>(
     job: string,

@@ -263,7 +263,7 @@ const onMissingBackup =
   (store: BackupStoreReader) =>
   async (error: unknown): Promise<never> => {
     if (!(error instanceof KdrError) || (error.code !== 'no-such-backup' && error.exit !== 'corrupt')) throw error
-    const deleted = await findDeletedBackups(store, AbortSignal.timeout(DELETED_BACKUPS_TIMEOUT_MS)).catch(() => null)
+    const deleted = await findDeletedBackups(store, systemClock.deadline(DELETED_BACKUPS_TIMEOUT_MS)).catch(() => null)
     if (deleted === null) throw error
     throw Object.assign(error, {
       hint: compact([describeDeletedBackups(deleted), deleted.undelete?.command]).join(': '),

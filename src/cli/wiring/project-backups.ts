@@ -3,6 +3,7 @@
 // usually not read.
 
 import type { ProjectBackups } from '../../adapters/docker/profiles.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
 import { filterOwnBackups, listRebuildCandidates } from '../../backup/choose/candidates.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
 import { unique } from '../../collections.ts'
@@ -44,7 +45,7 @@ const cacheRead = <T>(
   const readStore = async (addresses: readonly string[]): Promise<T> => {
     const chosen = findBackupStore(invocation)
     if (chosen === null) return fallback
-    const signal = AbortSignal.any([invocation.interruption.signal, AbortSignal.timeout(MAX_AGE_MS)])
+    const signal = AbortSignal.any([invocation.interruption.signal, systemClock.deadline(MAX_AGE_MS)])
     return withStore(withoutOutageWait(chosen), (store) => read(store, chosen, addresses, signal))
   }
 
@@ -52,7 +53,7 @@ const cacheRead = <T>(
   return (addresses: readonly string[]): Promise<T> => {
     if (cached === undefined || cached.until < performance.now())
       cached = { until: performance.now() + MAX_AGE_MS, answer: readStore(addresses) }
-    return raceAbort(cached.answer, AbortSignal.timeout(Math.ceil(timeout))).catch(() => fallback)
+    return raceAbort(cached.answer, systemClock.deadline(Math.ceil(timeout))).catch(() => fallback)
   }
 }
 

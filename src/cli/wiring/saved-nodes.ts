@@ -1,5 +1,6 @@
 // Saves the roles (such as broker or ZooKeeper) and the settings of a cluster's containers in the backup store. When
 // the containers are gone, kdr reads this back to know what the cluster consisted of.
+import { systemClock } from '../../adapters/system/clock.ts'
 import { readSavedNodes, writeSavedNodes } from '../../backup/saved-nodes.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import type { SavedNode } from '../../model/node.ts'
@@ -43,7 +44,7 @@ export const openSavedWorkloads = (
   let nodes: Promise<readonly SavedNode[]> | undefined
   const read = async () => {
     if (platform.kind !== 'kubernetes') return []
-    const signal = AbortSignal.any([invocation.interruption.signal, AbortSignal.timeout(Math.ceil(timeout))])
+    const signal = AbortSignal.any([invocation.interruption.signal, systemClock.deadline(Math.ceil(timeout))])
     return raceAbort(loadSavedNodes(invocation, toNamespaceKey(platform.namespace), signal), signal)
   }
   return () => {

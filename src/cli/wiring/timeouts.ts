@@ -1,7 +1,11 @@
 // The timeouts for requests to a cluster, and for a survey, which is one reading of the cluster's whole state. They are
 // longer on Kubernetes and on remote hosts, where kdr connects through a tunnel.
+import { systemClock } from '../../adapters/system/clock.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { type Millis, seconds } from '../../units.ts'
+
+/** Returns a signal that aborts after `duration`, for a command that has not opened a cluster and its clock. */
+export const abortAfter = (duration: Millis): AbortSignal => systemClock.deadline(duration)
 
 const isTunnelled = (kind: PlatformSettings['kind']): boolean => kind === 'kubernetes' || kind === 'hosts'
 

@@ -2,7 +2,7 @@
 // volumes, or makes the kernel kill it for lack of memory.
 import type { DockerContainer } from '../../adapters/docker/containers.ts'
 import type { DockerEngine } from '../../adapters/docker/engine.ts'
-import { pollUntilTrue } from '../../adapters/system/clock.ts'
+import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
 import { KdrError } from '../../errors.ts'
 import { MIB } from '../../units.ts'
 
@@ -130,6 +130,6 @@ export const triggerOomKill = async (
     })
   } finally {
     // This has a timeout of its own, so that the limits are also restored after Ctrl-C.
-    await update(originalLimits, AbortSignal.timeout(10_000))
+    await update(originalLimits, systemClock.deadline(10_000))
   }
 }

@@ -154,7 +154,7 @@ const createDockerPlatform = (
         signal,
       )
     } finally {
-      await setRestartPolicy(inspected.HostConfig.RestartPolicy ?? { Name: 'no' }, AbortSignal.timeout(10_000))
+      await setRestartPolicy(inspected.HostConfig.RestartPolicy ?? { Name: 'no' }, systemClock.deadline(10_000))
     }
   }
 

@@ -23,7 +23,7 @@ const LIST_NODES_TIMEOUT_MS = seconds(60)
 /** Lists the nodes of the lab with their state. Throws `state-file-invalid`, and the engine's errors. */
 export const listDockerLabNodes = async (
   stateFile: string,
-  signal = AbortSignal.timeout(LIST_NODES_TIMEOUT_MS),
+  signal = systemClock.deadline(LIST_NODES_TIMEOUT_MS),
 ): Promise<readonly ClusterNode[]> => {
   const { name, project, host, context, files } = readDockerLab(stateFile)
   const platform = openDocker({ cluster: name, project, host, context, files, env: process.env })
@@ -113,7 +113,7 @@ const QUIET_PERIOD = { polls: 6, every: 500 } as const
 /** Removes the project's resources again and again, until the project has stayed empty for the quiet period. */
 const removeProject = async (location: DockerLabLocation): Promise<void> => {
   const engine = openLabEngine(location)
-  const signal = AbortSignal.timeout(REMOVE_TIMEOUT_MS)
+  const signal = systemClock.deadline(REMOVE_TIMEOUT_MS)
   let emptyPolls = 0
   const isQuiet = async () => {
     const resources = await listProjectResources(engine, location.project, signal)

@@ -5,6 +5,7 @@ import { PatchStrategy, setHeaderOptions } from '@kubernetes/client-node'
 import type { ClusterClient } from '../../adapters/kafka/connection/cluster.ts'
 import { readPod } from '../../adapters/kubernetes/read/pods.ts'
 import { scaleKubeWorkload } from '../../adapters/kubernetes/workload-writes.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { seconds } from '../../units.ts'
 import { FAULT_TIMEOUT_MS, type FaultCandidate, nothingToBreakError, requireFaultEffect } from '../fault-targets.ts'
@@ -103,7 +104,7 @@ export const injectScaleToZero = async (
     await waitUntilGone(lastInIsr.target.name)
   } finally {
     // This has a timeout of its own, so that the finalizers are also removed after Ctrl-C.
-    for (const name of otherPods) await setHoldFinalizer(cluster, name, false, AbortSignal.timeout(FAULT_TIMEOUT_MS))
+    for (const name of otherPods) await setHoldFinalizer(cluster, name, false, systemClock.deadline(FAULT_TIMEOUT_MS))
   }
   for (const name of otherPods) await waitUntilGone(name)
   return [lastInIsr, ...others].map(({ target }) => target)

@@ -222,7 +222,7 @@ const waitForWorkloads = async (
 }
 
 const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
-  const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
+  const signal = systemClock.deadline(DELETE_TIMEOUT_MS)
   const request = { verb: 'delete', resource: 'namespaces', name: namespace }
   // Kill the pods. Otherwise the controllers would end first, and each broker would wait for them for its whole grace
   // period.

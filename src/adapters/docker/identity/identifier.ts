@@ -17,6 +17,7 @@ import {
 } from '../../nodes/identify.ts'
 import { identifyNeighbours, type NodeCandidate } from '../../nodes/neighbours.ts'
 import { toSavedNode } from '../../nodes/saved-node.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { ComposeService } from '../compose.ts'
 import {
   COMPOSE_PROJECT_LABEL,
@@ -218,7 +219,7 @@ export class ProjectIdentifier {
     const cached = this.#gathered.get(subject.name)
     if (cached?.key === key && performance.now() < cached.until) return cached.evidence
 
-    const signal = AbortSignal.any([this.#closed.signal, AbortSignal.timeout(GATHER_TIMEOUT_MS)])
+    const signal = AbortSignal.any([this.#closed.signal, systemClock.deadline(GATHER_TIMEOUT_MS)])
     const reading = isContainer(subject)
       ? gatherContainerEvidence(this.#engine, subject, signal)
       : gatherServiceEvidence(this.#engine, subject, signal)

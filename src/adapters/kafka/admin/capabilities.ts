@@ -11,6 +11,7 @@ import type { Capability, ClusterCapabilities } from '../../../model/capabilitie
 import { isUnknownBecause, type Known, known } from '../../../model/known.ts'
 import { createSharedSignal, raceAbort } from '../../../ports/async.ts'
 import { minutes, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import {
   type ClusterClient,
   formatBrokerEndpoint,
@@ -269,7 +270,7 @@ const askCapabilities = async (cluster: ClusterClient, signal: AbortSignal) => {
     await Promise.all(
       probes.map(([capability, { send }]) => {
         const hasShortTimeout = looksLikeApache && FORWARDED_PROBES.includes(capability)
-        const limit = hasShortTimeout ? AbortSignal.timeout(FORWARDED_TIMEOUT_MS) : signal
+        const limit = hasShortTimeout ? systemClock.deadline(FORWARDED_TIMEOUT_MS) : signal
         const answered = raceAbort(send(cluster, broker, signal), limit)
         return answered.then((code) => errors.set(capability, getKafkaErrorName(code)), onSilence)
       }),

@@ -1,6 +1,7 @@
 // When no broker answers, this file finds out whether kdr's own TLS settings are the cause, and which one to change.
 import { once } from 'node:events'
 import { hasCode, KdrError } from '../../../errors.ts'
+import { systemClock } from '../../system/clock.ts'
 import { adviseOnTls, connectTls, explainTlsError, HAS_NO_TLS, NEEDS_TLS, type TlsMistake } from '../../system/tls.ts'
 import { BrokerLink, type LinkSettings } from './link.ts'
 import { clientClosedError, type EndpointFailure, parseBrokerEndpoint, toConnectionError } from './socket.ts'
@@ -25,7 +26,7 @@ const probeHandshake = async (endpoint: string, { dial, tls }: LinkSettings, sig
   try {
     await once(secure, 'secureConnect', { signal })
     shookHands = true
-    await once(secure, 'close', { signal: AbortSignal.any([signal, AbortSignal.timeout(ALERT_WAIT_MS)]) })
+    await once(secure, 'close', { signal: AbortSignal.any([signal, systemClock.deadline(ALERT_WAIT_MS)]) })
     return { shookHands, mistake: null }
   } catch (error) {
     return { shookHands, mistake: explainTlsError(error) }
@@ -44,7 +45,7 @@ const probeHangUp = async (
   settings: LinkSettings,
   signal: AbortSignal,
 ): Promise<TlsMistake | null> => {
-  const timeout = AbortSignal.any([signal, AbortSignal.timeout(settings.requestTimeout)])
+  const timeout = AbortSignal.any([signal, systemClock.deadline(settings.requestTimeout)])
   const { shookHands, mistake } = await probeHandshake(endpoint, settings, timeout)
   if (shookHands || mistake !== null) return mistake
   const plain = new BrokerLink(endpoint, { ...settings, tls: null, sasl: null })

@@ -10,6 +10,7 @@ import type { ListenerSource } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
 import { findPortProtocol } from '../../nodes/environment.ts'
 import { createListenerChoice, type ListenerChoice } from '../../nodes/listeners.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import {
@@ -94,7 +95,7 @@ export const openListenerSource = (
   let reading = { done: Promise.resolve(), until: 0 }
 
   const updateListener = async (currentRoster: readonly ExpectedPod[]): Promise<void> => {
-    const signal = AbortSignal.any([closed.signal, AbortSignal.timeout(READ_TIMEOUT_MS)])
+    const signal = AbortSignal.any([closed.signal, systemClock.deadline(READ_TIMEOUT_MS)])
     const next = await readListener(client, request, currentRoster, signal).catch((error: unknown) => {
       // A login that kdr has read stays in use while the API server does not answer.
       if (listener !== null && listener.problem === null) return listener
@@ -123,7 +124,7 @@ export const openListenerSource = (
 
   const listNodesAgain = (): void => {
     isListing = true
-    void listNodes(AbortSignal.any([closed.signal, AbortSignal.timeout(READ_TIMEOUT_MS)]))
+    void listNodes(AbortSignal.any([closed.signal, systemClock.deadline(READ_TIMEOUT_MS)]))
       .catch(() => null)
       .finally(() => {
         isListing = false

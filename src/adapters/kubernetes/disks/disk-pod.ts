@@ -18,6 +18,7 @@ import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { createShellInstaller, type FileInstaller } from '../../log-dir/install-files.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../log-dir/shell.ts'
+import { systemClock } from '../../system/clock.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
@@ -179,7 +180,7 @@ const podNotRemovedError = (name: string, cause: unknown): KdrError =>
 
 /** Deletes a pod and waits until it is gone, so that the next pod finds the disk free. Throws `not-removed`. */
 const deletePodAndWait = async (client: KubeClient, name: string): Promise<void> => {
-  const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
+  const signal = systemClock.deadline(DELETE_TIMEOUT_MS)
   try {
     await requestPodDeletion(client, name, { gracePeriodSeconds: 1 }, signal)
     await pollPod(client, name, (pod) => pod === null, { every: POLL_INTERVAL_MS, signal })

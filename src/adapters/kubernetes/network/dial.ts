@@ -9,6 +9,7 @@ import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
 import type { Millis } from '../../../units.ts'
 import { isLoopbackAddress, isLoopbackHost } from '../../nodes/environment.ts'
+import { systemClock } from '../../system/clock.ts'
 import { buildOnReadOptions, createDeferredSocket } from '../../system/streams.ts'
 import type { KubeClient } from '../client.ts'
 import { nullIfNotFound } from '../objects.ts'
@@ -304,7 +305,7 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
     const key = `${host}:${port}`
     const running = lookups.get(key)
     if (running !== undefined) return running
-    const pending = resolveAddress(host, port, AbortSignal.timeout(LOOKUP_TIMEOUT_MS))
+    const pending = resolveAddress(host, port, systemClock.deadline(LOOKUP_TIMEOUT_MS))
     lookups.set(key, pending)
     return pending.finally(() => lookups.delete(key))
   }

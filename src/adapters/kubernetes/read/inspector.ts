@@ -11,6 +11,7 @@ import { unfoldLogLine } from '../../../model/formats/log-lines.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import { type NodeRole, parsePodOrdinal } from '../../../model/node.ts'
 import { KIB, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { buildDiskCommand, parseDiskScriptOutput } from '../disks/contents.ts'
 import type { UnmountedDiskContents } from '../disks/disk-pod.ts'
@@ -310,7 +311,7 @@ export const openPodInspector = (client: KubeClient, requestTimeout = seconds(4)
     replicas: diskReader.replicas,
     inspect: async (entry, running, reporting, claims, signal) => {
       const { pod, container, roles } = entry
-      const timeout = AbortSignal.timeout(Math.ceil(requestTimeout * TIMEOUT_SHARES.inspection))
+      const timeout = systemClock.deadline(Math.ceil(requestTimeout * TIMEOUT_SHARES.inspection))
       const logAbort = new AbortController()
 
       // The log is read in parallel with the disks, and that read is aborted as soon as the disks show the id.

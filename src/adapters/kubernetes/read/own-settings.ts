@@ -9,6 +9,7 @@ import { getKafkaVariable, hasKafkaRole, type NodeEnvironment } from '../../node
 import { identifyNode, type ProcessEvidence } from '../../nodes/identify.ts'
 import { parseSettingLines, toKafkaVariable } from '../../nodes/properties.ts'
 import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
 import { getResource } from '../resources.ts'
@@ -188,7 +189,7 @@ const readOwnSettings = async (
 export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
   const settingsByPod = new Map<string, ProcessEvidence>()
   const retryAt = new Map<string, number>()
-  const withTimeout = (signal: AbortSignal) => AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)])
+  const withTimeout = (signal: AbortSignal) => AbortSignal.any([signal, systemClock.deadline(timeoutMs)])
 
   const readSettingsOnce = async (pod: V1Pod, signal: AbortSignal): Promise<ProcessEvidence | null> => {
     const name = getPodName(pod)

@@ -3,6 +3,7 @@
 import { unlessAborted } from '../../../errors.ts'
 import { METADATA_LOG_DIR } from '../../../model/disks.ts'
 import { type Millis, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
 import type { ExpectedPod } from '../read/roster.ts'
@@ -47,7 +48,7 @@ export const writesMetadataWhenIdle = (node: Pick<StrimziNode, 'kafka'> | undefi
  * Runs the probe in a node's pod. If that fails, it reports no sign of a hang. Rejects only with the signal's reason.
  */
 export const probeHang = (client: KubeClient, { name, container }: ExpectedPod, signal: AbortSignal) => {
-  const signalWithTimeout = AbortSignal.any([signal, AbortSignal.timeout(PROBE_TIMEOUT_MS)])
+  const signalWithTimeout = AbortSignal.any([signal, systemClock.deadline(PROBE_TIMEOUT_MS)])
   return execInPod(client, name, container?.name ?? '', ['sh', '-c', PROBE_SCRIPT], signalWithTimeout)
     .then(({ stdout }) => stdout)
     .catch(unlessAborted(signal, () => ''))

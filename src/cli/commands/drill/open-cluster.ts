@@ -21,6 +21,7 @@ import { chooseBackupStore, chooseStoreByLocation, openBackupStore } from '../..
 import { chooseNamedCluster, getLabsFolder } from '../../wiring/cluster-names.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
 import { describeProcessLabBlocker, getLabPaths, loadLabApi, openSimulatedWorld } from '../../wiring/labs.ts'
+import { abortAfter } from '../../wiring/timeouts.ts'
 import { inspectStateFolder, openLabLookup, openLocalState } from '../../wiring/world.ts'
 import {
   createDrillFileSaver,
@@ -260,7 +261,7 @@ export const openDrillBackups = async (
   }
 
   const remove = async (): Promise<void> => {
-    if (namedStore !== null) await clearStore(namedStore, AbortSignal.timeout(20_000))
+    if (namedStore !== null) await clearStore(namedStore, abortAfter(20_000))
     await Promise.all([namedStore?.close(), localStore.close()])
     rmSync(folder, { recursive: true, force: true })
   }

@@ -19,6 +19,7 @@ import {
 } from '../../../output/progress.ts'
 import { loadTextStyle, printLines } from '../../../output/text.ts'
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
+import { abortAfter } from '../../../wiring/timeouts.ts'
 import { formatStoreLockHolder, openLocalState } from '../../../wiring/world.ts'
 import {
   computeBackupShare,
@@ -196,7 +197,7 @@ const discardUnfinishedBackup = async (
     }
 
     const result = await withStore(chosen, (store) =>
-      discardShardedBackup({ store, clock }, name, options, AbortSignal.timeout(minutes(5))),
+      discardShardedBackup({ store, clock }, name, options, abortAfter(minutes(5))),
     )
     return sentences[result]
   } catch (error) {

@@ -34,6 +34,7 @@ import { chooseBackupStore, createArchiveSource, withStore } from '../../../wiri
 import { withClusterName } from '../../../wiring/cluster-names.ts'
 import { preloadAllModules } from '../../../wiring/preload.ts'
 import { prepareTemporaryLab, type TemporaryWorld } from '../../../wiring/temporary-lab.ts'
+import { abortAfter } from '../../../wiring/timeouts.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { createLabProgressPrinter, DEFAULT_DRILL_KAFKA_VERSION } from '../cluster.ts'
 import { type ConfiguredClusters, chooseDrillBackup, readConfiguredClusters, requireOwnBackup } from './choose.ts'
@@ -195,7 +196,7 @@ export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster:
     const findings = await openDrillBackup(invocation, source, clusters, backup)
       .then((opened) => drillInLab(invocation, cluster, opened))
       .catch((error: unknown) => toDamageFindings(invocation, error))
-      .finally(() => source.release(AbortSignal.timeout(RELEASE_TIMEOUT_MS)).catch(() => {}))
+      .finally(() => source.release(abortAfter(RELEASE_TIMEOUT_MS)).catch(() => {}))
 
     const at = (await openLocalState(env)).clock.now()
     const report = buildBackupDrillReport(

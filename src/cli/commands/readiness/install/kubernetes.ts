@@ -34,6 +34,7 @@ import {
   withClusterName,
 } from '../../../wiring/cluster-names.ts'
 import { openDisposableFaults } from '../../../wiring/labs.ts'
+import { abortAfter } from '../../../wiring/timeouts.ts'
 import { openClusterJobRunner, openLabLookup } from '../../../wiring/world.ts'
 import { buildBackupRbac, buildDrillRbac, buildLoginRbac, INSTALL_LABELS } from './permissions.ts'
 import type { ScheduledJob } from './schedule.ts'
@@ -295,7 +296,7 @@ const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSetting
   if ([options.runAs, options.cpuLimit, options.mesh].every((flag) => flag !== undefined)) return null
   try {
     const runner = await openClusterJobRunner(settings, env)
-    const signal = AbortSignal.any([interruption.signal, AbortSignal.timeout(POLICY_TIMEOUT_MS)])
+    const signal = AbortSignal.any([interruption.signal, abortAfter(POLICY_TIMEOUT_MS)])
     return (await runner?.policy(signal).finally(() => runner.close())) ?? null
   } catch (error) {
     interruption.signal.throwIfAborted()

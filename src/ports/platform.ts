@@ -91,6 +91,9 @@ export interface PlatformCommands {
   hasKafkaLogin?(): boolean
 }
 
+/** Returns a kubectl command with the namespace and context of this cluster, so that it cannot change another one. */
+export const formatKubectl = ({ cli }: PlatformCommands, args: string): string => cli?.(args) ?? `kubectl ${args}`
+
 /**
  * One data directory as a tar. It is gzipped, because ZooKeeper's logs are mostly preallocated zeros. Reading it throws
  * if it is incomplete.

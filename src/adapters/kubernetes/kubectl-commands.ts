@@ -74,6 +74,17 @@ export const createKubectlFormatter = ({
 export const formatClientKubectl = (client: KubeClient, ...args: Parameters<KubectlFormatter>): string =>
   createKubectlFormatter({ ...client, context: client.inCluster ? null : client.context })(...args)
 
+/** A namespace, and the function that formats kubectl commands for it. */
+export interface KubectlScope {
+  readonly namespace: string
+  readonly kubectl: KubectlFormatter
+}
+
+export const getKubectlScope = (client: KubeClient): KubectlScope => ({
+  namespace: client.namespace,
+  kubectl: (...args) => formatClientKubectl(client, ...args),
+})
+
 export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {
   const format = createKubectlFormatter(kubectl)
   const containerFlag = (node: KubectlNode | undefined): string => (node?.container ? ` -c ${node.container}` : '')

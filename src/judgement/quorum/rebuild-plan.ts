@@ -123,7 +123,7 @@ export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<ne
   if (lostClaim !== undefined && node.operator === undefined)
     return {
       blocked: `the volume of claim ${lostClaim} no longer exists, so no pod can mount it`,
-      hint: `kubectl delete pvc ${shellQuote(lostClaim)}; then run this again`,
+      hint: `kubectl -n NAMESPACE delete pvc ${shellQuote(lostClaim)}; then run this again`,
     }
   return copy.unwritable === null
     ? null

@@ -335,7 +335,7 @@ const classifyLostQuorum = ({
 }
 
 const adviseEmptyingEnsemble = (statefulSets: readonly string[]): string => {
-  const commands = statefulSets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+  const commands = statefulSets.map((name) => `kubectl -n NAMESPACE scale statefulset ${shellQuote(name)} --replicas=0`)
   return (
     `stop ZooKeeper (${commands.join(' && ') || 'with the tools of its platform'}), ` +
     'move version-2 aside on each of its volumes so that the disk is empty, then run this again'

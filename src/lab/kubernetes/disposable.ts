@@ -1,5 +1,6 @@
 // Protects clusters: kdr breaks a namespace, or deploys a drill into a cluster, only if it is marked disposable.
 import type { KubeClient } from '../../adapters/kubernetes/client.ts'
+import { formatClientKubectl } from '../../adapters/kubernetes/kubectl-commands.ts'
 import { refusedChangeError } from '../../adapters/system/platforms.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 
@@ -20,7 +21,8 @@ export const requireDisposableNamespace = async (
   const { namespace } = client
   const metadata = await readNamespaceMetadata(client, namespace, signal)
   if (metadata?.labels?.[DISPOSABLE_LABEL] === 'true' || metadata?.annotations?.[DISPOSABLE_LABEL] === 'true') return
-  const hint = `only if everything in it may be lost: kubectl label namespace ${namespace} ${DISPOSABLE_LABEL}=true`
+  const label = formatClientKubectl(client, `label namespace ${namespace} ${DISPOSABLE_LABEL}=true`, 'cluster')
+  const hint = `only if everything in it may be lost: ${label}`
   throw refusedChangeError(
     `${name} is not marked disposable: namespace ${namespace} has no label ${DISPOSABLE_LABEL}=true`,
     hint,

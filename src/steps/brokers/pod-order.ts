@@ -16,6 +16,7 @@ import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, hasOldRevision, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, listPartitionRows, type Survey } from '../../model/survey.ts'
+import { formatKubectl } from '../../ports/platform.ts'
 import { projectPodOrdering } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { getNodeStatefulSet } from '../nodes.ts'
@@ -161,7 +162,7 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => 
           ...refusal,
           because: `${name} would start at once: ${refusal.because}`,
           instead:
-            `kubectl scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
+            `kubectl -n NAMESPACE scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
             'then start the recovery again: kdr then starts one pod at a time',
         }
     }
@@ -216,7 +217,7 @@ const buildPolicyChangeStep = (
       await disks.refresh(world, now, listBrokersOnNodes(now, listMissingPods(now, target)))
       return { target }
     },
-    preview: ({ sets }) => ({
+    preview: ({ sets }, commands) => ({
       sentence:
         `delete StatefulSet ${joinTruncated(sets.map(({ name }) => name))} without its pods and volume claims, ` +
         `and create it again with podManagementPolicy ${policy}`,
@@ -225,9 +226,12 @@ const buildPolicyChangeStep = (
         'kdr first saves the manifest in the folder of the run',
       ],
       commands: sets.flatMap(({ name }) => [
-        `kubectl get statefulset ${name} -o yaml > ${name}.yaml  # then set podManagementPolicy: ${policy} in it`,
-        `kubectl delete statefulset ${name} --cascade=orphan`,
-        `kubectl create -f ${name}.yaml`,
+        formatKubectl(
+          commands,
+          `get statefulset ${name} -o yaml > ${name}.yaml  # then set podManagementPolicy: ${policy} in it`,
+        ),
+        formatKubectl(commands, `delete statefulset ${name} --cascade=orphan`),
+        formatKubectl(commands, `create -f ${name}.yaml`),
       ]),
     }),
     act: async (world, { sets }, signal) => {

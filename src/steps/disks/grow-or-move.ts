@@ -28,7 +28,7 @@ import { known, valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
-import type { VolumeClaimSize } from '../../ports/platform.ts'
+import { formatKubectl, type VolumeClaimSize } from '../../ports/platform.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, GIB, minutes } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
@@ -146,7 +146,7 @@ export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDi
         return { nothing: advise`whether this disk can be grown was not seen: ${errorMessage(error)}${hint}` }
       }
     },
-    preview: ({ claims, operator }) => ({
+    preview: ({ claims, operator }, commands) => ({
       sentence: `grow ${claims.map(describeGrowth).join(', ')}`,
       changes: [
         'the larger volume costs more, and stays as large',
@@ -155,7 +155,7 @@ export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDi
       ],
       commands: claims.map(({ seen, to }) => {
         const patch = JSON.stringify({ spec: { resources: { requests: { storage: String(to) } } } })
-        return `kubectl patch pvc ${shellQuote(seen.claim)} --patch ${shellQuote(patch)}`
+        return formatKubectl(commands, `patch pvc ${shellQuote(seen.claim)} --patch ${shellQuote(patch)}`)
       }),
     }),
     act: async (world, { claims }, signal) => {

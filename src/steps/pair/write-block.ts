@@ -37,7 +37,7 @@ import { mapKnown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import type { WriteBlock } from '../../model/pair/pair.ts'
 import type { Survey } from '../../model/survey.ts'
-import type { PlatformCommands } from '../../ports/platform.ts'
+import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { PairSideWriter, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectNode, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -168,7 +168,7 @@ export const blockTargetWrites = (move: PairMove): Step => {
   return act<TopicsToBlock>({
     id: 'fence-target',
     title: `Keep applications from writing to ${target.cluster} before the switch`,
-    why: 'Records that are written to both sides can be put in no order afterwards.',
+    why: 'If clients write to both clusters, nobody can tell afterwards in which order the records belong.',
     effect: 'change',
     recheckOnResume: true,
     guards: [],
@@ -313,7 +313,7 @@ export const holdBrokersDown = (cluster: string): Step =>
       ),
       commands:
         sets.length > 0
-          ? sets.map(({ name }) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+          ? sets.map(({ name }) => formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`))
           : running.map(({ name }) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace)),
     }),
     act: async ({ change: { platform } }, { sets, running }, signal) => {

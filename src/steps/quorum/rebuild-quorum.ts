@@ -31,7 +31,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
-import type { PlatformCommands } from '../../ports/platform.ts'
+import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import {
   asProjected,
@@ -161,7 +161,7 @@ export const formatHoldCommands = (
   commands: PlatformCommands,
 ) =>
   sets.length > 0
-    ? sets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+    ? sets.map((name) => formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`))
     : members.map((name) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace))
 
 export const checkNodesHeld = (now: Survey, { members }: NodesTarget): StepProgress => {

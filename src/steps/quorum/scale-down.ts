@@ -12,6 +12,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { formatKubectl } from '../../ports/platform.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
@@ -118,14 +119,16 @@ export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step
     guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), quorumLostGuard()],
     challenge: ({ sets, running }) => (sets.length > 0 ? sets : running).map(({ name }) => name).join(','),
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveScaleDown(now, stopPlan.value())),
-    preview: (target) => ({
+    preview: (target, commands) => ({
       sentence: describeScaleDown(target),
       changes: [
         'all partitions are down until the brokers start again. ' +
           'Without ZooKeeper the brokers cannot shut down cleanly, so they recover their logs at the next start',
         'volume claims stay. kdr starts the same number of pods again, one by one',
       ],
-      commands: target.sets.map(({ name }) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`),
+      commands: target.sets.map(({ name }) =>
+        formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`),
+      ),
     }),
     act: async (world, { sets, running }, signal) => {
       const { platform } = world.change

@@ -12,6 +12,7 @@ import { formatDuration, type Millis } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { releaseManagedFields } from '../field-managers.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { type KubeManifest, readKubeObject } from '../objects.ts'
 import { isStatefulSetClaim } from '../read/roster.ts'
 import { listObjectEvents } from '../read/snapshot.ts'
@@ -88,13 +89,13 @@ export const getClaimSize = (
  * Returns why kdr must not grow a claim of Strimzi whose node pool it cannot read, or null for any other claim.
  * Strimzi's operator would set the old size again.
  */
-const checkStrimziManaged = ({ metadata }: V1PersistentVolumeClaim, namespace: string): string | null => {
+const checkStrimziManaged = ({ metadata }: V1PersistentVolumeClaim, client: KubeClient): string | null => {
   const { 'strimzi.io/cluster': cluster, 'strimzi.io/pool-name': pool } = metadata?.labels ?? {}
   if (cluster === undefined) return null
   const resource = pool === undefined ? `kafka ${shellQuote(cluster)}` : `kafkanodepool ${shellQuote(pool)}`
   return (
     'Strimzi sets its size and grows it: ' +
-    `raise storage.size with kubectl -n ${shellQuote(namespace)} edit ${resource}, ` +
+    `raise storage.size with ${formatClientKubectl(client, `edit ${resource}`)}, ` +
     'then restart the pod of its Cluster Operator, which is stuck while a broker is down'
   )
 }
@@ -117,7 +118,8 @@ const checkClassExpansion = async (
     signal,
   )
   if (storageClass.allowVolumeExpansion === true) return null
-  const allow = `kubectl patch storageclass ${shellQuote(name)} -p '{"allowVolumeExpansion":true}'`
+  const patch = `patch storageclass ${shellQuote(name)} -p '{"allowVolumeExpansion":true}'`
+  const allow = formatClientKubectl(client, patch, 'cluster')
   return `StorageClass ${name} does not allow volume expansion. If its driver can grow volumes, allow it: ${allow}`
 }
 
@@ -138,7 +140,7 @@ export const readClaimSize = async (
 ): Promise<VolumeClaimSize> => {
   const claim = await readVolumeClaim(client, name, signal)
   const pool = await findClaimPool(client, claim, signal).catch(onCode(null, 'forbidden'))
-  const strimziObstacle = pool === null ? checkStrimziManaged(claim, client.namespace) : null
+  const strimziObstacle = pool === null ? checkStrimziManaged(claim, client) : null
   const fixed = strimziObstacle ?? (await checkClassExpansion(client, claim, signal))
   return { ...getClaimSize(claim), fixed, set: await findClaimStatefulSet(client, name, signal) }
 }

@@ -20,6 +20,7 @@ import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../log-dir/shell.ts'
 import { systemClock } from '../../system/clock.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress, podChangedError } from '../pod-writes.ts'
@@ -167,13 +168,15 @@ const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1A
   }
 }
 
-const podNotRemovedError = (name: string, cause: unknown): KdrError =>
+const podNotRemovedError = (client: KubeClient, name: string, cause: unknown): KdrError =>
   new KdrError(
     `pod ${name}, which kdr created to mount a disk, ` +
       `still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`,
     {
       code: 'not-removed',
-      hint: `kubectl delete pod ${shellQuote(name)}; add --force only if its Kubernetes node is gone for good`,
+      hint:
+        `${formatClientKubectl(client, `delete pod ${shellQuote(name)}`)}; ` +
+        'add --force only if its Kubernetes node is gone for good',
       cause,
     },
   )
@@ -187,7 +190,7 @@ const deletePodAndWait = async (client: KubeClient, name: string): Promise<void>
   } catch (error) {
     if (hasCode(error, 'not-found')) return
     if (!signal.aborted) throw error
-    throw podNotRemovedError(name, error)
+    throw podNotRemovedError(client, name, error)
   }
 }
 

@@ -258,8 +258,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
       : await readNodeEvents(context, entry, volumes)
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
   const kubeNode = findPodKubeNode(entry, backings, events)
-  const owner = findPodManagingTool(entry, snapshot, namespace)
   const kubectl = createKubectlFormatter({ ...context.target, namespace })
+  const owner = findPodManagingTool(entry, snapshot, { namespace, kubectl })
   const podEvents = getEventsByUid(events, pod?.metadata)
 
   const repair = findPodRepair({

@@ -7,6 +7,7 @@ import { advise, asNext, kdr, type Message, shellLine } from '../../../model/adv
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
 import { findHelmRelease, hasHelmLabels } from '../helm.ts'
+import type { KubectlFormatter, KubectlScope } from '../kubectl-commands.ts'
 import { getSpecVersion, toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
 import { type ExpectedPod, getOrdinalRange, getPodTemplate } from './roster.ts'
@@ -27,7 +28,7 @@ export interface OwnerChainLink {
  * change through that tool, and `pause` how to pause it. `reconciles` says what it does by itself: it restarts nodes in
  * its own way (`restart`), or restores its declared values (`spec`).
  */
-type ManagerDetector = (chain: readonly OwnerChainLink[], namespace: string) => ManagingTool | null
+type ManagerDetector = (chain: readonly OwnerChainLink[], scope: KubectlScope) => ManagingTool | null
 
 const findLabel = (chain: readonly OwnerChainLink[], key: string): string | undefined =>
   chain.map(({ labels }) => labels[key]).find((value) => value !== undefined)
@@ -52,29 +53,27 @@ const adviseReadingStrimzi = (): Message =>
  * the reconciliation that would act on it. Strimzi still recreates a deleted pod. A link without a `controller` stands
  * for a missing pod, which the user cannot delete.
  */
-const adviseOnKafkaPod = ([pod]: readonly OwnerChainLink[], cluster: string, namespace: string): Message =>
+const adviseOnKafkaPod = ([pod]: readonly OwnerChainLink[], cluster: string, kubectl: KubectlFormatter): Message =>
   pod?.controller === null
     ? advise`${asNext(adviseReadingStrimzi())}. Or check that its operator runs, and end a pause:
-      kubectl -n ${namespace} annotate kafka ${cluster} strimzi.io/pause-reconciliation-`
-    : advise`${asNext(adviseReadingStrimzi())}. Or, while the other nodes are in sync: kubectl -n ${namespace} delete pod ${pod?.name}`
+      ${kubectl(`annotate kafka ${cluster} strimzi.io/pause-reconciliation-`)}`
+    : advise`${asNext(adviseReadingStrimzi())}. Or, while the other nodes are in sync:
+      ${kubectl(`delete pod ${pod?.name}`)}`
 
 /** Detects Strimzi, whose Cluster Operator restarts a pod when that is annotated. */
-const detectStrimzi: ManagerDetector = (chain, namespace) => {
+const detectStrimzi: ManagerDetector = (chain, { kubectl }) => {
   const cluster = findLabel(chain, 'strimzi.io/cluster')
   if (cluster === undefined && findController(chain, 'core.strimzi.io') === null) return null
   const kind = STRIMZI_RESOURCE_BY_KIND[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
   const tool = {
     name: 'Strimzi',
     reconciles: 'restart' as const,
-    instead: `kubectl -n ${namespace} annotate pod ${chain[0]?.name} strimzi.io/manual-rolling-update="true"`,
-    pause:
-      cluster === undefined
-        ? null
-        : `kubectl -n ${namespace} annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`,
+    instead: kubectl(`annotate pod ${chain[0]?.name} strimzi.io/manual-rolling-update="true"`),
+    pause: cluster === undefined ? null : kubectl(`annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`),
   }
 
   const isKafkaPod = kind === 'kafka' && chain[0]?.kind === 'Pod' && cluster !== undefined
-  return isKafkaPod ? { ...tool, instead: adviseOnKafkaPod(chain, cluster, namespace), pause: null } : tool
+  return isKafkaPod ? { ...tool, instead: adviseOnKafkaPod(chain, cluster, kubectl), pause: null } : tool
 }
 
 /** These values of platform.confluent.io/type are also the kind of their custom resource. */
@@ -84,7 +83,7 @@ const CONFLUENT_KINDS = ['kafka', 'kraftcontroller', 'zookeeper', 'schemaregistr
  * Detects Confluent for Kubernetes. It restarts brokers and KRaft controllers only when an annotation of their pod
  * template changes (see co-roll-cluster in its docs).
  */
-const detectConfluent: ManagerDetector = (chain, namespace) => {
+const detectConfluent: ManagerDetector = (chain, { kubectl }) => {
   const type = findLabel(chain, 'platform.confluent.io/type')
   const controller = findController(chain, 'platform.confluent.io')
   if (type === undefined && controller === null) return null
@@ -99,10 +98,10 @@ const detectConfluent: ManagerDetector = (chain, namespace) => {
     reconciles: 'restart',
     instead:
       kind === 'kafka' || kind === 'kraftcontroller'
-        ? `kubectl -n ${namespace} patch ${kind} ${name} --type merge -p '${rollPatch}'`
-        : `kubectl -n ${namespace} rollout restart statefulset/${name}`,
-    pause: `kubectl -n ${namespace} annotate ${kind} ${name} platform.confluent.io/block-reconcile=true`,
-    freeTopics: `kubectl -n ${namespace} annotate kafkatopics --all platform.confluent.io/block-reconcile=true`,
+        ? kubectl(`patch ${kind} ${name} --type merge -p '${rollPatch}'`)
+        : kubectl(`rollout restart statefulset/${name}`),
+    pause: kubectl(`annotate ${kind} ${name} platform.confluent.io/block-reconcile=true`),
+    freeTopics: kubectl('annotate kafkatopics --all platform.confluent.io/block-reconcile=true'),
   }
 }
 
@@ -151,7 +150,7 @@ const detectFlux: ManagerDetector = (chain) => {
 }
 
 /** Detects Helm. It is passive: it changes nothing by itself, but the next upgrade restores the chart's values. */
-const detectHelm: ManagerDetector = (chain, namespace) => {
+const detectHelm: ManagerDetector = (chain, { namespace }) => {
   const chart = findLabel(chain, 'helm.sh/chart') ?? findLabel(chain, 'chart')
   if (!chain.some(hasHelmLabels)) return null
   const release = compact(chain.map(findHelmRelease)).at(-1) ?? '<release>'
@@ -173,7 +172,7 @@ const BUILT_IN_API_PATTERN = /^(?:v1$|apps\/|batch\/)/
  * Detects an operator that kdr does not know, by an owner that is a custom resource. If that resource owns the pods
  * directly, only the operator may restart them.
  */
-const detectOtherOperator: ManagerDetector = (chain, namespace) => {
+const detectOtherOperator: ManagerDetector = (chain, { kubectl }) => {
   const controller = chain
     .map((each) => each.controller)
     .find((each) => each !== null && !BUILT_IN_API_PATTERN.test(each.apiVersion))
@@ -187,7 +186,7 @@ const detectOtherOperator: ManagerDetector = (chain, namespace) => {
     reconciles: makesPods ? 'restart' : 'spec',
     instead: makesPods
       ? `restart it as the documentation of that operator says`
-      : `change it there: kubectl -n ${namespace} edit ${resource} ${name}`,
+      : `change it there: ${kubectl(`edit ${resource} ${name}`)}`,
     pause: null,
   }
 }
@@ -299,7 +298,7 @@ export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefine
 export const findPodManagingTool = (
   entry: ExpectedPod,
   snapshot: KubeSnapshot,
-  namespace: string,
+  scope: KubectlScope,
 ): Known<ManagingTool | null> => {
   const { name, pod, statefulSet, deployment, strimzi } = entry
   const podMetadata = (pod ?? getPodTemplate(entry))?.metadata
@@ -309,7 +308,7 @@ export const findPodManagingTool = (
     deployment !== null && toOwnerChainLink('Deployment', deployment.metadata),
     ...compact([strimzi?.pool, strimzi?.kafka]).map(({ kind, metadata }) => toOwnerChainLink(kind, metadata)),
   ])
-  const tool = detectManagingTool(chain, namespace)
+  const tool = detectManagingTool(chain, scope)
   const source = 'labels, annotations and owner references'
   if (tool !== null || statefulSet !== null || deployment !== null) return known(tool, source)
 

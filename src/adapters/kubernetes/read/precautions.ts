@@ -18,7 +18,7 @@ import { seconds } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
 import { listDataMounts } from '../disks/volumes.ts'
-import type { KubectlFormatter } from '../kubectl-commands.ts'
+import type { KubectlScope } from '../kubectl-commands.ts'
 import { findPodManagingTool } from './owners.ts'
 import {
   type ExpectedPod,
@@ -30,11 +30,6 @@ import {
   type RoleSelectors,
 } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
-
-interface KubeRemedyContext {
-  readonly kubectl: KubectlFormatter
-  readonly namespace: string
-}
 
 interface KubeRemedySubject {
   readonly entry: ExpectedPod
@@ -59,7 +54,7 @@ const buildStartupProbe = ({ livenessProbe = {} }: V1Container) => ({
 })
 
 /** Builds the remedies for all precautions of a node, whether or not it needs them. */
-const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContext): NodePrecautions['remedies'] => {
+const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubectlScope): NodePrecautions['remedies'] => {
   const { entry, own: container, owner } = subject
   const statefulSetName = entry.statefulSet?.metadata?.name
   const manager = valueOr(owner, null)
@@ -202,7 +197,7 @@ const getZone = (pod: V1Pod | null, nodes: Known<readonly V1Node[]>): NonNullabl
 const buildNodePrecautions = (
   entry: ExpectedPod,
   snapshot: KubeSnapshot,
-  context: KubeRemedyContext,
+  context: KubectlScope,
 ): NodePrecautions | null => {
   const { name, roles, pod, statefulSet, container } = entry
   const template = statefulSet?.spec?.template
@@ -228,7 +223,7 @@ const buildNodePrecautions = (
         entry,
         own: declaredContainer,
         labels,
-        owner: findPodManagingTool(entry, snapshot, context.namespace),
+        owner: findPodManagingTool(entry, snapshot, context),
         budget,
         claims: snapshot.claims,
       },
@@ -240,7 +235,7 @@ const buildNodePrecautions = (
 export const listKubePrecautions = (
   snapshot: KubeSnapshot,
   selectors: RoleSelectors,
-  context: KubeRemedyContext,
+  context: KubectlScope,
 ): readonly NodePrecautions[] => {
   // A StatefulSet that was scaled down for good has claims left, but no node to check.
   const dataNodes = listExpectedPods(snapshot, selectors).filter(

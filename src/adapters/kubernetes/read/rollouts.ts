@@ -93,7 +93,7 @@ const formatRollback = (
   { metadata }: V1StatefulSet,
   { client, kubectl }: RolloutContext,
 ): Pick<NodeRollout, 'command' | 'history'> => {
-  const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], client.namespace)
+  const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], { namespace: client.namespace, kubectl })
   if (tool?.reconciles === 'restart') return { command: `undo the last change to the resource of ${tool.name}` }
   if (tool !== null && !tool.isPassive) return { command: tool.instead }
 

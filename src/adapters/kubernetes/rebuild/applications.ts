@@ -16,6 +16,7 @@ import type { ManagingTool } from '../../../model/node.ts'
 import type { KafkaApplication } from '../../../model/rebuild.ts'
 import { deletesClaimsWhenScaled, formatRetainCommand } from '../claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
+import { getKubectlScope, type KubectlScope } from '../kubectl-commands.ts'
 import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
 import { combineManagingTools, detectDeployingTool, detectKnownOperator, toOwnerChainLink } from '../read/owners.ts'
@@ -47,7 +48,7 @@ type PodAutoscaler = V2HorizontalPodAutoscaler
 const detectKeda = (
   { kind, object }: ScalableKubeWorkload,
   scalers: readonly PodAutoscaler[],
-  namespace: string,
+  { kubectl }: KubectlScope,
 ): ManagingTool | null => {
   for (const { metadata, spec } of scalers) {
     const scaledObject = metadata?.ownerReferences?.find((each) => each.kind === 'ScaledObject')
@@ -57,7 +58,7 @@ const detectKeda = (
       spec.scaleTargetRef.name !== object.metadata?.name
     )
       continue
-    const pause = `kubectl -n ${namespace} annotate scaledobject ${scaledObject.name} autoscaling.keda.sh/paused=true`
+    const pause = kubectl(`annotate scaledobject ${scaledObject.name} autoscaling.keda.sh/paused=true`)
     return { name: `KEDA (ScaledObject ${scaledObject.name})`, reconciles: 'spec', instead: pause, pause }
   }
   return null
@@ -79,7 +80,7 @@ const detectOperator = ({ object }: ScalableKubeWorkload): ManagingTool | null =
 const findScalingManager = (
   workload: ScalableKubeWorkload,
   scalers: readonly PodAutoscaler[],
-  namespace: string,
+  scope: KubectlScope,
 ): ManagingTool | null => {
   const { kind, object } = workload
   const chain = [
@@ -87,9 +88,9 @@ const findScalingManager = (
     toOwnerChainLink(kind, object.metadata),
   ]
   return combineManagingTools([
-    detectKeda(workload, scalers, namespace),
-    detectKnownOperator(chain, namespace) ?? detectOperator(workload),
-    detectDeployingTool(chain, namespace),
+    detectKeda(workload, scalers, scope),
+    detectKnownOperator(chain, scope) ?? detectOperator(workload),
+    detectDeployingTool(chain, scope),
   ])
 }
 
@@ -264,7 +265,7 @@ const toApplication = (
   savedReplicas: getSavedReplicas(workload.object),
   because,
   owner: known(
-    findScalingManager(workload, scalers, client.namespace),
+    findScalingManager(workload, scalers, getKubectlScope(client)),
     'labels, annotations, owner references and autoscalers',
   ),
   ...(workload.kind === 'StatefulSet' &&

@@ -5,6 +5,7 @@ import type { V1Deployment, V1StatefulSet, V1StatefulSetSpec } from '@kubernetes
 import { hasCode, KdrError } from '../../../errors.ts'
 import { getKubeStatusBody, type KubeClient } from '../client.ts'
 import { releaseManagedFields } from '../field-managers.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { IDENTITY_ANNOTATION } from '../lease.ts'
 import {
   addLastApplied,
@@ -353,7 +354,7 @@ const createOrPatch = async (
 }
 
 /** Turns the API server's refusal of a manifest into a usage error. Returns null if the error has another cause. */
-const toManifestError = ({ kind, metadata }: KubeManifest, error: KdrError): KdrError | null => {
+const toManifestError = (client: KubeClient, { kind, metadata }: KubeManifest, error: KdrError): KdrError | null => {
   const refused = (why: string, hint: string) =>
     badDeploymentError(`${kind} ${metadata.name} cannot be applied: ${why}`, hint)
   if (error.code === 'unknown-kind')
@@ -362,7 +363,10 @@ const toManifestError = ({ kind, metadata }: KubeManifest, error: KdrError): Kdr
 
   // The API server quotes the whole patched object, which may have secrets, so that part is removed.
   const why = error.message.replace(/Invalid value: "(?:map\[|\{).*[\]}]": /s, '')
-  const remove = `kubectl -n ${metadata.namespace} delete ${kind.toLowerCase()} ${metadata.name}`
+  const remove = formatClientKubectl(
+    { ...client, namespace: metadata.namespace ?? client.namespace },
+    `delete ${kind.toLowerCase()} ${metadata.name}`,
+  )
   const isImmutable = kind === 'StatefulSet' && why.includes('updates to statefulset spec')
 
   return refused(
@@ -393,7 +397,7 @@ export const applyLikeKubectl = async (
     const live =
       error.code === 'conflict' && input.live === null ? await readLiveObject(client, input.manifest, signal) : null
     if (live !== null) return applyLikeKubectl(client, { ...input, live }, dryRun, signal)
-    throw toManifestError(input.manifest, error) ?? error
+    throw toManifestError(client, input.manifest, error) ?? error
   }
 }
 

@@ -18,6 +18,7 @@ import { poll } from '../../../ports/retry.ts'
 import { seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { findApiResource, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { readPodNodes } from '../read/nodes.ts'
@@ -50,19 +51,17 @@ const VOLUMES_SOURCE = 'PersistentVolumes'
  * Returns the command that makes a volume available to a new claim with the old name, which the StatefulSet creates.
  * The name stays on the volume, so that no other claim gets it.
  */
-const formatRebindCommand = ({ metadata, spec }: V1PersistentVolume): string => {
+const formatRebindCommand = (client: KubeClient, { metadata, spec }: V1PersistentVolume): string => {
   const retainField =
     spec?.persistentVolumeReclaimPolicy === 'Retain' ? '' : '"persistentVolumeReclaimPolicy":"Retain",'
-  return (
-    `kubectl patch pv ${metadata?.name} --type merge -p ` +
-    `'{"spec":{${retainField}"claimRef":{"uid":null,"resourceVersion":null}}}'`
-  )
+  const patch = `{"spec":{${retainField}"claimRef":{"uid":null,"resourceVersion":null}}}`
+  return formatClientKubectl(client, `patch pv ${metadata?.name} --type merge -p '${patch}'`, 'cluster')
 }
 
 type UnboundVolume = UnusedVolume & { readonly claim: string }
 
 /** Describes a volume without a claim. `isOurs` says that its former claim belonged to a StatefulSet of the cluster. */
-const toUnboundVolume = (volume: V1PersistentVolume, isOurs: boolean): UnboundVolume => {
+const toUnboundVolume = (client: KubeClient, volume: V1PersistentVolume, isOurs: boolean): UnboundVolume => {
   const { metadata, spec, status } = volume
   const claim = spec?.claimRef?.name ?? ''
   const what =
@@ -80,7 +79,7 @@ const toUnboundVolume = (volume: V1PersistentVolume, isOurs: boolean): UnboundVo
           `no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`,
           VOLUMES_SOURCE,
         ),
-    giveBack: formatRebindCommand(volume),
+    giveBack: formatRebindCommand(client, volume),
   }
 }
 
@@ -105,7 +104,7 @@ export const listUnboundVolumes = async (
     const claim = volume.spec?.claimRef?.name ?? ''
     const isOurs = statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, claim))
     // If no StatefulSet is left, kdr cannot tell whose claim it was, so every such volume of the namespace counts.
-    return isOurs || statefulSets.length === 0 ? [toUnboundVolume(volume, isOurs)] : []
+    return isOurs || statefulSets.length === 0 ? [toUnboundVolume(client, volume, isOurs)] : []
   })
 }
 
@@ -120,7 +119,7 @@ const refuseOldVolume = (
   { name }: ClusterNode,
   { state, backing, path }: NodeVolume,
   lost: readonly string[],
-  namespace: string,
+  client: KubeClient,
 ): void => {
   const claim = backing?.claim ?? path
   if (state.known && state.value === 'intact')
@@ -130,7 +129,7 @@ const refuseOldVolume = (
     )
   if (state.known || backing?.phase !== 'Bound') return
 
-  const remove = `kubectl -n ${namespace} delete pvc ${claim}`
+  const remove = formatClientKubectl(client, `delete pvc ${claim}`)
   throw oldDataError(
     `volume claim ${claim} of ${name} still has its volume, which may hold data: ${state.why}`,
     lost.includes(name)
@@ -169,7 +168,7 @@ const refuseOldData = async (
 ) => {
   const { members } = await readPodNodes(client, inspector, selectors, signal)
   const stopped = members.filter(({ state }) => !state.known || state.value !== 'running')
-  for (const node of stopped) for (const volume of node.volumes) refuseOldVolume(node, volume, lost, client.namespace)
+  for (const node of stopped) for (const volume of node.volumes) refuseOldVolume(node, volume, lost, client)
 }
 
 const POLL_INTERVAL_MS = seconds(1)

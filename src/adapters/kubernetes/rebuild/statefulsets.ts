@@ -6,6 +6,7 @@ import { advise, kdr } from '../../../model/advice.ts'
 import { parsePodOrdinal } from '../../../model/node.ts'
 import { formatInstant, hours, type Instant, type Millis, parseInstant } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { getPodName } from '../read/pods.ts'
 import {
@@ -171,7 +172,7 @@ export const refuseOrphanedClaims = async (
       code: 'old-data',
       exit: 'refused',
       hint: advise`create their StatefulSets again, then ${kdr('diagnose')} shows what is left; or delete the data for good:
-          kubectl -n ${client.namespace} delete pvc ${bound.join(' ')}`,
+          ${formatClientKubectl(client, `delete pvc ${bound.join(' ')}`)}`,
     },
   )
 }

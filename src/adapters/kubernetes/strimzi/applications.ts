@@ -6,6 +6,7 @@ import { onCode } from '../../../errors.ts'
 import { known } from '../../../model/known.ts'
 import type { KafkaApplication } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl, getKubectlScope } from '../kubectl-commands.ts'
 import { combineManagingTools, detectDeployingTool, toOwnerChainLink } from '../read/owners.ts'
 import { hasPodEnded, isPodReady } from '../read/pods.ts'
 import { listStrimziResources, STRIMZI_CLUSTER_LABEL } from './resources.ts'
@@ -35,7 +36,7 @@ const findWorkerTools = async (client: KubeClient, pod: V1Pod, pause: string, si
       pause,
       ...(resources === null && { pauseNote: UNREAD_RESOURCE_NOTE }),
     },
-    detectDeployingTool([toOwnerChainLink(kind, (resource ?? pod).metadata)], client.namespace),
+    detectDeployingTool([toOwnerChainLink(kind, (resource ?? pod).metadata)], getKubectlScope(client)),
   ])
 }
 
@@ -44,7 +45,8 @@ export const listStrimziApplications = (client: KubeClient, pods: readonly V1Pod
     Array.from(
       groupBy(pods.filter(isWorker), (pod) => `${getKind(pod)}/${pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}`),
       async ([name, workers]): Promise<KafkaApplication> => {
-        const pause = `kubectl -n ${client.namespace} scale ${name} --replicas=0; afterwards scale it back to ${workers.length}`
+        const scaleDown = formatClientKubectl(client, `scale ${name} --replicas=0`)
+        const pause = `${scaleDown}; afterwards scale it back to ${workers.length}`
         return {
           name,
           role: 'application',

@@ -6,6 +6,7 @@ import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { SavedDeploymentSource } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
+import { getKubectlScope } from '../kubectl-commands.ts'
 import { findApiResource } from '../objects.ts'
 import { badDeploymentError } from '../rebuild/manifests.ts'
 import { isClaimLost } from '../rebuild/statefulsets.ts'
@@ -161,7 +162,7 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
             isForeign:
               kafka !== undefined && (clusterId === undefined ? !isPaused : clusterId !== saved.status?.clusterId),
             cluster: name,
-            namespace: client.namespace,
+            kubectl: getKubectlScope(client).kubectl,
           }),
     /**
      * The KafkaTopics that were deleted with the Kafka. Their finalizers would make the new Topic Operator delete the

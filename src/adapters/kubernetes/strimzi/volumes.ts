@@ -7,6 +7,7 @@ import { known } from '../../../model/known.ts'
 import type { KeptVolumes, UnusedVolume } from '../../../model/rebuild.ts'
 import type { SavedDeploymentSource } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
+import type { KubectlFormatter } from '../kubectl-commands.ts'
 import { findApiResource, patchKubeObject } from '../objects.ts'
 import { listResources } from '../resources.ts'
 import { STRIMZI_CLUSTER_LABEL } from './resources.ts'
@@ -78,7 +79,7 @@ interface KeptVolumeFacts {
   /** The Kafka resource exists, and would start its nodes with another cluster id. */
   readonly isForeign: boolean
   readonly cluster: string
-  readonly namespace: string
+  readonly kubectl: KubectlFormatter
 }
 
 /**
@@ -86,7 +87,7 @@ interface KeptVolumeFacts {
  * starts on an empty volume may become a leader, and the others then truncate their logs.
  */
 export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
-  const { kept, wanted, claims, isForeign, cluster, namespace } = facts
+  const { kept, wanted, claims, isForeign, cluster, kubectl } = facts
   const names = kept.map((volume) => `${getVolumeName(volume)} (${getVolumeClaim(volume)})`)
   const refuse = (why: string, hint: Message) => ({ names, problem: { why, hint } })
   const formatGone = (volumes: readonly V1PersistentVolume[]) => `--gone ${volumes.map(getVolumeName).join(',')}`
@@ -122,11 +123,11 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   )
   if (claimsOnOtherVolumes.length === 0 && !isForeign) return { names, problem: null }
 
-  const remove = `kubectl -n ${namespace} delete kafkanodepool,pvc`
+  const remove = kubectl(`delete kafkanodepool,pvc -l ${STRIMZI_CLUSTER_LABEL}=${cluster}`)
   return refuse(
     `Kafka ${cluster} was created again, and does not use these volumes`,
     `if it has no records that you need, delete it, then run the same command again: ` +
-      `kubectl -n ${namespace} delete kafka ${cluster}; ${remove} -l ${STRIMZI_CLUSTER_LABEL}=${cluster}`,
+      `${kubectl(`delete kafka ${cluster}`)}; ${remove}`,
   )
 }
 

@@ -125,7 +125,7 @@ it('patches a volume claim only once if the expansion is repeated', async () => 
 it('explains why a volume claim cannot be expanded, and what would help', async () => {
   claim.spec.storageClassName = 'fixed'
   expect((await seen()).fixed).toMatch(
-    /^StorageClass fixed does not allow volume expansion.*kubectl patch storageclass fixed/,
+    /^StorageClass fixed does not allow volume expansion.*kubectl --context c .*patch storageclass fixed/,
   )
   claim.spec.storageClassName = ''
   expect((await seen()).fixed).toBe('it has no StorageClass')
@@ -135,9 +135,9 @@ it('explains why a volume claim cannot be expanded, and what would help', async 
 
 it('refuses to expand a volume claim that Strimzi manages, and names the resource to edit', async () => {
   claim.metadata = { ...claim.metadata, labels: { 'strimzi.io/cluster': 'events', 'strimzi.io/pool-name': 'brokers' } }
-  expect((await seen()).fixed).toContain('kubectl -n kafka edit kafkanodepool brokers')
+  expect((await seen()).fixed).toMatch(/kubectl -n kafka --context c .*edit kafkanodepool brokers/)
   claim.metadata = { ...claim.metadata, labels: { 'strimzi.io/cluster': 'events' } }
-  expect((await seen()).fixed).toContain('kubectl -n kafka edit kafka events')
+  expect((await seen()).fixed).toMatch(/kubectl -n kafka --context c .*edit kafka events/)
 })
 
 it('refuses to expand a volume claim whose size has changed since kdr read it', async () => {

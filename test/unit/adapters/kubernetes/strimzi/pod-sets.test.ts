@@ -159,7 +159,10 @@ it.each([
 it("detects the GitOps tool that deploys Strimzi's Kafka resource", () => {
   const kafka = makeResource('shop', {}, { 'argocd.argoproj.io/tracking-id': 'data:kafka.strimzi.io/Kafka:kafka/shop' })
   const tools = readNodes({ kafkas: known([kafka], 'test') }).map((node) =>
-    findPodManagingTool(node, makeSnapshot(), 'kafka'),
+    findPodManagingTool(node, makeSnapshot(), {
+      namespace: 'kafka',
+      kubectl: (command) => `kubectl -n kafka ${command}`,
+    }),
   )
   expect(tools[0]).toMatchObject({ value: { name: 'Strimzi and Argo CD' } })
 })

@@ -437,12 +437,12 @@ describe('explaining why a pod is not created or started', () => {
     })
   })
 
-  it('treats a Multi-Attach error as a normal wait for 5 min, and as a failure after that', () => {
+  it('treats a Multi-Attach error as a normal wait for 8 min, and as a failure after that', () => {
     const message = 'Multi-Attach error for volume "pv-7" Volume is already exclusively attached to one node'
     const timedOut = 'Unable to attach or mount volumes: timed out waiting for the condition'
     const events = told(warning('FailedAttachVolume', message))
-    expect(waitingOf(creating, 'kafka-2', events, 4)).toMatchObject({ value: { reason: 'Attaching', message } })
-    expect(waitingOf(creating, 'kafka-2', events, 6)).toMatchObject({
+    expect(waitingOf(creating, 'kafka-2', events, 7)).toMatchObject({ value: { reason: 'Attaching', message } })
+    expect(waitingOf(creating, 'kafka-2', events, 9)).toMatchObject({
       value: { reason: 'FailedAttachVolume', message },
     })
     const both = told(warning('FailedAttachVolume', message), warning('FailedMount', timedOut))

@@ -13,6 +13,7 @@ import { measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { createLocalInstaller, createShellInstaller, type FileOwner, installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog } from '../log-dir/metadata-log.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
+import type { NodeEnvironment } from '../nodes/environment.ts'
 import { type DockerContainer, execInContainerRaw } from './containers.ts'
 import { withDiskContainer } from './disk-container.ts'
 import type { DockerEngine } from './engine.ts'
@@ -39,8 +40,14 @@ export const copyContainerData = (
 ): readonly DataDirArchive[] =>
   listContainerDataPaths(container).map((path) => ({ path, tar: streamArchive(engine, container, path, signal) }))
 
-/** Images with a separate folder for ZooKeeper's transaction logs give it a name that ends in `log`. */
-const isLogFolder = (path: string): boolean => /log$/.test(path)
+/** Returns a ZooKeeper container's folders for snapshots (`data`) and transaction logs (`log`), often the same. */
+export const findZooKeeperDirs = (paths: readonly string[], env: NodeEnvironment) => {
+  const configuredLog = env.get('ZOO_DATA_LOG_DIR')
+  // Without that setting, the known images give a separate folder for the logs a name that ends in `log`.
+  const separateLog = paths.find((path) => path === configuredLog) ?? paths.find((path) => path.endsWith('log'))
+  const data = paths.find((path) => path !== separateLog) ?? separateLog ?? ''
+  return { data, log: separateLog ?? data }
+}
 
 /** The file in which kdr looks up the id of the image's user. */
 const PASSWD_PATH = '/etc/passwd'
@@ -75,9 +82,7 @@ export const placeFilesInContainer = async (
   files: readonly ZooKeeperFile[],
   signal: AbortSignal,
 ) => {
-  const paths = listContainerDataPaths(container)
-  const data = paths.find((path) => !isLogFolder(path)) ?? ''
-  const log = paths.find(isLogFolder) ?? data
+  const { data, log } = findZooKeeperDirs(listContainerDataPaths(container), container.env)
   const hostDirs = {
     data: await resolveVolumeHostPath(engine, container, data, signal),
     log: await resolveVolumeHostPath(engine, container, log, signal),

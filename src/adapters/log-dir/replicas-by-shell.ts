@@ -5,7 +5,7 @@ import { gunzip } from 'node:zlib'
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
-import { type Instant, MIB } from '../../units.ts'
+import { type Instant, MIB, seconds } from '../../units.ts'
 import {
   CLEAN_SHUTDOWN_FILE,
   completeLogDirReplicas,
@@ -273,10 +273,18 @@ const readSegmentEnds = async (
   )
 
   return segments.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
-    const { end, ...lastRecords } = ends[at] ?? EMPTY_SEGMENT_END
+    const { end, writtenAt, ...lastRecords } = ends[at] ?? EMPTY_SEGMENT_END
     if (end === null && (positions.get(path) ?? 0) > 0)
       throw dataUnreachableError(`${path} has no batch at the position that its index gives`)
-    return { ...replica, end: end ?? base, ...lastRecords }
+    // Producers set these times, some of them in the future, but no record is newer than the file. The shell rounds the
+    // time of the file down to a whole second.
+    const latest = (replica.modifiedAt ?? Number.POSITIVE_INFINITY) + seconds(1)
+    return {
+      ...replica,
+      end: end ?? base,
+      ...lastRecords,
+      writtenAt: writtenAt === null ? null : Math.min(writtenAt, latest),
+    }
   })
 }
 

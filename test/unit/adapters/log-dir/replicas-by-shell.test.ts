@@ -72,6 +72,16 @@ const long = (base: number) =>
   ])
 
 describe('reading a log directory through a shell, as in a pod', () => {
+  it('takes the time of the file for a record whose producer has set a time in the future', async () => {
+    const fromTheFuture = batch(0, 1, -1n, 30)
+    fromTheFuture.writeBigInt64BE(BigInt(Date.parse('2100-01-01')), 35)
+    writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
+    partition('', 'orders-0', { [segment(0)]: updateBatchCrc(fromTheFuture) })
+
+    const [replica] = await readReplicasByShell(here, [root])
+    expect(replica?.writtenAt).toBe(Number(replica?.modifiedAt) + 1000)
+  })
+
   it.each(['', 'data'])(
     'returns the same replica data as a direct read, at the mount or in the subfolder %j',
     async (folder) => {

@@ -130,6 +130,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   backup: 'Where and how kdr keeps backups. A cluster can override each key.',
   store: 'A folder, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix.',
   retryTimeout: 'How long kdr waits for a bucket that has answered before, and is now busy or unreachable.',
+  shareRuns: 'Whether kdr copies the journals of its runs to the store, so that colleagues can see and resume them.',
   s3: 'The S3 server. Credentials come from the usual sources of AWS.',
   endpoint: 'https://host:port of a server other than Amazon S3.',
   pathStyle: 'The bucket is in the path. Most servers other than Amazon S3 need it.',

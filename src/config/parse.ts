@@ -133,8 +133,10 @@ const normalizeObject = (value: object, path: readonly string[]): unknown => {
     key,
     !keysAreClusterNames && key === 'tls' && isEmpty(item) ? {} : item,
   ])
+  // An unknown key at the top stays even without a value, so that a misspelt section is reported.
+  const isUnknownSection = (key: string) => path.length === 0 && !KNOWN_CONFIG_KEYS['']?.includes(key)
   const kept = entries.filter(
-    ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)),
+    ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (isUnknownSection(key) || !isEmpty(item)),
   )
   return Object.fromEntries(
     kept.map(([key, item]) => [key, isVerbatim(path, key) ? item : normalizeValue(item, [...path, key])]),

@@ -245,7 +245,7 @@ describe('finding the configuration file', () => {
 
 describe('the example configuration', () => {
   it('is valid as shipped', () => {
-    expect(parse(EXAMPLE_CONFIG)).toEqual({ clusters: null })
+    expect(parse(EXAMPLE_CONFIG)).toEqual({})
   })
 
   it('is valid with every line uncommented', () => {

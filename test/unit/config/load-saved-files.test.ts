@@ -91,6 +91,10 @@ describe('reading a configuration file', () => {
     })
   })
 
+  it('accepts a section at the top whose lines are all commented out', () => {
+    expect(parse('default:\nbackup:\n  # store: /backups\nrestore:\nescalation:\n')).toEqual({})
+  })
+
   it('accepts keys without a value', () => {
     expect(parse(prod('    notes:\n    kafka:\n      bootstrap:\n    zookeeper: ""\n'))).toEqual({
       clusters: { prod: { platform: { docker: { project: 'kafka' } }, kafka: {} } },

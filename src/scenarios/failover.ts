@@ -127,7 +127,8 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
     noun: 'late record',
     found: lateWrites,
   })
-  const whyStopMirror = 'A mirror that goes on appends old records to new ones, and overwrites the offsets of groups.'
+  const whyStopMirror =
+    'A mirror that keeps running appends old records after the new ones, and overwrites the offsets of groups.'
 
   return {
     plan,

@@ -114,7 +114,7 @@ export const waitForConsumers = ({ incoming: { source } }: PairMove): Step =>
   waitFor<null>({
     id: 'wait-for-consumers',
     title: `Wait until the consumers have left ${source.cluster}`,
-    why: 'What a group reads after kdr has noted its position, it reads again on the other side.',
+    why: 'If a group reads on after kdr has noted its position, it reads those records again on the other cluster.',
     budget: { expected: seconds(10), deadline: minutes(10) },
     resolve: RESOLVE_WITHOUT_DATA,
     preview: (_) => ({

@@ -213,7 +213,7 @@ export const replayStranded = (
   act<{ readonly records: number }>({
     id: 'replay-stranded',
     title: `Replay the stranded records on ${move.incoming.source.cluster}`,
-    why: 'Only so do the consumers get them: after the failback, each group goes on behind them.',
+    why: 'After the failback, each group continues after these records. It gets them only if they are written again.',
     effect: 'change',
     guards: [replayFilterGuard, savedGuard],
     budget: { expected: seconds(10), deadline: minutes(20) },

@@ -3,6 +3,7 @@
 // failure or interruption, kdr removes the containers, networks and volumes of that project.
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { parse } from 'yaml'
 import { waitForComposeServices } from '../../adapters/docker/control.ts'
 import { generateClusterId } from '../../adapters/system/cluster-id.ts'
 import { formatDuration } from '../../units.ts'
@@ -104,9 +105,8 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
 }
 
 /** Throws `lab-exists` if the options ask for a service that the existing lab does not have. */
-const requireServices = async ({ kafka, files }: DockerLabFile, { name, with: requested = [] }: LabUpOptions) => {
+const requireServices = ({ kafka, files }: DockerLabFile, { name, with: requested = [] }: LabUpOptions) => {
   if (requested.length === 0) return
-  const { parse } = await import('yaml')
   const { services } = parse(readFileSync(files[0] ?? '', 'utf8')) as { readonly services: object }
   const missing = requested.filter((each) => listComposeServices([each]).some((service) => !(service in services)))
   if (missing.length > 0)
@@ -130,7 +130,7 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     removeDockerLab,
   )
   if (existing?.kafka === release.version) {
-    await requireServices(existing, options)
+    requireServices(existing, options)
     return requireSameStandby(folder, options)
   }
   if (existing !== null) throw labExistsError(name, `Kafka ${existing.kafka}`, release.version)

@@ -64,7 +64,7 @@ export const writePairPage = (kind: PairRunKind, source: PageSide, target: PageS
       workedIf: `kdr says that applications cannot write to ${target.cluster}.`,
     },
     'stop-mirror': {
-      why: 'A mirror that goes on appends old records after new ones, and overwrites the offsets of consumer groups.',
+      why: 'A mirror that keeps running appends old records after new ones, and overwrites the offsets of groups.',
       actions: [sameRun],
       workedIf: `the offsets of a mirrored topic on ${target.cluster} no longer change.`,
       check: [listOffsets(target)],

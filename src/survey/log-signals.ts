@@ -328,7 +328,9 @@ const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
 const readNodeLog = (context: SurveyContext, node: ClusterNode, tail: number): Promise<Known<readonly string[]>> => {
   const { platform } = context.ports
   return readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
-    const wasStopped = isKnownAs(node.state, 'stopped')
+    // Docker and systemd report a node as pending while it waits for its restart.
+    const isRestarting = isKnownAs(node.state, 'pending') && valueOr(node.lastExit, null) !== null
+    const wasStopped = isKnownAs(node.state, 'stopped') || isRestarting
     const current = await platform.logs(node.name, { tail, previous: false, wasStopped }, signal)
     // A pod in a crash loop may have just restarted and not logged its error yet. Then read its previous log.
     const mayNotHaveFailedYet = node.rollout !== undefined && !isNodeDown(node) && parseLogSignals(current).length === 0

@@ -45,7 +45,8 @@ export const findZooKeeperDirs = (paths: readonly string[], env: NodeEnvironment
   const configuredLog = env.get('ZOO_DATA_LOG_DIR')
   // Without that setting, the known images give a separate folder for the logs a name that ends in `log`.
   const separateLog = paths.find((path) => path === configuredLog) ?? paths.find((path) => path.endsWith('log'))
-  const data = paths.find((path) => path !== separateLog) ?? separateLog ?? ''
+  // If kdr knows only the folder of the logs, `data` is empty, and the installation is refused.
+  const data = env.get('ZOO_DATA_DIR') || (paths.find((path) => path !== separateLog) ?? '')
   return { data, log: separateLog ?? data }
 }
 

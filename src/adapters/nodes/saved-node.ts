@@ -1,5 +1,8 @@
 // Works out what kdr must remember about a node in order to recognise it later, when its container is gone and only the
 // deployment files are left.
+//
+// `variables` are the container's environment variables, which the deployment files will still show. `node.env` has
+// those variables too, overridden by the settings that kdr has found elsewhere, for example in a properties file.
 import type { SavedNode } from '../../model/node.ts'
 import {
   detectNodeRoles,
@@ -33,6 +36,7 @@ const isKnownByVariables = (node: NodeFacts, variables: NodeEnvironment): boolea
 export const toSavedNode = (name: string, node: NodeFacts, variables: NodeEnvironment): SavedNode | null => {
   if (!isDataNode(node.roles) || isKnownByVariables(node, variables)) return null
   const declared = pickNodeSettings(variables)
+  // Keep a setting if it identifies the node, is under its standard name, and has a value that no variable gives.
   const notFromVariables = [...node.env].filter(
     ([key, value]) => toSettingName(key) === key && value !== declared.get(key) && value !== variables.get(key),
   )

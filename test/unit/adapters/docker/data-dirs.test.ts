@@ -3,11 +3,15 @@ import { expect, it } from 'vitest'
 import { findZooKeeperDirs } from '../../../../src/adapters/docker/data-dirs.ts'
 
 it.each([
-  { paths: ['/data', '/datalog'], logDir: undefined, expected: { data: '/data', log: '/datalog' } },
-  { paths: ['/data'], logDir: undefined, expected: { data: '/data', log: '/data' } },
-  { paths: ['/zk/data', '/zk/logs'], logDir: '/zk/logs', expected: { data: '/zk/data', log: '/zk/logs' } },
-  { paths: ['/zk'], logDir: '/zk', expected: { data: '/zk', log: '/zk' } },
-])("kdr finds ZooKeeper's folders for snapshots and logs among $paths", ({ paths, logDir, expected }) => {
-  const env = new Map(logDir === undefined ? [] : [['ZOO_DATA_LOG_DIR', logDir]])
-  expect(findZooKeeperDirs(paths, env)).toEqual(expected)
+  { paths: ['/data', '/datalog'], env: {}, expected: { data: '/data', log: '/datalog' } },
+  { paths: ['/data'], env: {}, expected: { data: '/data', log: '/data' } },
+  {
+    paths: ['/zk/data', '/zk/logs'],
+    env: { ZOO_DATA_DIR: '/zk/data', ZOO_DATA_LOG_DIR: '/zk/logs' },
+    expected: { data: '/zk/data', log: '/zk/logs' },
+  },
+  { paths: ['/zk'], env: { ZOO_DATA_DIR: '/zk', ZOO_DATA_LOG_DIR: '/zk' }, expected: { data: '/zk', log: '/zk' } },
+  { paths: ['/datalog'], env: { ZOO_DATA_LOG_DIR: '/datalog' }, expected: { data: '', log: '/datalog' } },
+])("kdr finds ZooKeeper's folders for snapshots and logs among $paths", ({ paths, env, expected }) => {
+  expect(findZooKeeperDirs(paths, new Map(Object.entries(env)))).toEqual(expected)
 })

@@ -58,7 +58,7 @@ const judged = async (platform: ReturnType<typeof openProcess>, words: readonly 
   return classifyCompleteLoss({ ...lost, deployment: asKnown({ source: '', digest: '', changes: [] }) }, given)
 }
 
-it("following kdr's advice for --gone repeatedly ends with every missing data directory declared lost", async () => {
+it('an operator who adds each --gone flag that kdr advises has declared every missing data directory lost in the end', async () => {
   const platform = unmounted()
   let words: readonly string[] = []
   for (let round = 1; ; round += 1) {

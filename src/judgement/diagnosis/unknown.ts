@@ -88,6 +88,12 @@ const findAccessHint = (survey: Survey): Message => {
     transactions,
   } = survey
   if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return adviseWithoutNodes()
+  // kdr learns the brokers' addresses from the platform. If that was too slow, the other readings have failed only as a
+  // consequence, and their hints would mislead.
+  if (!nodes.known && isUnknownBecause(nodes, 'timeout'))
+    return nodes.hint === undefined
+      ? adviseLongerTimeout()
+      : advise`${nodes.hint}. If the platform is only slow: ${adviseLongerTimeout()}`
 
   const roles = findUnknownRoles(survey)
   if (roles !== null) return `${formatRolesHint(roles)}. ${roles.why}`

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import { kdr, spellCommands } from '../../../src/model/advice.ts'
-import { unknownBecause } from '../../../src/model/known.ts'
+import { unknown, unknownBecause } from '../../../src/model/known.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import {
@@ -708,4 +708,11 @@ it("adds the flags that select the cluster to the advised command even if the cl
   }
   const { command } = buildDiagnosisView(cluster, survey, diagnoseCluster(survey), null)
   expect(command).toBe('kdr recover single-broker --broker 1 --if-needed --namespace kafka')
+})
+
+it('the diagnosis advises a longer timeout, and no check of the brokers, if the platform has not listed its nodes in time', () => {
+  const members = unknownBecause('timeout', 'no answer within 2 s', 'platform')
+  const brokers = { ...unknown('kdr knows no address of a broker', 'Metadata'), hint: 'check the address' }
+  const diagnosis = diagnoseCluster({ ...makeHealthySurvey('kraft'), members, brokers })
+  expect(diagnosis.instead).toBe(kdr('diagnose', '--timeout', '30s'))
 })

@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { DAMAGE_TIMEOUT_MS, listMovedFiles } from '../lab/damaged-files.suite.ts'
-import { expectRecovery, NODE_IDS, runRecover, useLab, waitForFullIsr } from '../lab/test-lab.ts'
+import { expectRecovery, NODE_IDS, retryUnknownSurvey, runRecover, useLab, waitForFullIsr } from '../lab/test-lab.ts'
 import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
 import { openProcessTestLab } from '../real/process-lab.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
@@ -111,8 +111,11 @@ describe('the recovery of a broker with tiered storage', { timeout: DAMAGE_TIMEO
     const lab = getLab()
     await createWithTwoEpochs('followed', [1, 3])
     await restart(3, () => rmSync(findEpochs('followed')))
-    expect(flattenOutput(await lab.sandbox.kdr(['diagnose', ...lab.flags]))).toMatch(
-      /at-risk.*leader epochs of followed-0 on broker 3 do not reach back/,
+    // On a busy machine, the broker that has just started may be too slow for the first diagnosis.
+    const diagnosis = await retryUnknownSurvey(
+      async () => flattenOutput(await lab.sandbox.kdr(['diagnose', ...lab.flags])),
+      (text) => text.includes('Verdict: unknown'),
     )
+    expect(diagnosis).toMatch(/at-risk.*leader epochs of followed-0 on broker 3 do not reach back/)
   })
 })

@@ -261,8 +261,8 @@ const appendToStaged = async (to: CopyDestination, parts: readonly (readonly [pa
 }
 
 function* splitIntoRanges(folders: readonly SourceFolder[]) {
+  // An empty file gets one empty range, so that it is created too.
   for (const { dir, files, check } of folders)
-    // An empty file gets one empty range, so that it is created too.
     for (const file of files)
       for (let from = 0; from === 0 || from < file.bytes; from += EXEC_LIMITS.bytes) {
         const bytes = Math.min(EXEC_LIMITS.bytes, file.bytes - from)

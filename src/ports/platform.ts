@@ -59,8 +59,8 @@ export interface NodeLogRange {
 }
 
 /**
- * Whether `range` means the start before the latest one. A platform that restarts nodes by itself may have done so since
- * the caller saw the node stopped. The log of the new start does not say why the node had stopped.
+ * Whether `range` means the start before the latest one. A platform that restarts nodes by itself may have done so
+ * since the caller saw the node stopped. The log of the new start does not say why the node had stopped.
  */
 export const meansPreviousStart = ({ previous, wasStopped }: NodeLogRange, isRunning: boolean): boolean =>
   previous || (wasStopped === true && isRunning)
@@ -91,7 +91,7 @@ export interface PlatformCommands {
   hasKafkaLogin?(): boolean
 }
 
-/** Returns a kubectl command with the namespace and context of this cluster, so that it cannot change another one. */
+/** Returns a kubectl command with the cluster's namespace, and with its context if the user has chosen one. */
 export const formatKubectl = ({ cli }: PlatformCommands, args: string): string => cli?.(args) ?? `kubectl ${args}`
 
 /**

@@ -27,7 +27,7 @@ import {
 import type { KubeSnapshot } from './snapshot.ts'
 import { identifyWorkloads } from './unlabelled.ts'
 
-/** These are the only settings that kdr reads out of the pod. The rest of the file may have passwords. */
+/** The only settings that kdr reads out of the pod, because the rest of the file may have passwords. */
 const KEYS = [
   'process.roles',
   'listeners',

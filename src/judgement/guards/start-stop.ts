@@ -123,6 +123,25 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
   return buildRefusal(MAJORITY_GUARD, because, [node.name], adviseOtherVoter())
 }
 
+/**
+ * Refuses to stop a KRaft voter while another voter is down. With five voters a majority would still be left, but the
+ * next failure would end the quorum. A voter that is known to take no part has no vote to lose, so it may stop.
+ */
+const checkNoOtherVoterDown = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
+  const view = getKraftView(now)
+  if (view === null) return null
+  const voters = valueOr(view.voters, []).map((voter) => ({ id: voter.id, isLive: isVoterLive(now, view, voter) }))
+  const mayVote = voters.some(({ id, isLive }) => id === target.broker && isLive !== false)
+  const missing = voters.filter(({ id, isLive }) => id !== target.broker && isLive !== true)
+  if (!mayVote || missing.length === 0) return null
+
+  const down = missing.find(({ isLive }) => isLive === false)
+  const rule = `${node.name} is a voter, and kdr never stops a second one`
+  return down === undefined
+    ? buildUnknownRefusal(MAJORITY_GUARD, `${rule}: it cannot tell whether the other voters take part`, [node.name])
+    : buildRefusal(MAJORITY_GUARD, `${rule}: voter ${down.id} is down`, [node.name], adviseOtherVoter())
+}
+
 const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>
   findBrokerNode(now, target.broker) ??
   buildUnknownRefusal(
@@ -131,7 +150,7 @@ const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | Guar
     labelBroker(target),
   )
 
-/** Checks that there is a quorum, and that it survives the stop of this broker. */
+/** Checks that there is a quorum, that it survives the stop of this broker, and that no second voter would be down. */
 const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const quorumRefusal = checkHasQuorum(now, labelBroker(target))
   if (quorumRefusal !== null)
@@ -145,7 +164,7 @@ const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal 
       [node.name],
       'restart it by hand while every other ZooKeeper serves',
     )
-  return checkMajorityLeft(now, target, node)
+  return checkMajorityLeft(now, target, node) ?? checkNoOtherVoterDown(now, target, node)
 }
 
 /** Checks that there is a quorum for this broker to join, unless the broker is a voter with its own data. */

@@ -576,7 +576,10 @@ function twoVolumes() {
 
 describe("the safety check of the quorum's majority (G5) before a broker is stopped", () => {
   const combined = makeHealthySurvey('combined')
+  const five = makeHealthySurvey('combined', 5)
   const passes: readonly (readonly [string, Survey, number])[] = [
+    ['one of five combined nodes', five, 1],
+    ['a paused combined node of five while another is down', withPausedBroker(withKilledBroker(five, 2), 3), 3],
     ['a broker of a cluster with ZooKeeper', makeHealthySurvey(), 1],
     ['a broker of a cluster with separate controllers', makeHealthySurvey('kraft'), 1],
     ['one of three combined nodes', combined, 1],
@@ -599,6 +602,12 @@ describe("the safety check of the quorum's majority (G5) before a broker is stop
       1,
     ],
     ['a combined node while another does not run', withKilledBroker(combined, 2), 1],
+    ['a second of five combined nodes, although a majority would be left', withKilledBroker(five, 2), 1],
+    [
+      'one of five combined nodes if the state of another is unknown',
+      changeNode(five, 'kafka2', { state: UNKNOWN_VALUE }),
+      1,
+    ],
     ['a combined node while another is paused', withPausedBroker(combined, 2), 1],
     [
       'a combined node while a voter has not fetched from this leader',

@@ -229,11 +229,10 @@ export const createHostsDialer = (
       const cachedDirect =
         route !== undefined && performance.now() - route.at < ROUTE_CACHE_TTL_MS ? route.direct : null
       if (cachedDirect === true || sshHost === null) return address
+      if (cachedDirect === false) return openTunnel(sshHost, address)
+
       // A loopback name means the node's own host, never this machine.
-      const direct =
-        cachedDirect === null &&
-        !LOOPBACK_PATTERN.test(host) &&
-        (await canConnect(address, DIRECT_CONNECT_TIMEOUT_MS, signal))
+      const direct = !LOOPBACK_PATTERN.test(host) && (await canConnect(address, DIRECT_CONNECT_TIMEOUT_MS, signal))
       routes.set(key, { at: performance.now(), direct })
       // The first connection only tested the route: a new one can read directly into the caller's buffer.
       return direct ? address : openTunnel(sshHost, address)

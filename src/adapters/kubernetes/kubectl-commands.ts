@@ -30,10 +30,14 @@ export interface KubectlNode {
   readonly start?: string
 }
 
-export interface KubectlTarget {
+/** Where a printed command must act. If `context` or `kubeconfig` is null, the command uses the user's default. */
+export interface CommandTarget {
   readonly namespace: string
   readonly context: string | null
   readonly kubeconfig: string | null
+}
+
+export interface KubectlTarget extends CommandTarget {
   /** Returns the nodes as kdr last read them, by name. */
   getLastNodes(): ReadonlyMap<string, KubectlNode>
   getToolLogin?(): ToolLogin | null
@@ -54,36 +58,54 @@ const getToolScript = (tool: string, { image = '', startScript }: Partial<Kubect
 /** Formats a kubectl command for this cluster. Use the scope `cluster` for an object that has no namespace. */
 export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster') => string
 
-export const createKubectlFormatter = ({
-  namespace,
-  context,
-  kubeconfig,
-}: Omit<KubectlTarget, 'getLastNodes'>): KubectlFormatter => {
-  const clusterFlags = compact([
-    context !== null && `--context ${shellQuote(context)}`,
+/** Lists the flags that select the Kubernetes cluster. kubectl and flux call the first `--context`; Helm does not. */
+export const listClusterFlags = (
+  { context, kubeconfig }: CommandTarget,
+  contextFlag = '--context',
+): readonly string[] =>
+  compact([
+    context !== null && `${contextFlag} ${shellQuote(context)}`,
     kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`,
   ])
-  return (command, scope = 'namespace') =>
-    compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...clusterFlags, command]).join(' ')
-}
+
+export const createKubectlFormatter =
+  (target: CommandTarget): KubectlFormatter =>
+  (command, scope = 'namespace') =>
+    compact([
+      'kubectl',
+      scope !== 'cluster' && `-n ${shellQuote(target.namespace)}`,
+      ...listClusterFlags(target),
+      command,
+    ]).join(' ')
+
+export type ClientTarget = Pick<KubeClient, 'namespace' | 'context' | 'kubeconfig' | 'inCluster'>
 
 /**
- * Formats a kubectl command for this client. It always names the context, because the current one may change before the
- * user types the command.
+ * Returns where the commands for this client must act. It always names the context, because the current one may change
+ * before the user types a command. A client inside a pod has no context.
  */
-export const formatClientKubectl = (client: KubeClient, ...args: Parameters<KubectlFormatter>): string =>
-  createKubectlFormatter({ ...client, context: client.inCluster ? null : client.context })(...args)
+export const toCommandTarget = ({ namespace, context, kubeconfig, inCluster }: ClientTarget): CommandTarget => ({
+  namespace,
+  context: inCluster ? null : context,
+  kubeconfig,
+})
 
-/** A namespace, and the function that formats kubectl commands for it. */
-export interface KubectlScope {
-  readonly namespace: string
+export const formatClientKubectl = (client: KubeClient, ...args: Parameters<KubectlFormatter>): string =>
+  createKubectlFormatter(toCommandTarget(client))(...args)
+
+/** Where commands must act, and the function that formats kubectl commands for that place. */
+export interface KubectlScope extends CommandTarget {
   readonly kubectl: KubectlFormatter
 }
 
-export const getKubectlScope = (client: KubeClient): KubectlScope => ({
-  namespace: client.namespace,
-  kubectl: (...args) => formatClientKubectl(client, ...args),
+export const createKubectlScope = ({ namespace, context, kubeconfig }: CommandTarget): KubectlScope => ({
+  namespace,
+  context,
+  kubeconfig,
+  kubectl: createKubectlFormatter({ namespace, context, kubeconfig }),
 })
+
+export const getKubectlScope = (client: KubeClient): KubectlScope => createKubectlScope(toCommandTarget(client))
 
 export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {
   const format = createKubectlFormatter(kubectl)

@@ -39,7 +39,7 @@ import {
 } from './disks/disk-pod.ts'
 import { replaceVolumeClaims } from './disks/replace-claims.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
-import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
+import { buildKubectlCommands, createKubectlScope, type KubectlNode } from './kubectl-commands.ts'
 import { openKubeDialer, withoutLoopback } from './network/dial.ts'
 import { execInPod } from './network/exec.ts'
 import { checkKubePermissions } from './permissions.ts'
@@ -393,10 +393,11 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
     builder: rebuild.writer,
     disks: openPodDiskReader(client, reader.members),
     precautions: async (signal) =>
-      listKubePrecautions(await takeKubeSnapshot(client, signal), opened.roleSelectors, {
-        kubectl: createKubectlFormatter(settings),
-        namespace: client.namespace,
-      }),
+      listKubePrecautions(
+        await takeKubeSnapshot(client, signal),
+        opened.roleSelectors,
+        createKubectlScope({ ...settings, namespace: client.namespace }),
+      ),
     dial: dialer.dial,
     dialAdvertised: withoutLoopback(dialer.dial, settings.connection?.bootstrap ?? []),
     close: async () => {

@@ -1,6 +1,7 @@
 // Changes StatefulSets and Deployments: their replicas, their first ordinal, and recreation. Each write names the
 // version of the spec that kdr saw, and is refused if the spec has changed since. The resourceVersion would not do:
 // it also rises with the status, which the controller writes whenever a pod becomes ready.
+
 import { PatchStrategy, setHeaderOptions, type V1Deployment, type V1StatefulSet } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
@@ -13,6 +14,7 @@ import { systemClock } from '../system/clock.ts'
 import { type DesiredPodRange, refuseClaimDeletion } from './claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 import { releaseManagedFields } from './field-managers.ts'
+import { formatClientKubectl } from './kubectl-commands.ts'
 import {
   createKubeObject,
   getSpecVersion,
@@ -332,21 +334,21 @@ const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promis
   })
 
 /** Builds the error for a StatefulSet that is gone, and that the user must now create from the saved manifest. */
-const workloadLostError = (name: string, cause: unknown): KdrError =>
+const workloadLostError = (client: KubeClient, name: string, cause: unknown): KdrError =>
   new KdrError(
     `StatefulSet ${name} was deleted and cannot be created again; its pods still run: ${errorMessage(cause)}`,
     {
       code: 'workload-lost',
-      hint: 'create it at once from its manifest, which kdr has saved: kubectl create -f FILE',
+      hint: `create it at once from its manifest, which kdr has saved: ${formatClientKubectl(client, 'create -f FILE')}`,
       cause,
     },
   )
 
-const deletionUnknownError = (name: string, cause: unknown): KdrError =>
+const deletionUnknownError = (client: KubeClient, name: string, cause: unknown): KdrError =>
   kubeOutcomeUnknownError(
     `cannot tell whether StatefulSet ${name} was deleted: ${errorMessage(cause)}`,
-    `kubectl get statefulset ${shellQuote(name)}; if it is gone, create it from its manifest, which kdr has saved: ` +
-      'kubectl create -f FILE',
+    `${formatClientKubectl(client, `get statefulset ${shellQuote(name)}`)}; if it is gone, ` +
+      `create it from its manifest, which kdr has saved: ${formatClientKubectl(client, 'create -f FILE')}`,
     cause,
   )
 
@@ -371,7 +373,7 @@ export const recreateKubeStatefulSet = async (
     const statefulSet = current as V1StatefulSet
     saveManifest(`${JSON.stringify(toCreatableManifest(statefulSet), null, 2)}\n`)
     await deleteOrphaningPods(client, statefulSet, resourceVersion).catch((error: unknown) => {
-      throw isTransientKubeError(error) ? deletionUnknownError(target.name, error) : error
+      throw isTransientKubeError(error) ? deletionUnknownError(client, target.name, error) : error
     })
     return statefulSet
   })
@@ -380,7 +382,7 @@ export const recreateKubeStatefulSet = async (
     await waitForStatefulSetGone(client, deleted)
     await createWithRetry(client, withSpecChange(toCreatableManifest(deleted), change))
   } catch (error) {
-    throw workloadLostError(target.name, error)
+    throw workloadLostError(client, target.name, error)
   }
 
   const readCreated = () => readWorkloadManifest(client, workload, signal)

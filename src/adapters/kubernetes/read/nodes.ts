@@ -18,7 +18,7 @@ import { formatRetainCommand } from '../claim-retention.ts'
 import type { KubeClient } from '../client.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
 import type { KubeconfigChoice } from '../kubeconfig-files.ts'
-import { createKubectlFormatter } from '../kubectl-commands.ts'
+import { createKubectlFormatter, createKubectlScope } from '../kubectl-commands.ts'
 import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster-operator.ts'
 import { probeHang, writesMetadataWhenIdle } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
@@ -258,8 +258,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
       : await readNodeEvents(context, entry, volumes)
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
   const kubeNode = findPodKubeNode(entry, backings, events)
-  const kubectl = createKubectlFormatter({ ...context.target, namespace })
-  const owner = findPodManagingTool(entry, snapshot, { namespace, kubectl })
+  const scope = createKubectlScope({ ...context.target, namespace })
+  const owner = findPodManagingTool(entry, snapshot, scope)
   const podEvents = getEventsByUid(events, pod?.metadata)
 
   const repair = findPodRepair({
@@ -267,12 +267,12 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     node: { machine: kubeNode, volumes, owner },
     snapshot,
     events: podEvents,
-    kubectl,
+    kubectl: scope.kubectl,
     now,
   })
-  const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, kubectl, now }) : null
+  const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, scope, now }) : null
   const finishedRollout =
-    lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, kubectl, now })
+    lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, scope, now })
   const workload = getPodWorkload(entry, snapshot)
   const knownWorkload = valueOr(workload, null)
   const deletesClaims =

@@ -6,8 +6,8 @@ import { compact } from '../../../collections.ts'
 import { advise, asNext, kdr, type Message, shellLine } from '../../../model/advice.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
-import { findHelmRelease, hasHelmLabels } from '../helm.ts'
-import type { KubectlFormatter, KubectlScope } from '../kubectl-commands.ts'
+import { findHelmRelease, formatHelm, hasHelmLabels } from '../helm.ts'
+import { type KubectlFormatter, type KubectlScope, listClusterFlags } from '../kubectl-commands.ts'
 import { getSpecVersion, toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
 import { type ExpectedPod, getOrdinalRange, getPodTemplate } from './roster.ts'
@@ -133,12 +133,13 @@ const detectArgoCd: ManagerDetector = (chain) => {
   }
 }
 
-const detectFlux: ManagerDetector = (chain) => {
+const detectFlux: ManagerDetector = (chain, scope) => {
   const kinds = { kustomization: 'kustomize.toolkit.fluxcd.io', helmrelease: 'helm.toolkit.fluxcd.io' }
   for (const [kind, group] of Object.entries(kinds)) {
     const name = findLabel(chain, `${group}/name`)
     if (name === undefined) continue
-    const fluxResource = `${kind} ${name} -n ${findLabel(chain, `${group}/namespace`) ?? 'flux-system'}`
+    const namespace = findLabel(chain, `${group}/namespace`) ?? 'flux-system'
+    const fluxResource = [kind, name, '-n', namespace, ...listClusterFlags(scope)].join(' ')
     return {
       name: 'Flux',
       reconciles: 'spec',
@@ -150,7 +151,7 @@ const detectFlux: ManagerDetector = (chain) => {
 }
 
 /** Detects Helm. It is passive: it changes nothing by itself, but the next upgrade restores the chart's values. */
-const detectHelm: ManagerDetector = (chain, { namespace }) => {
+const detectHelm: ManagerDetector = (chain, scope) => {
   const chart = findLabel(chain, 'helm.sh/chart') ?? findLabel(chain, 'chart')
   if (!chain.some(hasHelmLabels)) return null
   const release = compact(chain.map(findHelmRelease)).at(-1) ?? '<release>'
@@ -161,7 +162,7 @@ const detectHelm: ManagerDetector = (chain, { namespace }) => {
     name: isBitnami ? 'the Bitnami chart (Helm)' : 'Helm',
     reconciles: 'spec',
     isPassive: true,
-    instead: `helm -n ${namespace} upgrade ${release} <chart> --reuse-values --set <the change>`,
+    instead: formatHelm(scope, `upgrade ${release} <chart> --reuse-values --set <the change>`),
     pause: null,
   }
 }

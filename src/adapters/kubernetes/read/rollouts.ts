@@ -6,8 +6,8 @@ import { shellLine } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { type NodeRollout, parsePodOrdinal } from '../../../model/node.ts'
 import type { Instant } from '../../../units.ts'
-import { formatHelm, HELM_RELEASE_ANNOTATION, type HelmTarget } from '../helm.ts'
-import type { KubectlFormatter } from '../kubectl-commands.ts'
+import { formatHelm, HELM_RELEASE_ANNOTATION } from '../helm.ts'
+import { type ClientTarget, type KubectlScope, toCommandTarget } from '../kubectl-commands.ts'
 import { getControllerRef } from '../resources.ts'
 import { detectManagingTool, toOwnerChainLink } from './owners.ts'
 import {
@@ -83,25 +83,26 @@ const isRollingOut = ({ metadata, spec, status }: V1StatefulSet, pods: readonly 
 
 interface RolloutContext {
   readonly pods: readonly V1Pod[]
-  readonly client: HelmTarget
-  readonly kubectl: KubectlFormatter
+  readonly client: ClientTarget
+  readonly scope: KubectlScope
   readonly now: Instant
 }
 
 /** Returns how the user rolls the StatefulSet back: through the tool that manages it, or else with Helm or kubectl. */
 const formatRollback = (
   { metadata }: V1StatefulSet,
-  { client, kubectl }: RolloutContext,
+  { client, scope }: RolloutContext,
 ): Pick<NodeRollout, 'command' | 'history'> => {
-  const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], { namespace: client.namespace, kubectl })
+  const tool = detectManagingTool([toOwnerChainLink('StatefulSet', metadata)], scope)
   if (tool?.reconciles === 'restart') return { command: `undo the last change to the resource of ${tool.name}` }
   if (tool !== null && !tool.isPassive) return { command: tool.instead }
 
   const release = metadata?.annotations?.[HELM_RELEASE_ANNOTATION]
-  if (release === undefined) return { command: shellLine(kubectl(`rollout undo statefulset/${metadata?.name}`)) }
+  if (release === undefined) return { command: shellLine(scope.kubectl(`rollout undo statefulset/${metadata?.name}`)) }
 
   // The command asks for a revision. Without one, Helm goes back exactly one release, even if that has failed too.
-  const target = { ...client, namespace: metadata?.annotations?.['meta.helm.sh/release-namespace'] ?? client.namespace }
+  const namespace = metadata?.annotations?.['meta.helm.sh/release-namespace'] ?? client.namespace
+  const target = toCommandTarget({ ...client, namespace })
   return {
     history: formatHelm(target, `history ${shellQuote(release)}`),
     command: shellLine(formatHelm(target, `rollback ${shellQuote(release)} REVISION`)),
@@ -114,7 +115,8 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   const revision = findFailingRevision(entry, context.now)
   if (pod === null || statefulSet === null || revision === null) return null
   const failure = { revision, obstacle: findStartObstacle(pod) }
-  if (revision === 'old') return { ...failure, command: shellLine(context.kubectl(`delete pod ${getPodName(pod)}`)) }
+  if (revision === 'old')
+    return { ...failure, command: shellLine(context.scope.kubectl(`delete pod ${getPodName(pod)}`)) }
   return isRollingOut(statefulSet, context.pods) ? { ...failure, ...formatRollback(statefulSet, context) } : null
 }
 

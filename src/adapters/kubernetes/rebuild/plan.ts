@@ -7,7 +7,7 @@ import { compact, unique } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import { adviseHelmAdoption, findHelmRelease, HELM_RELEASE_ANNOTATION, hasHelmLabels } from '../helm.ts'
-import { formatClientKubectl } from '../kubectl-commands.ts'
+import { formatClientKubectl, toCommandTarget } from '../kubectl-commands.ts'
 import {
   isKubeJsonObject,
   type KubeJsonObject,
@@ -259,7 +259,11 @@ const planHelmAdoptions = (
     .filter((each) => (isRendered || hasHelmLabels(each)) && !each.annotations?.[HELM_RELEASE_ANNOTATION])
   if (unowned.length === 0) return {}
   const releases = unique(compact(unowned.map(findHelmRelease)))
-  return { followUps: (releases.length > 0 ? releases : [undefined]).map((name) => adviseHelmAdoption(client, name)) }
+  return {
+    followUps: (releases.length > 0 ? releases : [undefined]).map((name) =>
+      adviseHelmAdoption(toCommandTarget(client), name),
+    ),
+  }
 }
 
 /**

@@ -9,7 +9,7 @@ import { mapConcurrently } from '../../../ports/async.ts'
 import type { DeclarationReader, PlatformWriter } from '../../../ports/platform.ts'
 import { minutes, seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { createKubectlFormatter } from '../kubectl-commands.ts'
+import { type CommandTarget, createKubectlFormatter } from '../kubectl-commands.ts'
 import { nullIfNotFound, patchKubeObject } from '../objects.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import { listResources } from '../resources.ts'
@@ -121,7 +121,7 @@ const getOperatorState = (deployment: V1Deployment | undefined) => {
  */
 export const openStrimziDeclarations = (
   client: KubeClient,
-  target: Parameters<typeof createKubectlFormatter>[0],
+  target: CommandTarget,
   readRoster: (signal: AbortSignal) => Promise<unknown>,
 ) => {
   /** The Kafkas that the broker pods are labelled with. They stay known while no pod exists. */

@@ -25,7 +25,7 @@ const CRASHING = { state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState
 
 const CONTEXT = {
   client: { namespace: 'kafka', context: 'prod', kubeconfig: null, inCluster: false },
-  kubectl: (command: string) => `kubectl ${command}`,
+  scope: { namespace: 'kafka', context: null, kubeconfig: null, kubectl: (command: string) => `kubectl ${command}` },
   now: STARTED_AT.getTime() + 120_000,
 }
 

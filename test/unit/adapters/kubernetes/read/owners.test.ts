@@ -1,6 +1,6 @@
 // Which operator or tool manages a node, according to its metadata, and how to ask that tool for a change.
 import { describe, expect, it } from 'vitest'
-import { createKubectlFormatter, type KubectlScope } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
+import { createKubectlScope, type KubectlScope } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
 import { detectManagingTool, type OwnerChainLink } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 
 const owned = (parts: Partial<OwnerChainLink> & { readonly kind?: string }): OwnerChainLink => ({
@@ -12,10 +12,8 @@ const owned = (parts: Partial<OwnerChainLink> & { readonly kind?: string }): Own
   controller: null,
   ...parts,
 })
-const inNamespace = (namespace: string, context: string | null = null): KubectlScope => ({
-  namespace,
-  kubectl: createKubectlFormatter({ namespace, context, kubeconfig: null }),
-})
+const inNamespace = (namespace: string, context: string | null = null): KubectlScope =>
+  createKubectlScope({ namespace, context, kubeconfig: null })
 const set = (parts: Partial<OwnerChainLink>): OwnerChainLink => owned({ kind: 'StatefulSet', name: 'kafka', ...parts })
 
 describe('detecting the operator or deployment tool that manages a pod', () => {
@@ -145,6 +143,18 @@ describe('detecting the operator or deployment tool that manages a pod', () => {
     const owner = detectManagingTool([owned({}), set({ labels: other, annotations })], inNamespace('kafka'))
     expect(owner).toMatchObject({ name: 'Helm', reconciles: 'spec' })
     expect(owner?.instead).toContain('helm -n kafka upgrade prod')
+  })
+
+  it('names the context and the kubeconfig in the commands for Flux and Helm', () => {
+    const scope = createKubectlScope({ namespace: 'kafka', context: 'eu', kubeconfig: '/etc/my config' })
+    const detect = (labels: OwnerChainLink['labels']) => detectManagingTool([owned({}), set({ labels })], scope)
+
+    expect(detect({ 'helm.toolkit.fluxcd.io/name': 'shop' })?.pause).toBe(
+      "flux suspend helmrelease shop -n flux-system --context eu --kubeconfig '/etc/my config'",
+    )
+    expect(detect({ heritage: 'Helm', release: 'shop' })?.instead).toContain(
+      "helm -n kafka --kube-context eu --kubeconfig '/etc/my config' upgrade shop",
+    )
   })
 
   it('names both Strimzi and Argo CD if both manage a pod, and still expects Strimzi to restart the pod', () => {

@@ -5,7 +5,7 @@ import path from 'node:path'
 import type { V1PodDisruptionBudget, V1StatefulSet } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { createKubectlFormatter } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
+import { createKubectlScope } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
 import { listKubePrecautions } from '../../../../../src/adapters/kubernetes/read/precautions.ts'
 import { parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { known } from '../../../../../src/model/known.ts'
@@ -21,7 +21,7 @@ const MANIFESTS = path.join(
   'deploy',
   'kafka-production-deployment.yaml',
 )
-const kubectl = createKubectlFormatter({ namespace: 'kafka', context: null, kubeconfig: null })
+const SCOPE = createKubectlScope({ namespace: 'kafka', context: null, kubeconfig: null })
 
 type Change = (set: V1StatefulSet, pod: NonNullable<NonNullable<V1StatefulSet['spec']>['template']['spec']>) => void
 
@@ -49,9 +49,7 @@ const ofKafka = (change: Change = () => {}, budgeted = true): NodePrecautions =>
     volumes: none,
     nodes: none,
   }
-  const found = listKubePrecautions(snapshot, parseRoleSelectors({}), { kubectl, namespace: 'kafka' }).find(
-    ({ member }) => member === 'kafka-0',
-  )
+  const found = listKubePrecautions(snapshot, parseRoleSelectors({}), SCOPE).find(({ member }) => member === 'kafka-0')
   if (found === undefined) throw new Error('kafka-0 was not found')
   return found
 }

@@ -3,6 +3,7 @@ import type { V1Deployment, V1Pod } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
 import { listPodKraftDirs } from '../../../../../src/adapters/kubernetes/disks/contents.ts'
 import { listDataMounts } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
+import { createKubectlScope } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
 import { findNodeIdInEnv } from '../../../../../src/adapters/kubernetes/read/inspector.ts'
 import { findPodManagingTool } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 import { listExpectedPods, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
@@ -159,10 +160,11 @@ it.each([
 it("detects the GitOps tool that deploys Strimzi's Kafka resource", () => {
   const kafka = makeResource('shop', {}, { 'argocd.argoproj.io/tracking-id': 'data:kafka.strimzi.io/Kafka:kafka/shop' })
   const tools = readNodes({ kafkas: known([kafka], 'test') }).map((node) =>
-    findPodManagingTool(node, makeSnapshot(), {
-      namespace: 'kafka',
-      kubectl: (command) => `kubectl -n kafka ${command}`,
-    }),
+    findPodManagingTool(
+      node,
+      makeSnapshot(),
+      createKubectlScope({ namespace: 'kafka', context: null, kubeconfig: null }),
+    ),
   )
   expect(tools[0]).toMatchObject({ value: { name: 'Strimzi and Argo CD' } })
 })

@@ -5,7 +5,7 @@ import { startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { known } from '../../src/model/known.ts'
+import { isKnownAs, known } from '../../src/model/known.ts'
 import { findBrokerNode, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { diskFullScenario } from '../../src/scenarios/disk-full/index.ts'
@@ -47,23 +47,31 @@ describe('the recovery from a full disk', () => {
     })
   })
 
-  it('is advised although the platform restarts the broker before kdr has read its log', async () => {
-    const simulation = await full()
-    const { endpoints, zookeeperServers: zookeeper, state, ports } = simulation
-    const logs: typeof ports.platform.logs = (name, ...rest) => {
-      const node = getSimNode(state, name)
-      if (node.state === 'stopped') startSimNode(state, node)
-      return ports.platform.logs(name, ...rest)
-    }
-    const restarting = { ...ports, platform: { ...ports.platform, logs } }
-    const observe = createSurveyTaker(restarting, { endpoints, zookeeper, deadline: seconds(6) })
+  // Docker and systemd report a node as pending while it waits for its restart.
+  it.each(['stopped', 'pending'] as const)(
+    'is advised although the platform restarts the %s broker before kdr has read its log',
+    async (reported) => {
+      const simulation = await full()
+      const { endpoints, zookeeperServers: zookeeper, state, ports } = simulation
+      const logs: typeof ports.platform.logs = (name, ...rest) => {
+        const node = getSimNode(state, name)
+        if (node.state === 'stopped') startSimNode(state, node)
+        return ports.platform.logs(name, ...rest)
+      }
+      const members: typeof ports.platform.members = async (signal) =>
+        (await ports.platform.members(signal)).map((node) =>
+          isKnownAs(node.state, 'stopped') ? { ...node, state: known(reported, 'test') } : node,
+        )
+      const restarting = { ...ports, platform: { ...ports.platform, logs, members } }
+      const observe = createSurveyTaker(restarting, { endpoints, zookeeper, deadline: seconds(6) })
 
-    const now = await observe(STANDARD_ASPECTS, null, NO_ABORT)
-    expect(findBrokerNode(now, 2)?.signals).toMatchObject({
-      value: expect.arrayContaining([expect.objectContaining({ kind: 'disk-full' })]),
-    })
-    expect(diagnoseCluster(now).next).toContain('disk-full')
-  })
+      const now = await observe(STANDARD_ASPECTS, null, NO_ABORT)
+      expect(findBrokerNode(now, 2)?.signals).toMatchObject({
+        value: expect.arrayContaining([expect.objectContaining({ kind: 'disk-full' })]),
+      })
+      expect(diagnoseCluster(now).next).toContain('disk-full')
+    },
+  )
 
   it('deletes the files that Kafka has marked for deletion, and then starts the broker', async () => {
     const simulation = await full()

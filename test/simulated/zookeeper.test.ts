@@ -269,7 +269,7 @@ describe('the recovery of ZooKeeper', () => {
     async (fault) => {
       const simulation = await broken('zookeeper', fault, { restartPolicy: 'always' })
       const result = await executeRun(composeRun(simulation, scenario).deps)
-      expect(['recovered', 'refused']).toContain(result.outcome)
+      expect(result).toMatchObject({ outcome: 'recovered' })
       expect(touched(simulation)).toEqual([])
     },
   )

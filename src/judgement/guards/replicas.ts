@@ -330,10 +330,7 @@ const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): Gu
   )
 }
 
-/**
- * Merges refusals into one that names every partition, so that --force covers none that the operator was not shown. The
- * result only lacks information if each of them does.
- */
+/** Merges refusals into one that names every partition, so that --force covers none that the operator was not shown. */
 const mergeRefusals = (refusals: readonly (GuardRefusal | null)[]): GuardRefusal | null => {
   const all = refusals.filter((each) => each !== null)
   const [first] = all
@@ -342,7 +339,6 @@ const mergeRefusals = (refusals: readonly (GuardRefusal | null)[]): GuardRefusal
     all.map(({ because }) => because).join('; '),
     unique(all.flatMap(({ protects }) => protects)),
     first.instead ?? '',
-    all.every(({ lacksData }) => lacksData === true),
   )
 }
 

@@ -1,11 +1,7 @@
 // Which broker may start, by the disks of a partition's replicas: what counts as lacking records, the guard, and the
 // start order.
 import { describe, expect, it } from 'vitest'
-import {
-  checkForeignFolders,
-  recordLossAtStartGuard,
-  recordLossGuard,
-} from '../../../../src/judgement/guards/replicas.ts'
+import { checkForeignFolders, recordLossAtStartGuard } from '../../../../src/judgement/guards/replicas.ts'
 import {
   applyDiskEpochs,
   compareOfflinePartitions,
@@ -48,26 +44,6 @@ const refused = (now: Survey, disks: Disks): readonly number[] =>
 const planOf = (now: Survey, disks: Disks, blank: 'postpone' | 'too' = 'postpone') =>
   planStartOrder(now, [1, 2, 3], blank, compareOfflinePartitions(now, makeReplicaFacts(disks), [1, 2, 3]))
 const orderOf = (now: Survey, disks: Disks): readonly number[] => planOf(now, disks).order.map(({ broker }) => broker)
-
-describe('the refusal to start several brokers together', () => {
-  const now = allDown('zookeeper', waitingFor([1, 2]))
-  const whole = makeReplicaLog(1000, { highWatermark: 1000 })
-  const refuseBoth = (disks: Disks) =>
-    recordLossGuard(
-      () => makeReplicaFacts(disks),
-      () => [1, 2],
-    ).check(now, undefined)
-
-  it('counts as a lack of information if none of their disks could be read', () => {
-    expect(refuseBoth([null, null, whole])).toMatchObject({ lacksData: true })
-  })
-
-  it('is final if one of the disks is known to lack records', () => {
-    const refusal = refuseBoth([null, makeReplicaLog(400, { highWatermark: 1000 }), whole])
-    expect(refusal?.because).toMatch(/could not read.*was cut short/)
-    expect(refusal?.lacksData).toBeUndefined()
-  })
-})
 
 describe('the last in-sync broker of an offline partition', () => {
   const whole = makeReplicaLog(1000, { highWatermark: 1000 })

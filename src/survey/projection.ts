@@ -185,6 +185,15 @@ const projectVoters = (view: KraftView, ids: readonly number[], total: number): 
   return { ...view, quorum: asProjected(hasQuorum), leaderId, voters: hasQuorum ? asProjected(voters) : view.voters }
 }
 
+/** Projects that this broker fetches from the quorum's leader again, if it is also a KRaft voter. */
+export const projectVoterFetching = (survey: Survey, broker: number): Survey => {
+  const view = valueOr(survey.coordination, null)
+  const voters = view?.kind === 'kraft' ? valueOr(view.voters, []) : []
+  if (view?.kind !== 'kraft' || !voters.some(({ id }) => id === broker)) return survey
+  const fetching = voters.map((voter) => (voter.id === broker ? { ...voter, lastFetchAgo: 0 } : voter))
+  return { ...survey, coordination: asProjected({ ...view, voters: asProjected(fetching) }) }
+}
+
 /** Projects that a quorum node runs and has the others' data. If that completes a majority, there is a quorum. */
 export const projectQuorumNodeUp = (survey: Survey, name: string): Survey => {
   const startedNode = findNodeByName(survey, name)

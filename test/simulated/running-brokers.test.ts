@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
 import { expireSimSession, renewSimSession } from '../../src/adapters/simulated/lifecycle.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
+import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { getBrokerStatus, isOutOfService } from '../../src/judgement/brokers/status.ts'
 import { minIsrGuard } from '../../src/judgement/guards/partitions.ts'
@@ -11,6 +12,7 @@ import { listPartitionRows, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { diagnoseNow, runCommand } from './follow-next.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
@@ -291,3 +293,38 @@ it('kdr does not conclude that the controller is stalled from the stale metadata
   expect(getZooKeeperView(now)?.stalled).toBeUndefined()
   expect(isOutOfService(now, 3)).toBe(true)
 })
+
+describe.each([
+  [3, 2, 3],
+  [5, 2, 4],
+  [5, 4, 2],
+])(
+  'a quorum of %i combined nodes in which broker %i hangs but still votes, and node %i is dead',
+  (count, hung, dead) => {
+    const openOutage = async (): Promise<Simulation> => {
+      const simulation = openSimulation({ mode: 'kraft', brokers: count, combined: count })
+      await inject(simulation, 'kill-broker', dead)
+      await simulation.clock.sleep(minutes(15))
+      expireSimSession(simulation.state, getSimNode(simulation.state, `kafka${hung}`))
+      return simulation
+    }
+
+    it('gets its dead voter back before kdr stops the hung one', async () => {
+      const simulation = await openOutage()
+      await expectRecovery(simulation, 'recover multi-broker')
+      const changes = simulation.world.effects.filter(
+        ({ by, what }) => by === 'kdr' && ['stop', 'start'].includes(what),
+      )
+      expect(changes.map(({ what, target }) => `${what} ${target}`)).toEqual([
+        `start kafka${dead}`,
+        `stop kafka${hung}`,
+        `start kafka${hung}`,
+      ])
+    })
+
+    it('passes the dry run of that recovery', async () => {
+      const result = await rehearse(composeRun(await openOutage(), { scenario: multiBrokerRunbook }).deps)
+      expect(result, result.why).toMatchObject({ outcome: 'unverified', exit: 'ok' })
+    })
+  },
+)

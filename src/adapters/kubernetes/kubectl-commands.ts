@@ -58,7 +58,7 @@ const getToolScript = (tool: string, { image = '', startScript }: Partial<Kubect
 /** Formats a kubectl command for this cluster. Use the scope `cluster` for an object that has no namespace. */
 export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster') => string
 
-/** Lists the flags that select the Kubernetes cluster. kubectl and flux call the first `--context`; Helm does not. */
+/** Lists the flags that select the Kubernetes cluster. For Helm, `contextFlag` must be `--kube-context`. */
 export const listClusterFlags = (
   { context, kubeconfig }: CommandTarget,
   contextFlag = '--context',

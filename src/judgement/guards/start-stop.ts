@@ -12,14 +12,7 @@ import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
-import {
-  type ClusterNode,
-  filterNodesByRole,
-  findCommonSetting,
-  listNodesStartedWith,
-  parsePodOrdinal,
-} from '../../model/node.ts'
-import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
+import { type ClusterNode, findCommonSetting, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
 import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncatedNames, listNames } from '../findings.ts'
@@ -32,6 +25,7 @@ import {
   getMetadataLossAdvice,
 } from '../quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
+import { isVoterLive, listVotersBlockingStop } from '../quorum/voters.ts'
 import { getKraftView, getZooKeeperView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import {
   checkCombinedNodeMinIsr,
@@ -91,13 +85,6 @@ const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal 
       )
 }
 
-/** Whether a voter runs and takes part. Returns null if that is not known. */
-const isVoterLive = (now: Survey, view: KraftView, voter: QuorumVoter): boolean | null => {
-  const state = filterNodesByRole(now.members, 'controller').find((node) => isKnownAs(node.id, voter.id))?.state
-  if (state?.known === true) return state.value === 'running' && isVoterActive(view, voter)
-  return isVoterActive(view, voter) === false ? false : null
-}
-
 /** Refuses if this node is a KRaft voter, and no majority would be left without it. */
 const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
   const view = getKraftView(now)
@@ -124,22 +111,18 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
 }
 
 /**
- * Refuses to stop a KRaft voter while another voter is down. With five voters a majority would still be left, but the
- * next failure would end the quorum. A voter that is known to take no part has no vote to lose, so it may stop.
+ * Refuses to stop a KRaft voter while another voter is missing. With five voters a majority would still be left, but
+ * the next failure would end the quorum.
  */
-const checkNoOtherVoterDown = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
-  const view = getKraftView(now)
-  if (view === null) return null
-  const voters = valueOr(view.voters, []).map((voter) => ({ id: voter.id, isLive: isVoterLive(now, view, voter) }))
-  const mayVote = voters.some(({ id, isLive }) => id === target.broker && isLive !== false)
-  const missing = voters.filter(({ id, isLive }) => id !== target.broker && isLive !== true)
-  if (!mayVote || missing.length === 0) return null
+const checkNoVoterMissing = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
+  const missing = listVotersBlockingStop(now, target.broker)
+  const voter = missing.find(({ isProven }) => isProven) ?? missing[0]
+  if (voter === undefined) return null
 
-  const down = missing.find(({ isLive }) => isLive === false)
   const rule = `${node.name} is a voter, and kdr never stops a second one`
-  return down === undefined
-    ? buildUnknownRefusal(MAJORITY_GUARD, `${rule}: it cannot tell whether the other voters take part`, [node.name])
-    : buildRefusal(MAJORITY_GUARD, `${rule}: voter ${down.id} is down`, [node.name], adviseOtherVoter())
+  return voter.isProven
+    ? buildRefusal(MAJORITY_GUARD, `${rule}: voter ${voter.id} does not take part`, [node.name], adviseOtherVoter())
+    : buildUnknownRefusal(MAJORITY_GUARD, `${rule}: it cannot tell whether voter ${voter.id} takes part`, [node.name])
 }
 
 const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>
@@ -164,7 +147,7 @@ const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal 
       [node.name],
       'restart it by hand while every other ZooKeeper serves',
     )
-  return checkMajorityLeft(now, target, node) ?? checkNoOtherVoterDown(now, target, node)
+  return checkMajorityLeft(now, target, node) ?? checkNoVoterMissing(now, target, node)
 }
 
 /** Checks that there is a quorum for this broker to join, unless the broker is a voter with its own data. */
@@ -181,7 +164,7 @@ const checkQuorumBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal
 /** Refuses requests to the controller unless kdr knows that there is a quorum (G5). */
 export const hasQuorumGuard = <T>(): Guard<T> => ({ name: MAJORITY_GUARD, check: (now) => checkHasQuorum(now, []) })
 
-/** Refuses a stop that would leave no majority of the voters (G5). This cannot be forced. */
+/** Refuses a stop that would leave no majority of the voters, or take a second voter down (G5). This cannot be forced. */
 export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({
   name: MAJORITY_GUARD,
   check: checkQuorumBeforeStop,

@@ -17,6 +17,7 @@ import { findConnectionFailure, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
+import { listVotersBlockingStop } from '../quorum/voters.ts'
 import { hasSafeLeader, planReplicaCopy } from './replica-copies.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
@@ -200,13 +201,24 @@ const findStartBlocker = (survey: Survey, broker: number): Message | null => {
 }
 
 /**
+ * Returns why a broker that still runs is restarted after the other `dead` brokers, or null. A broker that accepts no
+ * new connection still replicates over its old ones. A hung broker may still vote, because the controller in its
+ * process works, and kdr never stops a voter while another one is missing.
+ */
+const explainLateRestart = (survey: Survey, broker: number, dead: readonly number[]): string | null => {
+  if (findConnectionFailure(survey, broker) !== null) return 'it accepts no new connection: kdr restarts it last'
+  const missing = listVotersBlockingStop(survey, broker).find(({ id, isProven }) => isProven && dead.includes(id))
+  return missing === undefined ? null : `it still votes in the quorum: kdr restarts it after broker ${missing.id}`
+}
+
+/**
  * Plans the order in which the `dead` brokers start:
  *
  * 1. Postpone the brokers that need a repair before they can start.
  * 2. Order the brokers with intact disks. The next one is always the broker that would lead the fewest partitions while
  *    lacking records. Among equals it is the one for which the most partitions wait, and then the lower id.
  * 3. Add the brokers with empty disks, but only if other brokers can lead all partitions that they could lead.
- * 4. Add the brokers that run but accept no new connection.
+ * 4. Add the brokers that still run, and whose restart has to wait for the others (`explainLateRestart`).
  *
  * This describes `riskyStarts: 'too'`, which means that they start too. With `'postpone'`, the brokers of steps 3 and
  * 4, and any whose start would lose records, are postponed instead. `compared` is the comparison of the replicas on the
@@ -243,9 +255,11 @@ export const planStartOrder = (
     else postponed.push({ broker, because })
   }
 
-  // Brokers that accept no new connection still replicate over their old ones. So they are restarted last.
-  const unreachable = [...startable].filter((broker) => findConnectionFailure(survey, broker) !== null)
-  for (const broker of unreachable) startable.delete(broker)
+  const lateRestarts = [...startable].flatMap((broker) => {
+    const because = explainLateRestart(survey, broker, dead)
+    return because === null ? [] : [{ broker, because }]
+  })
+  for (const { broker } of lateRestarts) startable.delete(broker)
   const withIntactDisks = [...startable].filter((broker) => getDiskFitness(findBrokerNode(survey, broker)).fit)
   const atRisk: string[] = []
 
@@ -272,8 +286,7 @@ export const planStartOrder = (
   }
 
   const postponedOrOrder = riskyStarts === 'postpone' ? postponed : order
-  for (const broker of unreachable)
-    postponedOrOrder.push({ broker, because: 'it accepts no new connection: kdr restarts it last' })
+  postponedOrOrder.push(...lateRestarts)
   return { order, held: postponed, atRisk }
 }
 

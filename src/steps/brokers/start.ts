@@ -25,7 +25,7 @@ import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
-import { projectBroker, projectBrokerLeading, projectElrLeft } from '../../survey/projection.ts'
+import { projectBroker, projectBrokerLeading, projectElrLeft, projectVoterFetching } from '../../survey/projection.ts'
 import { type Instant, minutes, seconds } from '../../units.ts'
 import {
   buildReconnectStep,
@@ -150,7 +150,10 @@ const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 
   const yes = known(true, 'projected')
   return projectBrokerLeading(
     broker,
-    projectBroker(withNodeRunning(now, member), broker, { registered: yes, reachable: yes }),
+    projectBroker(projectVoterFetching(withNodeRunning(now, member), broker), broker, {
+      registered: yes,
+      reachable: yes,
+    }),
   )
 }
 

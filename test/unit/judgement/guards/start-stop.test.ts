@@ -411,8 +411,8 @@ describe('the safety checks before a broker starts', () => {
 
 const quorumOnly = (refusals: readonly GuardRefusal[]): readonly GuardRefusal[] =>
   refusals.filter(({ guard }) => guard === 'G5')
-const silentVoters = (silent: number) =>
-  asKnown([1, 2, 3].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === silent ? null : 1, lastCaughtUpAgo: 1 })))
+const silentVoters = (silent: number, ids = [1, 2, 3]) =>
+  asKnown(ids.map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === silent ? null : 1, lastCaughtUpAgo: 1 })))
 const cutOff = (survey: Survey, id: number): Survey =>
   changeBroker(
     changeNode(survey, `kafka${id}`, { waiting: asKnown({ reason: 'NoNetwork', message: 'no network' }) }),
@@ -579,6 +579,11 @@ describe("the safety check of the quorum's majority (G5) before a broker is stop
   const five = makeHealthySurvey('combined', 5)
   const passes: readonly (readonly [string, Survey, number])[] = [
     ['one of five combined nodes', five, 1],
+    [
+      'one of five combined nodes if another cannot be seen on the platform, but fetches',
+      changeNode(five, 'kafka2', { state: UNKNOWN_VALUE }),
+      1,
+    ],
     ['a paused combined node of five while another is down', withPausedBroker(withKilledBroker(five, 2), 3), 3],
     ['a broker of a cluster with ZooKeeper', makeHealthySurvey(), 1],
     ['a broker of a cluster with separate controllers', makeHealthySurvey('kraft'), 1],
@@ -604,8 +609,8 @@ describe("the safety check of the quorum's majority (G5) before a broker is stop
     ['a combined node while another does not run', withKilledBroker(combined, 2), 1],
     ['a second of five combined nodes, although a majority would be left', withKilledBroker(five, 2), 1],
     [
-      'one of five combined nodes if the state of another is unknown',
-      changeNode(five, 'kafka2', { state: UNKNOWN_VALUE }),
+      'one of five combined nodes if it is unknown whether another voter fetches',
+      changeQuorum(five, { voters: silentVoters(3, [1, 2, 3, 4, 5]) }),
       1,
     ],
     ['a combined node while another is paused', withPausedBroker(combined, 2), 1],

@@ -110,6 +110,11 @@ describe('docs/reference/json.md', () => {
     expect(schemas.filter((schema) => !page.includes(`"${schema}"`))).toEqual([])
   })
 
+  /** The events whose fields are listed in a section, because they do not fit into a row of the table. */
+  const sectionByEvent: Readonly<Record<string, string>> = {
+    'run.started': 'The event `run.started`',
+    'run.finished': '`--output ndjson`',
+  }
   const events = readFileSync(path.join(PROJECT_ROOT, 'src', 'engine', 'events.ts'), 'utf8')
     .split(/readonly type: '/)
     .slice(1)
@@ -120,7 +125,8 @@ describe('docs/reference/json.md', () => {
         parseTableRows(page)
           .find(([name]) => name === `\`${type}\``)
           ?.join() ?? ''
-      const described = type === 'run.finished' ? readSection('docs/reference/json.md', '`--output ndjson`') : row
+      const section = sectionByEvent[type]
+      const described = section === undefined ? row : readSection('docs/reference/json.md', section)
       const fields = Array.from(
         (text.split(/^ {2}(?:\||\/\*\*)/m)[0] ?? '').matchAll(/readonly (\w+)\??:/g),
         ([, field = '']) => field,

@@ -9,6 +9,7 @@ import { KAFKA_HOSTS, removeKafkaFromHosts, startKafkaOnHosts } from './kafka-ho
 
 interface DiagnosisJson {
   readonly verdict: string
+  readonly because: string
   readonly next: readonly string[]
 }
 

@@ -25,8 +25,8 @@ describe('a cluster under systemd', () => {
 
   it('recovers a killed broker', async () => {
     await runOnHost('kafka-2', 'systemctl kill -s KILL kafka')
-    const { verdict, next } = await diagnose()
-    expect(verdict).toBe('single-broker')
+    const { verdict, because, next } = await diagnose()
+    expect(verdict, because).toBe('single-broker')
     expect(next.join(' ')).toContain('recover single-broker')
     const { err } = expectExit(await kdr(['recover', 'single-broker', ...GRANTS]), 0)
     expect(err).toContain('kafka-2/kafka was killed (SIGKILL)')
@@ -38,6 +38,7 @@ describe('a cluster under systemd', () => {
   it('runs kdr protect from the printed systemd unit, which restarts it after a kill', async () => {
     const node = (...args: readonly string[]) => [process.execPath, ...args].map(shellQuote).join(' ')
     const install = 'readiness install protect --for systemd --bootstrap kafka-1:9092 --store /var/kafka-backups'
+    // The host runs kdr from this checkout. Each host has its own /tmp, so the checkout must be somewhere else.
     const printed = await runOnHost(
       'kafka-1',
       node(path.join(import.meta.dirname, '..', '..', 'bin', 'kdr.js'), ...install.split(' ')),

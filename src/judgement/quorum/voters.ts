@@ -1,5 +1,5 @@
 // Tells which voters of a KRaft quorum take part in it. kdr never stops a voter while another one is missing. The guard
-// of a broker's stop and the start order of dead brokers both ask here, so that the order never runs into that guard.
+// of a broker's stop and the start order of dead brokers both use this judgement, so that they agree.
 
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'

@@ -22,16 +22,22 @@ export type UnknownCode =
   | 'refused'
   | 'timeout'
 
-export type Known<T> =
-  | { readonly known: true; readonly value: T; readonly by: ValueSource }
-  /** A value that could not be read. `hint` says how to make it readable, if the source can tell. */
-  | {
-      readonly known: false
-      readonly why: string
-      readonly by: ValueSource
-      readonly hint?: Message
-      readonly code?: UnknownCode
-    }
+export interface KnownValue<T> {
+  readonly known: true
+  readonly value: T
+  readonly by: ValueSource
+}
+
+/** A value that could not be read. `hint` says how to make it readable, if the source can tell. */
+export interface UnknownValue {
+  readonly known: false
+  readonly why: string
+  readonly by: ValueSource
+  readonly hint?: Message
+  readonly code?: UnknownCode
+}
+
+export type Known<T> = KnownValue<T> | UnknownValue
 
 export const known = <T>(value: T, by: ValueSource): Known<T> => ({ known: true, value, by })
 
@@ -80,6 +86,17 @@ export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Kno
  * Returns the value, or `fallback` if it could not be read. Use this only where the fallback leads to the safe choice.
  */
 export const valueOr = <T, U>(observed: Known<T>, fallback: U): T | U => (observed.known ? observed.value : fallback)
+
+/** Returns the value, or `fallback` if it could not be read. The result is only printed: no decision may rest on it. */
+export const valueForDisplay = <T, U>(observed: Known<T>, fallback: U): T | U =>
+  observed.known ? observed.value : fallback
+
+/**
+ * Returns the value, or `safeChoice` if it could not be read. A choice is safe only if it permits no change, skips no
+ * needed work and claims no good news, whichever value the cluster really has.
+ */
+export const valueOrSafeChoice = <T, U>(observed: Known<T>, safeChoice: U): T | U =>
+  observed.known ? observed.value : safeChoice
 
 /** True only if the value is known and equal to this one. */
 export const isKnownAs = <T>(observed: Known<T>, value: T): boolean => observed.known && observed.value === value

@@ -1,0 +1,69 @@
+// Lets a decision say in its type which facts of a survey it needs. Its caller must first prove with `hasFacts` that
+// they were read, and so has to give its own answer for the case that they were not.
+
+import type { Message } from './advice.ts'
+import type { Known } from './known.ts'
+import type { ClusterNode, NodeRole } from './node.ts'
+import type { PartitionRow } from './partitions.ts'
+import type { Survey } from './survey.ts'
+
+/** A fact is a field of a survey that is either read or unknown. */
+export type Fact = { [Field in keyof Survey]-?: Survey[Field] extends Known<unknown> ? Field : never }[keyof Survey]
+
+/** A survey in which these facts were read. */
+export type SurveyWith<Needed extends Fact> = Survey & { readonly [Field in Needed]: { readonly known: true } }
+
+export const hasFacts = <Needed extends Fact>(survey: Survey, ...needed: Needed[]): survey is SurveyWith<Needed> =>
+  needed.every((fact) => survey[fact].known)
+
+const FACT_NAMES: Readonly<Record<Fact, string>> = {
+  clusterId: 'the cluster id',
+  members: 'the nodes',
+  brokers: 'the brokers',
+  coordination: 'the quorum',
+  partitions: 'the partitions',
+  reassigning: 'the reassignments',
+  groups: 'the consumer groups',
+  progress: 'the offsets of the consumer groups',
+  connect: 'the Connect workers',
+  logs: 'the log end offsets',
+  lagging: 'the lag of the replicas',
+  throttles: 'the replication throttles',
+  transactions: 'the open transactions',
+  registry: 'the Schema Registry',
+  schemas: 'the result of the schema test',
+  contents: 'the topics',
+  rights: 'the ACLs, quotas and groups',
+  clients: 'the running clients',
+  applications: 'the applications',
+  volumes: 'the unused volumes',
+  deployment: 'the deployment',
+  canary: 'the result of the test records',
+}
+
+/** The answer of a decision that lacks a fact. A task's `resolve` can return it as it is. */
+export interface UnreadFact {
+  readonly unknown: string
+  readonly hint?: Message
+}
+
+/** Names the first of these facts that was not read, and the reason. Call it after `hasFacts` has answered no. */
+export const explainUnread = (survey: Survey, ...needed: Fact[]): UnreadFact => {
+  for (const fact of needed) {
+    const observed = survey[fact]
+    if (observed.known) continue
+    const { why, hint } = observed
+    return { unknown: `kdr could not read ${FACT_NAMES[fact]}: ${why}`, ...(hint !== undefined && { hint }) }
+  }
+  throw new Error(`no fact is unread among ${needed.join(', ')}`)
+}
+
+export const listAllPartitions = ({ partitions }: SurveyWith<'partitions'>): readonly PartitionRow[] => [
+  ...partitions.value.rows(),
+]
+
+export const listAllBrokerIds = ({ brokers }: SurveyWith<'brokers'>): readonly number[] =>
+  brokers.value.map(({ id }) => id)
+
+export const listNodesWithRole = ({ members }: SurveyWith<'members'>, role: NodeRole): readonly ClusterNode[] =>
+  members.value.filter(({ roles }) => roles.includes(role))

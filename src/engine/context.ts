@@ -11,7 +11,7 @@
 // - A proof is a step that verifies that the recovery has worked.
 
 import { createHash, type Hash } from 'node:crypto'
-import { pick } from '../collections.ts'
+import { omitUndefined, pick } from '../collections.ts'
 import { errorMessage, hasCode } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
@@ -161,6 +161,7 @@ export const buildRunStarted = (
   scenario: scenario.id,
   title: scenario.title,
   ...pick(target, ['cluster', 'platform', 'identity']),
+  ...omitUndefined({ location: target.location, pairLocations: target.pairLocations }),
   options,
   mode,
   actor,

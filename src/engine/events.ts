@@ -8,6 +8,7 @@
 import type { Advice, AdviceRecord } from '../model/advice.ts'
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
+import type { PlatformLocation } from '../model/location.ts'
 import type { LossFinding } from '../model/loss.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
@@ -105,6 +106,9 @@ type DurableEntry<Word> =
       /** `store`: the run needs only a backup store and no cluster. */
       readonly platform: PlatformKind | 'store'
       readonly identity: string
+      /** As in `TargetIdentity`. An older kdr writes neither. */
+      readonly location?: PlatformLocation
+      readonly pairLocations?: Readonly<Record<string, PlatformLocation>>
       readonly options: unknown
       readonly mode: RunMode
       readonly actor: RunActor
@@ -134,6 +138,8 @@ type DurableEntry<Word> =
     }
   | {
       readonly type: 'run.resumed'
+      readonly location?: PlatformLocation
+      readonly pairLocations?: Readonly<Record<string, PlatformLocation>>
       readonly mode: RunMode
       readonly actor: RunActor
       /** The fencing token of the lock that the resume has taken. */

@@ -82,7 +82,17 @@ const PAGE_FIELDS = {
   resolves: optional(isStringArray),
 }
 
+const isLocation = (value: unknown): boolean =>
+  objectWith({ context: nullable(isString), server: isString })(value) ||
+  objectWith({ context: nullable(isString), engine: isString, project: isString })(value)
+
+const LOCATION_FIELDS: FieldChecks = {
+  location: optional(isLocation),
+  pairLocations: optional((value) => Object.values(value ?? {}).every(isLocation)),
+}
+
 const RUN_STARTED_FIELDS: FieldChecks = {
+  ...LOCATION_FIELDS,
   run: isString,
   scenario: isString,
   title: isString,
@@ -126,6 +136,7 @@ const RUN_FINISHED_FIELDS: FieldChecks = {
 const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
   'run.started': RUN_STARTED_FIELDS,
   'run.resumed': {
+    ...LOCATION_FIELDS,
     mode: isString,
     actor: isActor,
     fence: isNumber,
@@ -235,6 +246,8 @@ const RUN_NAME_FIELDS = [
   'cluster',
   'platform',
   'identity',
+  'location',
+  'pairLocations',
   'planDigest',
   'config',
   'clusterFlags',

@@ -276,6 +276,7 @@ const resumeRun = async <Options>(
     const earlier = findEarlierRuns(deps, target, run)
     journal.record({
       type: 'run.resumed',
+      ...omitUndefined({ location: target.location, pairLocations: target.pairLocations }),
       mode: deps.mode,
       actor: deps.actor,
       fence: lock.holder.fence,

@@ -9,6 +9,7 @@ import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
 import type { Message } from './advice.ts'
 import { isKnownAs, type Known, known, unknown, valueOr } from './known.ts'
+import type { PlatformLocation } from './location.ts'
 
 export type PlatformKind = 'process' | 'docker' | 'kubernetes' | 'hosts' | 'simulated'
 
@@ -22,6 +23,10 @@ export interface TargetIdentity {
    * server and a namespace UID.
    */
   readonly identity: string
+  /** Where the run acts. Only Kubernetes and Docker have it. */
+  readonly location?: PlatformLocation
+  /** In a failover or a failback: the location of each of the two clusters, by its name. */
+  readonly pairLocations?: Readonly<Record<string, PlatformLocation>>
 }
 
 /** The identity of a cluster that kdr knows only through Kafka. */

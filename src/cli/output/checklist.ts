@@ -10,6 +10,7 @@ import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
+import { formatLocation } from '../../model/location.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
 import { formatFollowUp } from '../../model/verdict.ts'
 import { isOvertakenMark } from '../../report/journal-summary.ts'
@@ -92,7 +93,11 @@ export class Checklist {
       case 'run.started':
         return this.#formatHeader(event)
       case 'run.resumed':
-        return compact([style.bold('Resumed'), event.reason !== null && `Reason: ${event.reason}`])
+        return compact([
+          style.bold('Resumed'),
+          ...this.#formatLocations(event),
+          event.reason !== null && `Reason: ${event.reason}`,
+        ])
       case 'phase.started':
         return []
       case 'choice.made':
@@ -282,10 +287,19 @@ export class Checklist {
     const { style, columns, verbose } = this.#options
     const isDryRun = event.mode === 'dry-run'
     const objectives = formatRunObjectives(event, verbose)
-    return compact([
+    const lines = [
       style.bold(`${event.title} on ${event.cluster}${isDryRun ? ' (dry run: nothing is changed)' : ''}`),
       isDryRun ? `Targets: ${objectives}` : `Run ${event.run} (${objectives})`,
-    ]).flatMap((line) => wrapText(line, columns(), '', '  '))
+    ]
+    return [...lines.flatMap((line) => wrapText(line, columns(), '', '  ')), ...this.#formatLocations(event)]
+  }
+
+  /** Says where the run acts. A resume may use another context than the start did. */
+  #formatLocations({ location, pairLocations }: RunEventOfType<'run.started' | 'run.resumed'>): readonly string[] {
+    const places = pairLocations
+      ? Object.entries(pairLocations).map(([cluster, each]) => `${cluster} in ${formatLocation(each)}`)
+      : compact([location && formatLocation(location)])
+    return places.flatMap((place) => wrapText(`Where: ${place}`, this.#options.columns(), '', '  '))
   }
 
   formatCommands(commands: readonly string[]): readonly string[] {

@@ -116,9 +116,11 @@ export const composePairRun = (
 
   const isPlanned = kind !== 'failover'
   const { platform } = target.ports
+  const locations = [source, target].flatMap(({ name, location }) => (location ? [[name, location] as const] : []))
   const identity: typeof platform.identity = async (signal) => ({
     ...(await platform.identity(signal)),
     cluster: settings.name,
+    ...(locations.length > 0 && { pairLocations: Object.fromEntries(locations) }),
   })
 
   const world: World = {

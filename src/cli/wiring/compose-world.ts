@@ -51,6 +51,7 @@ import {
   shareNodeLists,
 } from './cluster-addresses.ts'
 import type { ChosenCluster } from './cluster-names.ts'
+import { locatePlatform } from './location.ts'
 import {
   pickBackupReader,
   pickKafkaProbe,
@@ -267,6 +268,7 @@ export const composeWorld = async (
   const requestTimeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
   const listeners = createListenerChoice(chosen.settings)
   const sources = { deployment, readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, requestTimeout) }
+  const location = await locatePlatform(chosen.settings.platform, env)
   const [platformAdapter, lock] = await Promise.all([
     openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout }),
     openClusterLock(chosen.settings, env),
@@ -282,6 +284,7 @@ export const composeWorld = async (
   } = shareNodeLists(
     {
       ...reader,
+      identity: async (signal) => ({ ...(await reader.identity(signal)), ...omitUndefined({ location }) }),
       commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
     },
     retriesLookup ? NODE_LIST_MAX_AGE_MS : Number.POSITIVE_INFINITY,
@@ -471,7 +474,7 @@ export const composeWorld = async (
     plannedNodes: firstGuess.planned ?? [],
     endpoints,
     surveyTimeout,
-    ...omitUndefined({ timeout: timeoutFlag }),
+    ...omitUndefined({ timeout: timeoutFlag, location }),
     lock,
     close,
   }

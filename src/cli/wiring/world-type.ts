@@ -4,6 +4,7 @@
 //
 // The type has its own file, so that world.ts need not load the large compose-world.ts until it opens a cluster.
 
+import type { PlatformLocation } from '../../model/location.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts, WritePorts } from '../../ports/world.ts'
@@ -12,6 +13,7 @@ import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 
 export interface World extends ChosenCluster {
+  readonly location?: PlatformLocation
   readonly ports: ReadPorts
   readonly observe: SurveyTaker
   /** The ports that change the cluster. Null unless the world was opened with `write`. */

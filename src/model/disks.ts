@@ -319,6 +319,8 @@ export interface ReplicaOnDisk {
   readonly missing?: true
   /** Set if the log directory has no mark of a clean shutdown: the broker has crashed, or it runs. */
   readonly crashed?: true
+  /** Why kdr could not read the last segment. The replica is then unknown, and `end` is only a lower bound. */
+  readonly unread?: string
   /** The offset of the first batch with a wrong checksum, in the part of the last segment that kdr has read. */
   readonly corruptFrom?: number
   /** The last valid batch before any damage. It is omitted if the part that kdr has read has none. */

@@ -45,29 +45,55 @@ import {
 } from './step.ts'
 
 interface GuardResults {
+  /** Why the step must not act, or null if every refusal is forced. */
   readonly refused: GuardRefusal | null
   /** Refusals that the operator has forced by name. */
   readonly forced: readonly GuardRefusal[]
 }
 
 /**
- * Runs the guards of a step on one survey. The first refusal that is not forced stops the step. Guards for quorums and
- * empty disks cannot be forced, so naming them has no effect.
+ * Chooses what to report of the refusals that stop a step. It offers no `--force` that another refusal makes useless,
+ * and an offer names everything that the flag would override.
  */
+const summarizeRefusals = (open: readonly GuardRefusal[]): GuardRefusal | null => {
+  const [first] = open
+  if (first === undefined || first.force === null) return first ?? null
+  // The first refusal decides whether kdr waits for information, because the later ones may follow from it.
+  const final = open.find(({ force, lacksData }) => force === null && (first.lacksData || !lacksData))
+  if (final !== undefined) return { ...final, ...omitUndefined({ lacksData: first.lacksData }) }
+
+  const sameFlag = open.filter(({ guard, force }) => guard === first.guard && force !== null)
+  return {
+    ...first,
+    because: unique(sameFlag.map(({ because }) => because)).join('; '),
+    protects: unique(sameFlag.flatMap(({ protects }) => protects)),
+    force: { as: raiseByForce(first.force.as, sameFlag), partitions: listForcedPartitions(sameFlag) },
+  }
+}
+
+const listForces = (refusals: readonly GuardRefusal[]) => compact(refusals.map(({ force }) => force))
+
+const listForcedPartitions = (refusals: readonly GuardRefusal[]): readonly string[] =>
+  unique(listForces(refusals).flatMap(({ partitions }) => partitions))
+
+const raiseByForce = (effect: Effect, refusals: readonly GuardRefusal[]): Effect =>
+  listForces(refusals).reduce((highest, force) => maxEffect(highest, force.as), effect)
+
+/** Runs the guards of a step on one survey. Naming a guard in `force` overrides only its refusals that allow it. */
 export const runGuards = (
-  step: WriteStep<unknown>,
+  step: Pick<WriteStep<unknown>, 'guards'>,
   now: Survey,
   target: unknown,
   force: readonly string[],
 ): GuardResults => {
-  const forced: GuardRefusal[] = []
+  const refusals: GuardRefusal[] = []
   for (const guard of step.guards) {
-    const refusal = guard.check(now, target)
-    if (refusal === null) continue
-    if (refusal.force === null || !force.includes(refusal.guard)) return { refused: refusal, forced }
-    forced.push(refusal)
+    refusals.push(...guard.check(now, target))
+    // The step cannot act any more, and a later guard may rely on what this one has found missing.
+    if (refusals.some((refusal) => refusal.force === null)) break
   }
-  return { refused: null, forced }
+  const isForced = (refusal: GuardRefusal) => refusal.force !== null && force.includes(refusal.guard)
+  return { refused: summarizeRefusals(refusals.filter((each) => !isForced(each))), forced: refusals.filter(isForced) }
 }
 
 /** Describes a refusal in one sentence, which also names everything that the guard protects. */
@@ -111,7 +137,7 @@ export const computeStepEffect = (
   forced: readonly GuardRefusal[],
 ): Effect => {
   const raised = step.raiseEffect === undefined ? step.effect : maxEffect(step.effect, step.raiseEffect(target))
-  return forced.reduce((effect, { force }) => (force === null ? effect : maxEffect(effect, force.as)), raised)
+  return raiseByForce(raised, forced)
 }
 
 interface GateRequest {
@@ -158,7 +184,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   if (isHarmlessEffect(effect)) return null
 
   const stepLosses = spellCommands(step.losses?.(target), selection)
-  const forcedPartitions = forced.flatMap((refusal) => refusal.force?.partitions ?? [])
+  const forcedPartitions = listForcedPartitions(forced)
   const losses = [...(stepLosses?.partitions ?? []), ...forcedPartitions]
   const losesAll = effect === 'lose-data' && stepLosses?.allPartitions === true
 
@@ -174,7 +200,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   for (const refusal of forced)
     text.push(
       `${getGuardName(refusal.guard)} is overridden by --force: ${refusal.because}`,
-      ...(refusal.force?.partitions ?? []).map((name) => `  may lose records: ${name}`),
+      ...listForcedPartitions([refusal]).map((name) => `  may lose records: ${name}`),
     )
 
   const passedGuards = step.guards
@@ -451,15 +477,16 @@ const enforceGuards = (
   key: string,
   { refused, forced }: GuardResults,
 ): readonly GuardRefusal[] => {
-  for (const { guard: name, because, protects } of refused === null ? forced : [...forced, refused]) {
+  for (const refusal of compact([...forced, refused])) {
+    const { guard, because, protects } = refusal
     context.journal.record({
       type: 'guard.refused',
       step: step.id,
       key,
-      guard: name,
+      guard,
       because,
       protects,
-      forced: name !== refused?.guard,
+      forced: refusal !== refused,
     })
   }
   if (refused !== null) throw toRefusalFailure(refused)

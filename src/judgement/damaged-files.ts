@@ -31,6 +31,7 @@ import {
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import { isLocalPlatform } from './brokers/failure-rules.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from './findings.ts'
+import { defineGuard } from './guards/define.ts'
 import { hasQuorumGuard } from './guards/start-stop.ts'
 import { buildRunningIsrLookup } from './loss/compare-replicas.ts'
 import { isTopicTiered } from './loss/tiering.ts'
@@ -166,8 +167,8 @@ const refuseForNow = (because: string): MoveObstacle => ({ because, lacksData: t
 
 /** Checks that there is a quorum with the cluster's metadata. Otherwise this node may have the last copy of it. */
 const checkQuorum = (now: Survey): MoveObstacle | null => {
-  const refusal = hasQuorumGuard().check(now, undefined)
-  return refusal === null ? null : { because: refusal.because, lacksData: refusal.lacksData === true }
+  const [refusal] = hasQuorumGuard().check(now, undefined)
+  return refusal === undefined ? null : { because: refusal.because, lacksData: refusal.lacksData === true }
 }
 
 /** Checks that a majority of the voters, without this node, has every record that the node may have acknowledged. */
@@ -297,12 +298,14 @@ export interface DamagedFilesTarget {
  * Returns the safety check that refuses to move files, unless Kafka can rebuild them or fetch them from a node that has
  * them now. The operator cannot overrule it with `--force`.
  */
-export const lastCopyGuard = <T extends DamagedFilesTarget>(): Guard<T> => ({
-  name: 'LAST-COPY',
-  check: (now, { member, findings }) => {
-    const node = findNodeByName(now, member)
-    if (node === undefined) return buildUnknownRefusal('LAST-COPY', `${member} could not be read`, [member])
-    const blocked = listUnmovableFindings(now, node, findings)
-    return blocked.length === 0 ? null : refuseUnmovableFindings(member, blocked)
-  },
-})
+export const lastCopyGuard = <T extends DamagedFilesTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'LAST-COPY',
+    needs: ['members'],
+    check: (now, { member, findings }) => {
+      const node = findNodeByName(now, member)
+      if (node === undefined) return buildUnknownRefusal('LAST-COPY', `${member} could not be read`, [member])
+      const blocked = listUnmovableFindings(now, node, findings)
+      return blocked.length === 0 ? null : refuseUnmovableFindings(member, blocked)
+    },
+  })

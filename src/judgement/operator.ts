@@ -2,15 +2,16 @@
 // is stuck, and which pods it fails to create. In this file, "operator" never means the person.
 
 import { compact } from '../collections.ts'
-import type { Guard, GuardRefusal } from '../engine/step.ts'
+import type { Guard } from '../engine/step.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../model/guards.ts'
 import { isKnownAs, isKnownFalse, valueOr } from '../model/known.ts'
 import type { NodeOperator } from '../model/node.ts'
 import { type ClusterNode, listLostClaims } from '../model/node.ts'
-import { findNodeByName, type Survey } from '../model/survey.ts'
+import type { Survey } from '../model/survey.ts'
 import { formatDuration } from '../units.ts'
 import { joinTruncated, joinTruncatedNames } from './findings.ts'
-import { checkBrokerStartOnNode, hasQuorumGuard } from './guards/start-stop.ts'
+import { defineGuard } from './guards/define.ts'
+import { checkNodesStartingTogether, hasQuorumGuard } from './guards/start-stop.ts'
 import { isSilentController } from './quorum/status.ts'
 import { isWaitingFor } from './survey-views.ts'
 
@@ -93,30 +94,29 @@ export const describeOperator = (now: Survey, downNodes: readonly ClusterNode[])
   ])
 }
 
-/**
- * Returns the refusals for starting these nodes together. A broker is refused if it could become leader with an empty
- * disk or through an unclean election.
- */
-const checkStarts = (now: Survey, members: readonly string[]): readonly GuardRefusal[] =>
-  members.flatMap((name) => {
-    const refusal = findNodeByName(now, name)?.roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
-    return refusal === null ? [] : [{ ...refusal, because: `${name} would start at once: ${refusal.because}` }]
-  })
-
 interface StartingNodes {
   readonly members: readonly string[]
 }
+
+const startsAnyNode = ({ members }: StartingNodes): boolean => members.length > 0
 
 /**
  * Returns the safety checks before kdr ends the operator's pause, which starts the nodes that kdr keeps stopped. The
  * checks demand a quorum, because without one only `kdr recover quorum` may start nodes.
  */
 export const heldNodesFitGuards = <T extends StartingNodes>(): readonly Guard<T>[] => [
-  {
+  defineGuard({
     name: MAJORITY_GUARD,
-    check: (now, target) => (target.members.length === 0 ? null : hasQuorumGuard().check(now, target)),
-  },
-  { name: BLANK_DISK_GUARD, check: (now, { members }) => checkStarts(now, members)[0] ?? null },
+    needs: [],
+    appliesTo: startsAnyNode,
+    check: hasQuorumGuard().check,
+  }),
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: ['members'],
+    appliesTo: startsAnyNode,
+    check: (now, { members }) => checkNodesStartingTogether(now, members),
+  }),
 ]
 
 /**
@@ -124,7 +124,9 @@ export const heldNodesFitGuards = <T extends StartingNodes>(): readonly Guard<T>
  * could create them at any moment anyway, so the check refuses only for a known danger, and not for missing
  * information.
  */
-export const uncreatedNodesFitGuard = <T extends StartingNodes>(): Guard<T> => ({
-  name: BLANK_DISK_GUARD,
-  check: (now, { members }) => checkStarts(now, members).find(({ lacksData }) => lacksData !== true) ?? null,
-})
+export const uncreatedNodesFitGuard = <T extends StartingNodes>(): Guard<T> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: ['members'],
+    check: (now, { members }) => checkNodesStartingTogether(now, members).filter(({ lacksData }) => lacksData !== true),
+  })

@@ -39,7 +39,7 @@ it('makes every safety check of a failover refuse while the standby cannot be re
     guards.replayReadGuard,
   ]
   const ids = Object.keys(GUARDS)
-  expect(all.map(({ check }) => check(now, { running: [] }))).toMatchObject(
+  expect(all.flatMap(({ check }) => check(now, { running: [] }))).toMatchObject(
     ids.slice(ids.indexOf('right-pair')).map((guard) => ({ guard, lacksData: true, force: null })),
   )
 })

@@ -35,7 +35,7 @@ const forgot = async (mode: 'kraft' | 'zookeeper', since = seconds(10)): Promise
 
 const quorumCheck = (now: Survey) => checkClusterHealth(now).find(({ id }) => id === 'quorum')
 const refusals = (now: Survey) =>
-  [...brokerStopGuards(), ...brokerStartGuards()].flatMap((guard) => guard.check(now, { broker: 1 }) ?? [])
+  [...brokerStopGuards(), ...brokerStartGuards()].flatMap((guard) => guard.check(now, { broker: 1 }))
 
 const expectForgotten = (now: Survey, proof: RegExp): void => {
   const diagnosis = diagnoseCluster(now)

@@ -82,7 +82,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       await inject(simulation, 'kill-broker', 3)
       const now = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
       expect(listPartitionRows(now).every(({ isr }) => isr.includes(3))).toBe(true)
-      expect(minIsrGuard().check(now, { broker: 1 })?.because).toContain('below min.insync.replicas')
+      expect(minIsrGuard().check(now, { broker: 1 })[0]?.because).toContain('below min.insync.replicas')
     })
 
     it('does not treat an old "Too many open files" log line as proof of a current failure', async () => {

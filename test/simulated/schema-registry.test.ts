@@ -352,7 +352,7 @@ describe('a Schema Registry recovery', () => {
     const { registryDependencyGuard } = await import('../../src/judgement/guards/registry.ts')
     const simulation = await leaderless()
     const now = await deps(simulation).observe([...STANDARD_ASPECTS, 'schemas'], null, NO_ABORT)
-    expect(registryDependencyGuard().check(now, {})).toMatchObject({
+    expect(registryDependencyGuard().check(now, {})[0]).toMatchObject({
       guard: 'KAFKA',
       force: null,
       protects: ['_schemas-0'],

@@ -43,11 +43,12 @@ export interface GuardRefusal {
 
 /**
  * A guard is a pure check that can refuse a step right before it acts. `check` is a function property, so that
- * TypeScript rejects a guard for another kind of target.
+ * TypeScript rejects a guard for another kind of target. Build one with `defineGuard`.
  */
 export interface Guard<T> {
   readonly name: GuardId
-  readonly check: (now: Survey, target: T) => GuardRefusal | null
+  /** Returns all refusals. The step acts only if there is none, or if the operator has forced each one. */
+  readonly check: (now: Survey, target: T) => readonly GuardRefusal[]
 }
 
 export interface PossibleLosses {

@@ -3,7 +3,7 @@
 // a failed log directory, partitions that refuse writes or lag, hanging transactions, and a Kubernetes operator that
 // does not run or that kdr has left paused.
 
-import { compact, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
@@ -52,7 +52,7 @@ import {
 const AT_RISK = 'at-risk'
 
 const findStopRefusal = (now: Survey, broker: number) =>
-  compact(brokerStopGuards().map((guard) => guard.check(now, { broker })))[0]
+  brokerStopGuards().flatMap((guard) => guard.check(now, { broker }))[0]
 
 /**
  * Advises the broker restart that repairs the problem. `first` is what the operator must do before it, if anything. If

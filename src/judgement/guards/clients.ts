@@ -7,6 +7,7 @@ import type { RunningGroup } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../findings.ts'
+import { defineGuard } from './define.ts'
 
 /** The topics and groups that must not be in use. */
 export interface ClientScope {
@@ -110,18 +111,20 @@ const refuseUnseenClients = (because: string): GuardRefusal =>
  * Returns the guard that refuses while clients use the scope, or may use it. A run that has this guard must include
  * `clients`, `contents` and `rights` in its surveys.
  */
-export const runningClientsGuard = <T>(getScope: (now: Survey, target: T) => ClientScope): Guard<T> => ({
-  name: 'CLIENTS',
-  check: (now, target) => {
-    const scope = getScope(now, target)
-    if (scope.topics.length === 0 && scope.groups.length === 0) return null
-    if (!now.clients.known) return refuseUnseenClients(`kdr cannot see which clients run: ${now.clients.why}`)
-    const running = listRunningClients(now, scope)
-    const unwatched = describeUnwatchedTopics(now, scope)
-    if (running.length === 0) return unwatched === null ? null : refuseUnseenClients(unwatched)
-    const protects = unique(running.flatMap(({ topics }) => topics))
-    return buildRefusal('CLIENTS', describeRunningClients(running), protects, adviseStop(running), {
-      force: FORCE_AS_CHANGE,
-    })
-  },
-})
+export const runningClientsGuard = <T>(getScope: (now: Survey, target: T) => ClientScope): Guard<T> =>
+  defineGuard({
+    name: 'CLIENTS',
+    needs: [],
+    check: (now, target) => {
+      const scope = getScope(now, target)
+      if (scope.topics.length === 0 && scope.groups.length === 0) return null
+      if (!now.clients.known) return refuseUnseenClients(`kdr cannot see which clients run: ${now.clients.why}`)
+      const running = listRunningClients(now, scope)
+      const unwatched = describeUnwatchedTopics(now, scope)
+      if (running.length === 0) return unwatched === null ? null : refuseUnseenClients(unwatched)
+      const protects = unique(running.flatMap(({ topics }) => topics))
+      return buildRefusal('CLIENTS', describeRunningClients(running), protects, adviseStop(running), {
+        force: FORCE_AS_CHANGE,
+      })
+    },
+  })

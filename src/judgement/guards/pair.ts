@@ -44,20 +44,23 @@ import {
   listUnservedPartitions,
   type MirrorSideName,
 } from '../pair.ts'
+import { defineGuard, type Refusals } from './define.ts'
 
 /** The options of a refusal that the operator may overrule with `--force`. */
 const FORCIBLE = { force: { as: 'stop', partitions: [] } } as const
 
 /** Builds a guard that first refuses if the pair's record cannot be read, because no guard can judge without it. */
-const buildPairGuard = <T = unknown>(name: GuardId, check: Guard<T>['check']): Guard<T> => ({
-  name,
-  check: (now, target) => {
-    const { record, to } = getPair(now)
-    return record.known
-      ? check(now, target)
-      : buildUnknownRefusal(name, `kdr cannot read which side is active: ${record.why}`, [to.cluster])
-  },
-})
+const buildPairGuard = <T = unknown>(name: GuardId, check: (now: Survey, target: T) => Refusals): Guard<T> =>
+  defineGuard({
+    name,
+    needs: [],
+    check: (now, target) => {
+      const { record, to } = getPair(now)
+      return record.known
+        ? check(now, target)
+        : buildUnknownRefusal(name, `kdr cannot read which side is active: ${record.why}`, [to.cluster])
+    },
+  })
 
 /** Returns the end offset of a partition on one side of the pair, or null if it is not known. */
 export const findEndOffset = (

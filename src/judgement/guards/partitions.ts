@@ -44,6 +44,7 @@ import {
   listNames,
 } from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
+import { defineGuard } from './define.ts'
 
 /** Refuses if another broker is not up, or if a broker node runs no broker that kdr knows. */
 const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
@@ -266,7 +267,8 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
  * Refuses a stop that would leave a partition below min.insync.replicas (G1). Stopping a broker that is out of service
  * takes nothing away, so it need not wait for other brokers or for a reassignment.
  */
-export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: MIN_ISR_GUARD, check: checkRestart })
+export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> =>
+  defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkRestart })
 
 /** Applies the min ISR check before a node of the quorum stops, if that node is a broker too. */
 export const checkCombinedNodeMinIsr = (
@@ -538,10 +540,12 @@ export const checkStartAfterRoom = (now: Survey, target: BrokerTarget): GuardRef
 }
 
 /** Runs `checkStartAfterRoom` before a step that makes room on a disk. */
-export const startAfterRoomGuard = <T extends BrokerTarget>(): Guard<T> => ({
-  name: 'UNCLEAN',
-  check: checkStartAfterRoom,
-})
+export const startAfterRoomGuard = <T extends BrokerTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'UNCLEAN',
+    needs: [],
+    check: checkStartAfterRoom,
+  })
 
 /** Refuses if the broker could lead with a stale replica, or with a disk that may be empty. */
 const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardRefusal | null => {
@@ -610,10 +614,12 @@ export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRe
   checkDisk(now, target, getDiskFitness(findBrokerNode(now, target.broker)))
 
 /** Refuses to start a broker that could become leader with a stale or empty disk (G2). */
-export const noEmptyDiskLeaderGuard = <T extends BrokerTarget>(): Guard<T> => ({
-  name: BLANK_DISK_GUARD,
-  check: checkDiskBeforeStart,
-})
+export const noEmptyDiskLeaderGuard = <T extends BrokerTarget>(): Guard<T> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: [],
+    check: checkDiskBeforeStart,
+  })
 
 /**
  * Checks the disk before a stop, if the platform restarts every stopped node. The stop is then also a start, so the

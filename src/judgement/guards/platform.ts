@@ -20,6 +20,7 @@ import { isOutOfService } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, listNames } from '../findings.ts'
 import { isSilentController } from '../quorum/status.ts'
 import { isWaitingFor } from '../survey-views.ts'
+import { defineGuard } from './define.ts'
 
 /** A broker by its id, or any node by its name. */
 export type NodeOrBrokerTarget = { readonly broker: number } | { readonly member: string }
@@ -77,10 +78,12 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
  * node: kdr uses Strimzi's if it can read its resources, and competes with no other. Argo CD and Flux restore declared
  * values (replicas, templates), but a restart does not change those.
  */
-export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
-  name: 'OWNER',
-  check: checkOwner,
-})
+export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'OWNER',
+    needs: [],
+    check: checkOwner,
+  })
 
 const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
   const node = findTargetNode(now, target)
@@ -144,19 +147,23 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
  * Refuses a stop if the platform has to start the node again and cannot (RETURN). The restart would otherwise become a
  * permanent outage.
  */
-export const canRestartGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
-  name: 'RETURN',
-  check: checkCanRestart,
-})
+export const canRestartGuard = <T extends NodeOrBrokerTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'RETURN',
+    needs: [],
+    check: checkCanRestart,
+  })
 
 /**
  * Refuses a stop that a PodDisruptionBudget forbids (PDB). Deleting a pod does not check the budgets, so kdr keeps to
  * what an eviction would allow (policy/v1).
  */
-export const disruptionBudgetGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
-  name: 'PDB',
-  check: checkDisruptionBudget,
-})
+export const disruptionBudgetGuard = <T extends NodeOrBrokerTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'PDB',
+    needs: [],
+    check: checkDisruptionBudget,
+  })
 
 /** Several nodes whose StatefulSets kdr will recreate. */
 interface StatefulSetNodesTarget {
@@ -169,11 +176,13 @@ const listTargetNodes = (now: Survey, { members: nodes }: StatefulSetNodesTarget
 /**
  * Refuses to change a StatefulSet that a tool manages (OWNER). The tool would restore it, or fail at its next apply.
  */
-export const noToolManagesStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
-  name: 'OWNER',
-  check: (now, target) =>
-    compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
-})
+export const noToolManagesStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'OWNER',
+    needs: [],
+    check: (now, target) =>
+      compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
+  })
 
 const buildClaimsRefusal = (
   workload: string,
@@ -199,21 +208,23 @@ export const checkApplicationClaims = ({ name, replicas, retainCommand }: KafkaA
  * Refuses to scale or recreate a StatefulSet if that may delete the data (CLAIMS; persistentVolumeClaimRetentionPolicy,
  * KEP-1847). This cannot be forced.
  */
-export const claimRetentionGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
-  name: 'CLAIMS',
-  check: (now, target) => {
-    for (const { name, workload, retainCommand } of listTargetNodes(now, target)) {
-      if (!workload.known)
-        return buildUnknownRefusal('CLAIMS', `kdr cannot see what creates ${name}: ${workload.why}`, [name])
-      const statefulSet = workload.value
-      if (statefulSet === null || !(statefulSet.deletesClaims.whenScaled || statefulSet.deletesClaims.whenDeleted))
-        continue
-      const when = statefulSet.deletesClaims.whenScaled ? 'scaled down' : 'deleted'
-      return buildClaimsRefusal(`${statefulSet.kind} ${statefulSet.name}`, when, name, retainCommand)
-    }
+export const claimRetentionGuard = <T extends StatefulSetNodesTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'CLAIMS',
+    needs: [],
+    check: (now, target) => {
+      for (const { name, workload, retainCommand } of listTargetNodes(now, target)) {
+        if (!workload.known)
+          return buildUnknownRefusal('CLAIMS', `kdr cannot see what creates ${name}: ${workload.why}`, [name])
+        const statefulSet = workload.value
+        if (statefulSet === null || !(statefulSet.deletesClaims.whenScaled || statefulSet.deletesClaims.whenDeleted))
+          continue
+        const when = statefulSet.deletesClaims.whenScaled ? 'scaled down' : 'deleted'
+        return buildClaimsRefusal(`${statefulSet.kind} ${statefulSet.name}`, when, name, retainCommand)
+      }
 
-    return now.members.known
-      ? null
-      : buildUnknownRefusal('CLAIMS', `the platform could not be read: ${now.members.why}`, [])
-  },
-})
+      return now.members.known
+        ? null
+        : buildUnknownRefusal('CLAIMS', `the platform could not be read: ${now.members.why}`, [])
+    },
+  })

@@ -14,6 +14,7 @@ import {
   listUnexpectedSchemas,
   subtractSchemas,
 } from '../schema-registry.ts'
+import { defineGuard } from './define.ts'
 
 /** What these guards need of a step's target. */
 export interface RegistryInstanceTarget {
@@ -26,38 +27,42 @@ const adviseRepairingKafka = (): Message => advise`repair Kafka first: ${kdrNext
  * Refuses to restart the registry while Kafka or the registry's topic does not work. The instance could not start
  * again, and would lose the schemas in its memory.
  */
-export const registryDependencyGuard = <T>(): Guard<T> => ({
-  name: 'KAFKA',
-  check: (now) => {
-    const problem = findDependencyProblem(now)
-    if (problem === null) return null
-    if (problem.lacksData) return buildUnknownRefusal('KAFKA', problem.because, problem.protects)
-    return buildRefusal('KAFKA', problem.because, problem.protects, problem.instead ?? adviseRepairingKafka())
-  },
-})
+export const registryDependencyGuard = <T>(): Guard<T> =>
+  defineGuard({
+    name: 'KAFKA',
+    needs: [],
+    check: (now) => {
+      const problem = findDependencyProblem(now)
+      if (problem === null) return null
+      if (problem.lacksData) return buildUnknownRefusal('KAFKA', problem.because, problem.protects)
+      return buildRefusal('KAFKA', problem.because, problem.protects, problem.instead ?? adviseRepairingKafka())
+    },
+  })
 
 /** Refuses while instances advertise the same URL. They cannot elect a leader, however often they restart. */
-export const uniqueUrlsGuard = <T>(): Guard<T> => ({
-  name: 'URLS',
-  check: (now) => {
-    const identities = getRegistryView(now)?.identities
-    if (identities?.known !== true)
-      return buildUnknownRefusal(
-        'URLS',
-        `the advertised URLs could not be read: ${identities?.why ?? 'the registry'}`,
-        [],
-      )
+export const uniqueUrlsGuard = <T>(): Guard<T> =>
+  defineGuard({
+    name: 'URLS',
+    needs: [],
+    check: (now) => {
+      const identities = getRegistryView(now)?.identities
+      if (identities?.known !== true)
+        return buildUnknownRefusal(
+          'URLS',
+          `the advertised URLs could not be read: ${identities?.why ?? 'the registry'}`,
+          [],
+        )
 
-    const duplicates = listDuplicateUrls(now)
-    if (duplicates.length === 0) return null
-    return buildRefusal(
-      'URLS',
-      'more than one instance advertises the same URL',
-      duplicates,
-      'give each instance its own host.name or listeners',
-    )
-  },
-})
+      const duplicates = listDuplicateUrls(now)
+      if (duplicates.length === 0) return null
+      return buildRefusal(
+        'URLS',
+        'more than one instance advertises the same URL',
+        duplicates,
+        'give each instance its own host.name or listeners',
+      )
+    },
+  })
 
 const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): GuardRefusal | null => {
   const view = getRegistryView(now)
@@ -81,10 +86,12 @@ const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): Guar
 }
 
 /** Refuses to restart the last of several instances that serves reads. Instances restart one at a time. */
-export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T> => ({
-  name: 'READS',
-  check: checkReads,
-})
+export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T> =>
+  defineGuard({
+    name: 'READS',
+    needs: [],
+    check: checkReads,
+  })
 
 /**
  * Refuses to restart an instance that has schemas only in its memory, unless the manifest has them too. `held` are the
@@ -92,58 +99,64 @@ export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T>
  */
 export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
   manifest: () => readonly SchemaKey[],
-): Guard<T> => ({
-  name: 'MEMORY',
-  check: (now, { member: node }) => {
-    const view = getRegistryView(now)
-    const target = view?.instances.find((instance) => instance.member === node)
-    if (view === null || target === undefined)
-      return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
-    // An instance that serves no reads has no schemas in memory that could still be saved.
-    if (isKnownFalse(target.reads)) return null
-    if (!target.held.known)
-      return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${target.held.why})`, [node])
-    if (!view.stored.known)
-      return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [node])
+): Guard<T> =>
+  defineGuard({
+    name: 'MEMORY',
+    needs: [],
+    check: (now, { member: node }) => {
+      const view = getRegistryView(now)
+      const target = view?.instances.find((instance) => instance.member === node)
+      if (view === null || target === undefined)
+        return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
+      // An instance that serves no reads has no schemas in memory that could still be saved.
+      if (isKnownFalse(target.reads)) return null
+      if (!target.held.known)
+        return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${target.held.why})`, [node])
+      if (!view.stored.known)
+        return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [
+          node,
+        ])
 
-    const onlyInMemory = subtractSchemas(subtractSchemas(target.held.value, view.stored.value.keys), manifest())
-    if (onlyInMemory.length === 0) return null
-    const risk = 'a restart would lose them'
-    const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: ${risk}`
+      const onlyInMemory = subtractSchemas(subtractSchemas(target.held.value, view.stored.value.keys), manifest())
+      if (onlyInMemory.length === 0) return null
+      const risk = 'a restart would lose them'
+      const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: ${risk}`
 
-    return buildRefusal(
-      'MEMORY',
-      because,
-      onlyInMemory.map(describeSchemaVersion),
-      advise`run ${kdr('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
-    )
-  },
-})
+      return buildRefusal(
+        'MEMORY',
+        because,
+        onlyInMemory.map(describeSchemaVersion),
+        advise`run ${kdr('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
+      )
+    },
+  })
 
 /**
  * Refuses an import if the registry has other schemas than the manifest. Confluent's registry would answer with error
  * 42205, and kdr never forces the import.
  */
-export const noUnexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
-  name: 'EMPTY',
-  check: (now) => {
-    const stored = getRegistryView(now)?.stored
-    if (stored?.known !== true)
-      return buildUnknownRefusal(
+export const noUnexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> =>
+  defineGuard({
+    name: 'EMPTY',
+    needs: [],
+    check: (now) => {
+      const stored = getRegistryView(now)?.stored
+      if (stored?.known !== true)
+        return buildUnknownRefusal(
+          'EMPTY',
+          `the schemas of the registry could not be read: ${stored?.why ?? 'the registry could not be read'}`,
+          [],
+        )
+
+      const foreign = listUnexpectedSchemas(manifest(), stored.value.keys)
+      if (foreign.length === 0) return null
+      const because = `${foreign.length} schemas in the registry are not in the manifest`
+
+      return buildRefusal(
         'EMPTY',
-        `the schemas of the registry could not be read: ${stored?.why ?? 'the registry could not be read'}`,
-        [],
+        because,
+        foreign.map(describeSchemaVersion),
+        'compare the registry with the manifest by hand: kdr overwrites nothing',
       )
-
-    const foreign = listUnexpectedSchemas(manifest(), stored.value.keys)
-    if (foreign.length === 0) return null
-    const because = `${foreign.length} schemas in the registry are not in the manifest`
-
-    return buildRefusal(
-      'EMPTY',
-      because,
-      foreign.map(describeSchemaVersion),
-      'compare the registry with the manifest by hand: kdr overwrites nothing',
-    )
-  },
-})
+    },
+  })

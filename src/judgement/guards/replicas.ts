@@ -36,6 +36,7 @@ import { listContestedCopies } from '../loss/folder-identity.ts'
 import { lacksTieredEpochs } from '../loss/tiering.ts'
 import { staysStopped } from '../plans/replica-copies.ts'
 import { hasDied, listBrokersOnNodes, listDamageLines } from '../survey-views.ts'
+import { defineGuard } from './define.ts'
 import { getDiskFitness } from './partitions.ts'
 
 const refuseAsDataLoss = (
@@ -375,10 +376,12 @@ export const listCoStartedBrokers = (now: Survey, broker: number): readonly numb
 export const recordLossGuard = <T>(
   facts: () => ReplicaFacts,
   starting: (now: Survey, target: T) => readonly number[],
-): Guard<T> => ({
-  name: 'UNCLEAN',
-  check: (now, target) => mergeRefusals(starting(now, target).flatMap((broker) => checkBroker(now, facts(), broker))),
-})
+): Guard<T> =>
+  defineGuard({
+    name: 'UNCLEAN',
+    needs: [],
+    check: (now, target) => mergeRefusals(starting(now, target).flatMap((broker) => checkBroker(now, facts(), broker))),
+  })
 
 /** Applies `recordLossGuard` to the target broker and to those that start with it. */
 export const recordLossAtStartGuard = <T extends BrokerTarget>(facts: () => ReplicaFacts): Guard<T> =>

@@ -10,6 +10,7 @@
 
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import type { SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
@@ -27,6 +28,7 @@ import {
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
 import { isVoterLive, listVotersBlockingStop } from '../quorum/voters.ts'
 import { getKraftView, getZooKeeperView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
+import { defineGuard, prefixRefusals, type Refusals } from './define.ts'
 import {
   checkCombinedNodeMinIsr,
   checkDiskBeforeRestart,
@@ -162,13 +164,16 @@ const checkQuorumBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal
 }
 
 /** Refuses requests to the controller unless kdr knows that there is a quorum (G5). */
-export const hasQuorumGuard = <T>(): Guard<T> => ({ name: MAJORITY_GUARD, check: (now) => checkHasQuorum(now, []) })
+export const hasQuorumGuard = <T>(): Guard<T> =>
+  defineGuard({ name: MAJORITY_GUARD, needs: [], check: (now) => checkHasQuorum(now, []) })
 
 /** Refuses a stop that would leave no majority of the voters, or take a second voter down (G5). This cannot be forced. */
-export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({
-  name: MAJORITY_GUARD,
-  check: checkQuorumBeforeStop,
-})
+export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> =>
+  defineGuard({
+    name: MAJORITY_GUARD,
+    needs: [],
+    check: checkQuorumBeforeStop,
+  })
 
 /**
  * Checks before a stop that the broker's next start cannot cause an unclean election. This is needed if the platform
@@ -182,8 +187,8 @@ const buildStopGuards = <T extends BrokerTarget>(replicaGuard: Guard<T>): readon
   disruptionBudgetGuard(),
   canRestartGuard(),
   replicaGuard,
-  { name: 'UNCLEAN', check: checkUncleanBeforeRestart },
-  { name: BLANK_DISK_GUARD, check: checkDiskBeforeRestart },
+  defineGuard({ name: 'UNCLEAN', needs: [], check: checkUncleanBeforeRestart }),
+  defineGuard({ name: BLANK_DISK_GUARD, needs: [], check: checkDiskBeforeRestart }),
   voterMajorityGuard(),
 ]
 
@@ -195,52 +200,66 @@ export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] 
  * broker may still serve, because it may then have the last in-sync replicas.
  */
 export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
-  buildStopGuards<T>({ name: MIN_ISR_GUARD, check: checkNotSurvivor })
+  buildStopGuards<T>(defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkNotSurvivor }))
 
 /** Checks the start of the broker on this node for an unfit disk (G2) and for an unclean election (UNCLEAN). */
-export const checkBrokerStartOnNode = (now: Survey, name: string): GuardRefusal | null => {
+export const checkBrokerStartOnNode = (now: Survey, name: string): Refusals => {
   const [broker] = listBrokersOnNodes(now, [name])
   if (broker === undefined)
     return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which broker runs in ${name}`, [name])
-  return checkDiskBeforeStart(now, { broker }) ?? checkUncleanKnown(now, { broker })
+  return [checkDiskBeforeStart(now, { broker }), checkUncleanKnown(now, { broker })]
 }
 
+/**
+ * Checks every broker among nodes that start together, and returns the refusals of all. A node that the platform does
+ * not list may be a broker. `explain` says why a node starts.
+ */
+export const checkNodesStartingTogether = (
+  now: SurveyWith<'members'>,
+  names: readonly string[],
+  explain = (name: string) => `${name} would start at once`,
+): readonly GuardRefusal[] =>
+  names
+    .filter((name) => findNodeByName(now, name)?.roles.includes('broker') !== false)
+    .flatMap((name) => prefixRefusals(explain(name), checkBrokerStartOnNode(now, name)))
+
 /** Checks that a quorum node that is a broker too, and any broker that starts with it, may start as a broker. */
-const checkCombinedNodeStart = (now: Survey, { member }: QuorumGuardTarget): GuardRefusal | null => {
-  const coStarted = findNodeByName(now, member)?.operator === undefined ? [] : listCoStartedPods(now, member)
-  for (const name of [member, ...coStarted]) {
-    const { roles = [] } = findNodeByName(now, name) ?? {}
-    const refusal = roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
-    // A Kubernetes operator may start plain brokers together with the quorum node. Their ISRs cannot be known before
-    // the quorum is back, and that needs this start. So they may start if their configuration has unclean election off.
-    const isUnavoidable = !roles.includes('controller') && name !== member && refusal?.guard === 'UNCLEAN'
-    if (refusal !== null && !(isUnavoidable && refusal.lacksData === true && isUncleanOffInConfig(now))) return refusal
-  }
-  return null
+const checkCombinedNodeStart = (now: SurveyWith<'members'>, { member }: QuorumGuardTarget): Refusals => {
+  const check = (names: readonly string[]) =>
+    checkNodesStartingTogether(now, names, (name) =>
+      name === member ? `${name} is also a broker` : `${member} can start only together with ${name}`,
+    )
+  const coStarted = listCoStartedPods(now, member)
+  const voters = coStarted.filter((name) => hasQuorumRole(now, findNodeByName(now, name)))
+  // A Kubernetes operator may start plain brokers together with the quorum node. Their ISRs cannot be known before
+  // the quorum is back, and that needs this start. So they may start if their configuration has unclean election off.
+  const isUnavoidable = ({ guard }: GuardRefusal) => guard === 'UNCLEAN' && isUncleanOffInConfig(now)
+  return [
+    check([member, ...voters]),
+    check(coStarted.filter((name) => !voters.includes(name))).filter((refusal) => !isUnavoidable(refusal)),
+  ]
 }
 
 const isUncleanOffInConfig = ({ members }: Survey): boolean =>
   isKnownAs(findCommonSetting(members, 'broker', 'unclean.leader.election.enable', 'false'), 'false')
 
 /** Checks the other brokers that start when this broker's StatefulSet is scaled up. */
-const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
-  const node = findBrokerNode(now, target.broker)
-  if (node === undefined || !now.members.known) return null
-  for (const { name, roles } of listNodesStartedWith(node, now.members.value)) {
-    const refusal = roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
-    if (refusal !== null)
-      return { ...refusal, because: `${node.name} can start only together with ${name}: ${refusal.because}` }
-  }
-  return null
+const checkCoStartedBrokers = (now: SurveyWith<'members'>, target: BrokerTarget): Refusals => {
+  const node = findNodeOrRefuse(now, target)
+  if ('guard' in node) return node
+  const coStarted = listNames(listNodesStartedWith(node, now.members.value))
+  return checkNodesStartingTogether(now, coStarted, (name) => `${node.name} can start only together with ${name}`)
 }
 
-const buildStartGuards = <T extends BrokerTarget>(checkUnclean: Guard<T>['check']): readonly Guard<T>[] => [
+const buildStartGuards = <T extends BrokerTarget>(
+  checkUnclean: (now: Survey, target: T) => Refusals,
+): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
-  { name: MIN_ISR_GUARD, check: checkNotServing },
-  { name: 'UNCLEAN', check: checkUnclean },
+  defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkNotServing }),
+  defineGuard({ name: 'UNCLEAN', needs: [], check: checkUnclean }),
   noEmptyDiskLeaderGuard(),
-  { name: BLANK_DISK_GUARD, check: checkCoStartedBrokers },
-  { name: MAJORITY_GUARD, check: checkQuorumBeforeStart },
+  defineGuard({ name: BLANK_DISK_GUARD, needs: ['members'], check: checkCoStartedBrokers }),
+  defineGuard({ name: MAJORITY_GUARD, needs: [], check: checkQuorumBeforeStart }),
 ]
 
 /** Returns the guards for the start of a stopped broker. */
@@ -496,9 +515,9 @@ const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardT
 /** Returns the guards for the start of a controller or a ZooKeeper server. */
 export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
-  { name: 'CLUSTER', check: checkSameCluster },
-  { name: BLANK_DISK_GUARD, check: checkQuorumNodeStart },
-  { name: BLANK_DISK_GUARD, check: checkCombinedNodeStart },
+  defineGuard({ name: 'CLUSTER', needs: [], check: checkSameCluster }),
+  defineGuard({ name: BLANK_DISK_GUARD, needs: [], check: checkQuorumNodeStart }),
+  defineGuard({ name: BLANK_DISK_GUARD, needs: ['members'], check: checkCombinedNodeStart }),
 ]
 
 /** Returns the guards for the stop of a controller or a ZooKeeper server. */
@@ -506,9 +525,9 @@ export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<
   noToolManagesNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
-  { name: 'CLUSTER', check: checkSameCluster },
-  { name: MAJORITY_GUARD, check: checkQuorumNodeStop },
-  { name: MIN_ISR_GUARD, check: checkCombinedNodeMinIsr },
+  defineGuard({ name: 'CLUSTER', needs: [], check: checkSameCluster }),
+  defineGuard({ name: MAJORITY_GUARD, needs: [], check: checkQuorumNodeStop }),
+  defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkCombinedNodeMinIsr }),
 ]
 
 // The last guards are for a KRaft quorum that is rebuilt from a copy of its metadata log.
@@ -517,45 +536,50 @@ export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<
  * Refuses to stop or overwrite controllers that have a quorum, unless they are proven to have lost this cluster's
  * metadata (G5).
  */
-export const intactQuorumGuard = <T>(): Guard<T> => ({
-  name: MAJORITY_GUARD,
-  check: (now) => {
-    const status = getQuorumStatus(now)
-    if (!status.known) return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${status.why}`, [])
-    const { hasQuorum, members: nodes, majority } = status.value
-    const mayHaveLog = nodes.filter(({ disk }) => disk !== 'blank').length >= majority
-    // `explainForgetfulQuorum` returns that proof, or null if there is none.
-    if (hasQuorum === false || explainForgetfulQuorum(now) !== null || (hasQuorum === null && !mayHaveLog)) return null
-    return hasQuorum === null
-      ? buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', listNames(nodes))
-      : buildRefusal(
-          MAJORITY_GUARD,
-          'the controllers have a quorum, and may know this cluster',
-          listNames(nodes),
-          kdr('diagnose'),
-        )
-  },
-})
+export const intactQuorumGuard = <T>(): Guard<T> =>
+  defineGuard({
+    name: MAJORITY_GUARD,
+    needs: [],
+    check: (now) => {
+      const status = getQuorumStatus(now)
+      if (!status.known) return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${status.why}`, [])
+      const { hasQuorum, members: nodes, majority } = status.value
+      const mayHaveLog = nodes.filter(({ disk }) => disk !== 'blank').length >= majority
+      // `explainForgetfulQuorum` returns that proof, or null if there is none.
+      if (hasQuorum === false || explainForgetfulQuorum(now) !== null || (hasQuorum === null && !mayHaveLog))
+        return null
+      return hasQuorum === null
+        ? buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', listNames(nodes))
+        : buildRefusal(
+            MAJORITY_GUARD,
+            'the controllers have a quorum, and may know this cluster',
+            listNames(nodes),
+            kdr('diagnose'),
+          )
+    },
+  })
 
 /** Refuses to start the controllers together unless each has a log (G2). */
-export const rebuiltDisksGuard = <T>(): Guard<T> => ({
-  name: BLANK_DISK_GUARD,
-  check: (now) => {
-    const status = getQuorumStatus(now)
-    if (!status.known) return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${status.why}`, [])
-    const withoutLog = status.value.members.filter(
-      ({ disk, state }) => disk === 'blank' || (disk === 'unknown' && state === 'stopped'),
-    )
-    if (withoutLog.length === 0) return null
+export const rebuiltDisksGuard = <T>(): Guard<T> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: [],
+    check: (now) => {
+      const status = getQuorumStatus(now)
+      if (!status.known) return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${status.why}`, [])
+      const withoutLog = status.value.members.filter(
+        ({ disk, state }) => disk === 'blank' || (disk === 'unknown' && state === 'stopped'),
+      )
+      if (withoutLog.length === 0) return null
 
-    const because = `${joinTruncatedNames(withoutLog)} may not have the copy of the metadata log`
-    return withoutLog.every(({ disk }) => disk === 'unknown')
-      ? buildUnknownRefusal(BLANK_DISK_GUARD, because, listNames(withoutLog))
-      : buildRefusal(
-          BLANK_DISK_GUARD,
-          because,
-          listNames(withoutLog),
-          advise`start a new run: ${kdrNext('recover', 'quorum')}`,
-        )
-  },
-})
+      const because = `${joinTruncatedNames(withoutLog)} may not have the copy of the metadata log`
+      return withoutLog.every(({ disk }) => disk === 'unknown')
+        ? buildUnknownRefusal(BLANK_DISK_GUARD, because, listNames(withoutLog))
+        : buildRefusal(
+            BLANK_DISK_GUARD,
+            because,
+            listNames(withoutLog),
+            advise`start a new run: ${kdrNext('recover', 'quorum')}`,
+          )
+    },
+  })

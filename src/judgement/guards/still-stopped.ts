@@ -7,6 +7,7 @@ import { adviseToolPause } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncatedNames, listNames } from '../findings.ts'
+import { defineGuard } from './define.ts'
 import { buildForcibleRefusal, buildForcibleUnknown } from './platform.ts'
 
 /**
@@ -30,22 +31,24 @@ export const describeRestartedApplications = (now: Survey): string | null => {
  * Returns the guard that refuses if a stopped application runs again. `getSide` picks the state of the cluster whose
  * applications are checked, which in a failover may be the other cluster. If it returns null, the guard passes.
  */
-export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guard<unknown> => ({
-  name: 'still-stopped',
-  check: (now) => {
-    const side = getSide(now)
-    if (side === null) return null
-    if (!side.applications.known)
-      return buildForcibleUnknown('still-stopped', `the applications could not be read: ${side.applications.why}`, [])
+export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guard<unknown> =>
+  defineGuard({
+    name: 'still-stopped',
+    needs: [],
+    check: (now) => {
+      const side = getSide(now)
+      if (side === null) return null
+      if (!side.applications.known)
+        return buildForcibleUnknown('still-stopped', `the applications could not be read: ${side.applications.why}`, [])
 
-    const because = describeRestartedApplications(side)
-    if (because === null) return null
-    const restarted = listRestarted(side)
-    const tools = restarted.flatMap(({ owner }) => valueOr(owner, null) ?? []).filter(({ pause }) => pause !== null)
-    const instead = [
-      ...unique(tools.map(adviseToolPause)),
-      `stop ${joinTruncatedNames(restarted)}, then resume the run`,
-    ]
-    return buildForcibleRefusal('still-stopped', because, listNames(restarted), instead.join('; '))
-  },
-})
+      const because = describeRestartedApplications(side)
+      if (because === null) return null
+      const restarted = listRestarted(side)
+      const tools = restarted.flatMap(({ owner }) => valueOr(owner, null) ?? []).filter(({ pause }) => pause !== null)
+      const instead = [
+        ...unique(tools.map(adviseToolPause)),
+        `stop ${joinTruncatedNames(restarted)}, then resume the run`,
+      ]
+      return buildForcibleRefusal('still-stopped', because, listNames(restarted), instead.join('; '))
+    },
+  })

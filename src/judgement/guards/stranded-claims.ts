@@ -3,7 +3,7 @@
 // refuses unless everything on that disk is also on nodes that serve. Users know it as G2, like all guards against
 // empty disks, and cannot overrule it.
 
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard } from '../../engine/step.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { listStrandedVolumes } from '../../model/node.ts'
@@ -12,9 +12,10 @@ import { findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/
 import { hasQuorum, isBrokerUp, listHostedPartitions } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../findings.ts'
 import { listBrokersOnNodes } from '../survey-views.ts'
+import { defineGuard, type Refusals } from './define.ts'
 import { hasQuorumGuard } from './start-stop.ts'
 
-const checkStrandedClaims = (now: Survey, { member }: { readonly member: string }): GuardRefusal | null => {
+const checkStrandedClaims = (now: Survey, { member }: { readonly member: string }): Refusals => {
   const node = findNodeByName(now, member)
   const [stranded] = node === undefined ? [] : listStrandedVolumes(node)
   if (node === undefined || stranded === undefined) return null
@@ -30,8 +31,8 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
     )
 
   // Having a leader is not enough: the quorum must also still have the cluster's metadata.
-  const quorumRefusal = hasQuorumGuard().check(now, undefined)
-  if (quorumRefusal !== null || !node.roles.includes('broker')) return quorumRefusal
+  const quorumRefusals = hasQuorumGuard().check(now, undefined)
+  if (quorumRefusals.length > 0 || !node.roles.includes('broker')) return quorumRefusals
 
   const [broker] = listBrokersOnNodes(now, [member])
   if (broker === undefined || !now.partitions.known)
@@ -51,7 +52,9 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
 }
 
 /** Returns the guard that refuses to replace a volume claim which may have the last copy of some data. */
-export const strandedClaimsGuard = <T extends { readonly member: string }>(): Guard<T> => ({
-  name: BLANK_DISK_GUARD,
-  check: checkStrandedClaims,
-})
+export const strandedClaimsGuard = <T extends { readonly member: string }>(): Guard<T> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: [],
+    check: checkStrandedClaims,
+  })

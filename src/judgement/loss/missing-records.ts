@@ -50,7 +50,9 @@ export const listMissingRecordsAtStart = (
     recordLossGuard(
       () => facts,
       () => brokers,
-    ).check(now, null)?.protects,
+    )
+      .check(now, null)
+      .flatMap(({ protects }) => protects),
   )
   const losses = unaccepted.filter(({ name }) => !blocked.has(name))
   const becomesPermanent = (each: ReplicaComparison) => brokers.some((broker) => isMadePermanentBy(each, broker))

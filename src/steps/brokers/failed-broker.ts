@@ -165,8 +165,8 @@ export const findCoordinationProblem = (now: Survey): StepResolution<never> | nu
     }
   if (!isKnownFalse(view.quorum)) return null
 
-  const refusal = hasQuorumGuard().check(now, undefined)
-  return refusal === null ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? kdr('diagnose') }
+  const [refusal] = hasQuorumGuard().check(now, undefined)
+  return refusal === undefined ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? kdr('diagnose') }
 }
 
 const describeUnreadableWorkload = (now: Survey): string => {

@@ -7,6 +7,7 @@ import { unique } from '../../collections.ts'
 import { act, forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
 import {
@@ -74,13 +75,14 @@ const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] =>
   return involved.every((broker) => staysStopped(now, broker)) ? [] : names
 }
 
-const noBrokerServesGuard: Guard<BrokerHoldTarget> = {
+const noBrokerServesGuard: Guard<BrokerHoldTarget> = defineGuard({
   name: MIN_ISR_GUARD,
+  needs: ['members', 'brokers'],
   check: (now, { members }) =>
     isHoldHarmless(now)
       ? null
       : buildRefusal(MIN_ISR_GUARD, 'a broker may serve clients by now', members, kdr('diagnose')),
-}
+})
 
 /** Returns the survey that a dry run expects after this node has been stopped or scaled down. */
 const projectHeld = (now: Survey, name: string): Survey => {

@@ -4,12 +4,13 @@
 //
 // A survey (`now`) is one reading of the cluster's state. A "set" is a StatefulSet.
 
-import { act, type Decision, decide, type Guard, type GuardRefusal, type Step } from '../../engine/step.ts'
+import { act, type Decision, decide, type Guard, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listUnsafeFullDiskBrokers } from '../../judgement/full-disks.ts'
+import { defineGuard, prefixRefusals } from '../../judgement/guards/define.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
-import { checkBrokerStartOnNode, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { checkNodesStartingTogether, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
@@ -150,25 +151,23 @@ const listMissingPods = (now: Survey, { members, sets }: RecreateSetsTarget): re
   })
 
 /** Refuses to recreate a StatefulSet if a pod that would then start at once is not safe to start. */
-const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => ({
-  name: BLANK_DISK_GUARD,
-  check: (now, target): GuardRefusal | null => {
-    for (const name of listMissingPods(now, target)) {
-      const refusal =
-        checkBrokerStartOnNode(now, name) ??
-        recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
-      if (refusal !== null)
-        return {
-          ...refusal,
-          because: `${name} would start at once: ${refusal.because}`,
-          instead:
-            `kubectl -n NAMESPACE scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
-            'then start the recovery again: kdr then starts one pod at a time',
-        }
-    }
-    return null
-  },
-})
+const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: ['members'],
+    check: (now, target) =>
+      listMissingPods(now, target).map((name) => {
+        const losses = recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
+        const instead =
+          `kubectl -n NAMESPACE scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
+          'then start the recovery again: kdr then starts one pod at a time'
+        const refusals = [
+          ...checkNodesStartingTogether(now, [name]),
+          ...prefixRefusals(`${name} would start at once`, losses),
+        ]
+        return refusals.map((refusal) => ({ ...refusal, instead }))
+      }),
+  })
 
 /**
  * Returns the blocked StatefulSets that must be recreated: those that now create their pods in order if `ordered` is

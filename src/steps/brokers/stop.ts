@@ -14,6 +14,7 @@ import {
   isBrokerUp,
   isOutOfService,
 } from '../../judgement/brokers/status.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { minIsrGuard } from '../../judgement/guards/partitions.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
@@ -60,27 +61,29 @@ interface StopBrokerTarget extends NodeTarget {
 }
 
 /** Refuses to stop a working broker if kdr would then refuse to start it again, for example on a blank disk. */
-const restartPossibleGuard: Guard<{ readonly broker: number }> = {
+const restartPossibleGuard: Guard<{ readonly broker: number }> = defineGuard({
   name: BLANK_DISK_GUARD,
+  needs: ['members', 'brokers'],
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
     const serves =
       isBrokerUp(now, broker) || (findConnectionFailure(now, broker) !== null && !isOutOfService(now, broker))
     return node?.known === true && serves ? checkBrokerStartOnNode(now, node.value) : null
   },
-}
+})
 
 /**
  * Refuses to stop a broker that keeps pausing if a partition would fall below min ISR without it. Such a broker is
  * still in its ISRs, so the check treats it as running even if kdr happens to see it during a pause.
  */
-const pausingBrokerGuard: Guard<StopBrokerTarget> = {
+const pausingBrokerGuard: Guard<StopBrokerTarget> = defineGuard({
   name: MIN_ISR_GUARD,
+  needs: ['members', 'brokers'],
   check: (now, target) =>
     target.status === 'flapping' && isBrokerRegistered(now, target.broker) && isOutOfService(now, target.broker)
       ? minIsrGuard().check(withNodeRunning(now, target.member), target)
       : null,
-}
+})
 
 interface BrokerStopInputs extends BrokerStartInputs {
   /**

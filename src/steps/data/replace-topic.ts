@@ -22,6 +22,7 @@ import {
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'
 import type { GroupContents } from '../../model/contents.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
@@ -386,11 +387,15 @@ export const replaceLiveTopic = (
     why: 'Records keep their order only in an empty topic. kdr creates it at once, before a client can.',
     effect: 'delete',
     aspects: LIVE_TOPIC_ASPECTS,
-    ...protectStep<ReplacedTopic>(restore, {
-      name: 'SAVED',
-      check: (now, target) =>
-        checkRecordsSaved(now, target) ?? checkOffsetsSaved(now, target.topic, records.value().saved),
-    }),
+    ...protectStep<ReplacedTopic>(
+      restore,
+      defineGuard({
+        name: 'SAVED',
+        needs: [],
+        check: (now, target) =>
+          checkRecordsSaved(now, target) ?? checkOffsetsSaved(now, target.topic, records.value().saved),
+      }),
+    ),
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: ({ topic }) => topic,
     resolve: async (world) => {

@@ -36,6 +36,7 @@ import {
   refuseUnmovableFindings,
 } from '../../judgement/damaged-files.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
@@ -286,8 +287,9 @@ interface MoveFilesTarget extends DamagedFilesTarget, NodeTarget {
  * Refuses to move files that Kafka may be using. Moving is safe if the node is stopped, or if the broker has marked
  * their log directory as failed (KIP-112).
  */
-const filesUnusedGuard: Guard<MoveFilesTarget> = {
+const filesUnusedGuard: Guard<MoveFilesTarget> = defineGuard({
   name: 'RUNNING',
+  needs: ['members'],
   check: (now, { member, findings }) => {
     const state = getNodeState(findNodeByName(now, member))
     const failed = listFailedDirPaths(now, member).map((path) => posix.join(path, '.'))
@@ -296,7 +298,7 @@ const filesUnusedGuard: Guard<MoveFilesTarget> = {
     const because = `${member} is ${state}, and kdr moves no file that Kafka may use`
     return buildRefusal('RUNNING', because, [member], kdr('diagnose'), { lacksData: !isServing(now, member) })
   },
-}
+})
 
 /** Whether the platform will start the node by itself as soon as the damaged files are gone. */
 const startsByItself = (now: Survey, { member, uid }: MoveFilesTarget): boolean =>
@@ -306,13 +308,14 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
   noToolManagesNodeGuard(),
   filesUnusedGuard,
   lastCopyGuard(),
-  {
+  defineGuard({
     name: BLANK_DISK_GUARD,
+    needs: ['members'],
     check: (now, target) =>
       startsByItself(now, target) && findBrokerId(now, target.member) !== null
         ? checkBrokerStartOnNode(now, target.member)
         : null,
-  },
+  }),
   // Do not discard a replica that has records which its leader lacks, or start a broker that would lose records.
   recordLossGuard(disks.facts, (now, target) =>
     startsByItself(now, target) ||

@@ -16,6 +16,7 @@ import {
 } from '../../judgement/brokers/classify-failure.ts'
 import { hasQuorum, isBrokerUp, isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { startAfterRoomGuard } from '../../judgement/guards/partitions.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
@@ -51,10 +52,11 @@ import {
 type StopForCleanupTarget = DiskOwner
 
 /** Refuses to stop the broker if kdr would then refuse to start it again. */
-const restartPossibleGuard: Guard<StopForCleanupTarget> = {
+const restartPossibleGuard: Guard<StopForCleanupTarget> = defineGuard({
   name: BLANK_DISK_GUARD,
+  needs: [],
   check: (now, { member }) => checkBrokerStartOnNode(now, member),
-}
+})
 
 /**
  * Returns the guards for stopping a node that keeps crashing. A controller gets the guards that protect the quorum, and
@@ -64,17 +66,21 @@ export const listCrashLoopGuards = (): readonly Guard<Pick<DiskOwner, 'member'>>
   const isController = (now: Survey, member: string) => findNodeByName(now, member)?.roles.includes('controller')
   return [
     ...quorumStopGuards().map(
-      ({ name, check }): Guard<Pick<DiskOwner, 'member'>> => ({
-        name,
-        check: (now, { member }) => (isController(now, member) ? check(now, { member, clusterId: null }) : null),
-      }),
+      ({ name, check }): Guard<Pick<DiskOwner, 'member'>> =>
+        defineGuard({
+          name,
+          needs: [],
+          check: (now, { member }) => (isController(now, member) ? check(now, { member, clusterId: null }) : null),
+        }),
     ),
     ...deadBrokerStopGuards().map(
-      ({ name, check }): Guard<Pick<DiskOwner, 'member'>> => ({
-        name,
-        check: (now, { member }) =>
-          isController(now, member) ? null : check(now, { broker: listBrokersOnNodes(now, [member])[0] ?? -1 }),
-      }),
+      ({ name, check }): Guard<Pick<DiskOwner, 'member'>> =>
+        defineGuard({
+          name,
+          needs: [],
+          check: (now, { member }) =>
+            isController(now, member) ? null : check(now, { broker: listBrokersOnNodes(now, [member])[0] ?? -1 }),
+        }),
     ),
   ]
 }
@@ -177,8 +183,9 @@ interface DeleteLeftoversTarget extends StopForCleanupTarget {
 }
 
 /** Refuses unless the broker is stopped. A running broker deletes these files itself, and may be reading them. */
-const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = {
+const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = defineGuard({
   name: 'RUNNING',
+  needs: ['members'],
   check: (now, { broker, member: name }) => {
     const state = getNodeState(findNodeByName(now, name))
     if (state === null) return buildUnknownRefusal('RUNNING', `whether ${name} runs was not seen`, [name])
@@ -189,7 +196,7 @@ const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = {
     const because = `${name} is ${state}, and only Kafka itself deletes files of a running broker`
     return refuse('RUNNING', because, [name], kdr('diagnose'))
   },
-}
+})
 
 const formatLeftoverSize = ({ leftovers }: DeleteLeftoversTarget): string | null =>
   leftovers === null ? null : formatBytes(sumBy(leftovers, ({ bytes }) => bytes))

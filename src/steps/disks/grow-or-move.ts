@@ -9,7 +9,8 @@ import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { startAfterRoomGuard } from '../../judgement/guards/partitions.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
@@ -227,30 +228,30 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
   })
 
 /** Refuses unless other brokers have these partitions in sync, and so keep their records during the move. */
-const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from: owner }: DiskStepInputs): Guard<unknown> => ({
-  name: MIN_ISR_GUARD,
-  check: (now) => {
-    const names = plan.value().moves.map(formatPartition)
-    if (!now.partitions.known)
-      return buildUnknownRefusal(MIN_ISR_GUARD, `the partitions were not seen: ${now.partitions.why}`, names)
+const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from: owner }: DiskStepInputs): Guard<unknown> =>
+  defineGuard({
+    name: MIN_ISR_GUARD,
+    needs: ['partitions'],
+    protects: () => plan.value().moves.map(formatPartition),
+    check: (now) => {
+      const names = plan.value().moves.map(formatPartition)
+      const table = now.partitions.value
+      const { broker } = owner.value()
+      const moving = new Set(names)
+      const rows = Array.from(table.rows()).filter(
+        (row) => moving.has(formatPartition(row)) && row.replicas.includes(broker),
+      )
+      const notInSyncElsewhere = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
+      if (notInSyncElsewhere.length === 0) return null
 
-    const table = now.partitions.value
-    const { broker } = owner.value()
-    const moving = new Set(names)
-    const rows = Array.from(table.rows()).filter(
-      (row) => moving.has(formatPartition(row)) && row.replicas.includes(broker),
-    )
-    const notInSyncElsewhere = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
-    if (notInSyncElsewhere.length === 0) return null
-
-    return buildRefusal(
-      MIN_ISR_GUARD,
-      'other brokers no longer have them in sync',
-      notInSyncElsewhere,
-      'wait until their replicas are in sync, then resume',
-    )
-  },
-})
+      return buildRefusal(
+        MIN_ISR_GUARD,
+        'other brokers no longer have them in sync',
+        notInSyncElsewhere,
+        'wait until their replicas are in sync, then resume',
+      )
+    },
+  })
 
 /**
  * Makes a step optional, so that the run continues if the operator declines it. The broker is already recovered when

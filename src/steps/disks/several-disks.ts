@@ -24,6 +24,7 @@ import {
   listFullDiskBrokers,
   listUnsafeFullDiskBrokers,
 } from '../../judgement/full-disks.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { checkUncleanKnown, hasQuorumRole } from '../../judgement/guards/partitions.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -121,10 +122,12 @@ const findFullDisks = (options: FullDiskOptions) =>
  * Refuses to make room on a postponed disk unless kdr can read the partitions. The usual guard of these steps accepts
  * unreadable partitions, but kdr has already seen that this broker could lead without all records.
  */
-const postponedDiskGuard = ({ broker }: DiskOwner): Guard<unknown> => ({
-  name: 'UNCLEAN',
-  check: (now) => (now.partitions.known ? null : checkUncleanKnown(now, { broker })),
-})
+const postponedDiskGuard = ({ broker }: DiskOwner): Guard<unknown> =>
+  defineGuard({
+    name: 'UNCLEAN',
+    needs: [],
+    check: (now) => (now.partitions.known ? null : checkUncleanKnown(now, { broker })),
+  })
 
 const guardPostponedDisk = (owner: DiskOwner, step: Step): Step =>
   isWriteStep(step) ? { ...step, guards: [...step.guards, postponedDiskGuard(owner)] } : step

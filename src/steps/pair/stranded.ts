@@ -17,6 +17,7 @@ import { compact, pick, sumBy, unique } from '../../collections.ts'
 import { type Decision, decide, type Guard, perform, type Step } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { findEndOffset, listGroupsOf } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, hasSwitched, listGrowingTopics, listPairTopics } from '../../judgement/pair.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
@@ -196,20 +197,22 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
  * Returns the safety check that refuses if the old primary got records after the search for stranded ones. The archive
  * does not have those records.
  */
-export const noNewStrandedGuard = (found: Decision<StrandedFindings>): Guard<unknown> => ({
-  name: 'stranded-saved',
-  check: (now) => {
-    const grown = found.value().partitions.filter((row) => (findEndOffset(now, row) ?? 0n) > row.end)
-    if (grown.length === 0) return null
-    const because = `${getPair(now).to.cluster} has got records since kdr looked for stranded ones`
-    return buildRefusal(
-      'stranded-saved',
-      because,
-      grown.map(formatPartition),
-      'stop their producers, then start a new run',
-    )
-  },
-})
+export const noNewStrandedGuard = (found: Decision<StrandedFindings>): Guard<unknown> =>
+  defineGuard({
+    name: 'stranded-saved',
+    needs: ['contents'],
+    check: (now) => {
+      const grown = found.value().partitions.filter((row) => (findEndOffset(now, row) ?? 0n) > row.end)
+      if (grown.length === 0) return null
+      const because = `${getPair(now).to.cluster} has got records since kdr looked for stranded ones`
+      return buildRefusal(
+        'stranded-saved',
+        because,
+        grown.map(formatPartition),
+        'stop their producers, then start a new run',
+      )
+    },
+  })
 
 /**
  * Returns the chain id of the archive, which is the id by which a store groups related backups. It depends only on the

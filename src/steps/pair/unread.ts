@@ -12,6 +12,7 @@ import { sumBy } from '../../collections.ts'
 import { type Decision, decide, type Guard } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { buildRefusal, forceAsLoss, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { listGroupsOf } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
@@ -182,16 +183,18 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
  * Returns the safety check that refuses to move the clients while the target lacks unread records. If the operator
  * overrides it with --force, that counts as a loss.
  */
-export const unreadCopiedGuard = (getCompared: () => readonly UnreadComparison[]): Guard<unknown> => ({
-  name: 'drained',
-  check: (now) => {
-    const names = getCompared()
-      .filter(({ missing }) => missing !== 0)
-      .map(formatPartition)
-    if (names.length === 0 || hasSwitched(now)) return null
-    const { to } = getPair(now)
-    const because = `kdr does not find these records on ${to.cluster}: ${describeLacking(getCompared())}`
-    const instead = "check the mirror's log and transforms, or let the groups read them; then start a new run"
-    return buildRefusal('drained', because, names, instead, { force: forceAsLoss(names) })
-  },
-})
+export const unreadCopiedGuard = (getCompared: () => readonly UnreadComparison[]): Guard<unknown> =>
+  defineGuard({
+    name: 'drained',
+    needs: [],
+    check: (now) => {
+      const names = getCompared()
+        .filter(({ missing }) => missing !== 0)
+        .map(formatPartition)
+      if (names.length === 0 || hasSwitched(now)) return null
+      const { to } = getPair(now)
+      const because = `kdr does not find these records on ${to.cluster}: ${describeLacking(getCompared())}`
+      const instead = "check the mirror's log and transforms, or let the groups read them; then start a new run"
+      return buildRefusal('drained', because, names, instead, { force: forceAsLoss(names) })
+    },
+  })

@@ -10,6 +10,7 @@ import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import {
@@ -69,23 +70,23 @@ const groupIntoRoutes = (now: Survey, copies: readonly PlannedReplicaCopy[]): re
 const countFolders = (routes: readonly CopyRoute[]): number => sumBy(routes, ({ folders }) => folders.length)
 
 /** Refuses the copy unless both the source and the target broker are sure to stay stopped. */
-const brokersStoppedGuard: Guard<CopyTarget> = {
+const brokersStoppedGuard: Guard<CopyTarget> = defineGuard({
   name: 'RUNNING',
+  needs: ['members'],
   check: (now, { routes }) => {
     const started = routes.flatMap(({ from, to }) => [from, to]).filter(({ broker }) => !staysStopped(now, broker))
     const names = unique(started.map(({ member }) => member))
     const because = `${joinTruncated(names)} may run, and kdr copies no file that Kafka may use`
-    return names.length === 0
-      ? null
-      : buildRefusal('RUNNING', because, names, kdr('diagnose'), { lacksData: !now.members.known })
+    return names.length === 0 ? null : buildRefusal('RUNNING', because, names, kdr('diagnose'))
   },
-}
+})
 
 /** Refuses the copy if another tool manages the node of a target broker. */
-const targetsUnmanagedGuard: Guard<CopyTarget> = {
+const targetsUnmanagedGuard: Guard<CopyTarget> = defineGuard({
   name: 'OWNER',
-  check: (now, { routes }) => compact(routes.map(({ to }) => noToolManagesNodeGuard().check(now, to)))[0] ?? null,
-}
+  needs: [],
+  check: (now, { routes }) => routes.map(({ to }) => noToolManagesNodeGuard().check(now, to)),
+})
 
 /** Copies the folders, records the failures in `disks`, and returns a sentence about the result. */
 const copyFolders = async (world: WriteWorld, disks: ReplicaDisks, { routes }: CopyTarget, signal: AbortSignal) => {

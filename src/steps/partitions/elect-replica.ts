@@ -13,6 +13,7 @@ import { act, forEach, type Guard, type RunbookPart, type Step } from '../../eng
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
@@ -270,8 +271,9 @@ const planProtectiveElections = (
 }
 
 /** Refuses unless the partitions still have no leader and the chosen brokers would win. It cannot be forced. */
-const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
+const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = defineGuard({
   name: BLANK_DISK_GUARD,
+  needs: ['partitions', 'brokers'],
   check: (now, { elections }) => {
     for (const election of elections) {
       const { name, leader, reordered } = election
@@ -295,7 +297,7 @@ const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
     }
     return null
   },
-}
+})
 
 /**
  * Plans the elections. If a dead broker is still the leader of one of their partitions, it waits up to a minute for

@@ -23,6 +23,7 @@ import {
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'
 import { describeRemoteLoss } from '../../judgement/loss/tiering.ts'
@@ -255,39 +256,41 @@ export const requirePartitionLeaders = (
  * Refuses an unclean election unless its reasons still hold: the partition has no leader, the disks of its last known
  * ISR are lost, and the controller would elect the chosen broker. The refusal cannot be overridden with --force.
  */
-const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
-  name: BLANK_DISK_GUARD,
-  check: (now, target) => {
-    const refuse = (because: string, instead: Message) =>
-      buildRefusal(BLANK_DISK_GUARD, because, [target.name], instead)
-    const row = findPartitionRow(now, target)
-    if (row === undefined)
-      return buildUnknownRefusal(BLANK_DISK_GUARD, 'the partition could not be read', [target.name])
-    if (row.leader >= 0) return refuse('it has a leader', kdr('diagnose'))
+const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: ['partitions', 'brokers'],
+    check: (now, target) => {
+      const refuse = (because: string, instead: Message) =>
+        buildRefusal(BLANK_DISK_GUARD, because, [target.name], instead)
+      const row = findPartitionRow(now, target)
+      if (row === undefined)
+        return buildUnknownRefusal(BLANK_DISK_GUARD, 'the partition could not be read', [target.name])
+      if (row.leader >= 0) return refuse('it has a leader', kdr('diagnose'))
 
-    const lastKnownIsr = listElectableReplicas(row)
-    if (lastKnownIsr === null)
-      return buildUnknownRefusal(BLANK_DISK_GUARD, 'its last known ISR could not be read', [target.name])
+      const lastKnownIsr = listElectableReplicas(row)
+      if (lastKnownIsr === null)
+        return buildUnknownRefusal(BLANK_DISK_GUARD, 'its last known ISR could not be read', [target.name])
 
-    const withDisk = lastKnownIsr.filter((id) => !isDataProvenLost(now, id, inputs.outage.value().gone))
-    if (withDisk.length > 0)
+      const withDisk = lastKnownIsr.filter((id) => !isDataProvenLost(now, id, inputs.outage.value().gone))
+      if (withDisk.length > 0)
+        return refuse(
+          `broker ${joinTruncated(withDisk)} may lead the partition without loss, and its disk may still exist`,
+          `start broker ${joinTruncated(withDisk)}, or, if it will never come back, name it with --gone`,
+        )
+
+      const live = listLiveReplicas(now, row)
+      // The controller elects the first live replica. If kdr reorders the replicas, the candidate only has to be live.
+      const [first] = target.reordered === null ? live : live.filter((id) => id === target.candidate.broker)
+      if (first === target.candidate.broker) return null
+
+      const elected = live[0] === undefined ? 'no broker' : `broker ${live[0]}`
       return refuse(
-        `broker ${joinTruncated(withDisk)} may lead the partition without loss, and its disk may still exist`,
-        `start broker ${joinTruncated(withDisk)}, or, if it will never come back, name it with --gone`,
+        `the controller would now elect ${elected}, not broker ${target.candidate.broker}`,
+        'start the recovery again: kdr then judges the partition again',
       )
-
-    const live = listLiveReplicas(now, row)
-    // The controller elects the first live replica. If kdr reorders the replicas, the candidate only has to be live.
-    const [first] = target.reordered === null ? live : live.filter((id) => id === target.candidate.broker)
-    if (first === target.candidate.broker) return null
-
-    const elected = live[0] === undefined ? 'no broker' : `broker ${live[0]}`
-    return refuse(
-      `the controller would now elect ${elected}, not broker ${target.candidate.broker}`,
-      'start the recovery again: kdr then judges the partition again',
-    )
-  },
-})
+    },
+  })
 
 /**
  * Returns a warning that the choice of the new leader relies on timestamps. If kdr cannot read a follower's disk, it

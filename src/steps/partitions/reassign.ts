@@ -17,7 +17,8 @@ import {
   waitFor,
 } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import {
   formatReplicaMove,
@@ -117,20 +118,21 @@ const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
 /**
  * Returns the guard that refuses while these partitions are being reassigned: a new request would replace that move.
  */
-export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonly string[]): Guard<T> => ({
-  name: 'MOVING',
-  check: (now, target) => {
-    const names = getPartitionNames(target)
-    if (names.length === 0) return null
-    if (!now.reassigning.known)
-      return buildUnknownRefusal('MOVING', `running reassignments could not be read: ${now.reassigning.why}`, names)
-    const running = listMovingPartitions(now)
-    const moving = names.filter((name) => running.has(name))
-    if (moving.length === 0) return null
-    const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
-    return buildRefusal('MOVING', 'a reassignment is already running for them', moving, instead)
-  },
-})
+export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonly string[]): Guard<T> =>
+  defineGuard({
+    name: 'MOVING',
+    needs: ['reassigning'],
+    protects: getPartitionNames,
+    appliesTo: (target) => getPartitionNames(target).length > 0,
+    check: (now, target) => {
+      const names = getPartitionNames(target)
+      const running = listMovingPartitions(now)
+      const moving = names.filter((name) => running.has(name))
+      if (moving.length === 0) return null
+      const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
+      return buildRefusal('MOVING', 'a reassignment is already running for them', moving, instead)
+    },
+  })
 
 const MOVE_WAIT_ASPECTS = ['members', 'brokers', 'partitions', 'reassigning', 'lagging', 'stalls'] as const
 

@@ -11,6 +11,7 @@ import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
 import { createLinkWatch } from '../../judgement/plans/link-progress.ts'
@@ -232,17 +233,12 @@ interface RefetchTarget {
  * Refuses to delete a replica unless the remaining ones are in sync, include the leader, and satisfy
  * min.insync.replicas.
  */
-const keptCopiesGuard: Guard<RefetchTarget> = {
+const keptCopiesGuard: Guard<RefetchTarget> = defineGuard({
   name: MIN_ISR_GUARD,
+  needs: ['partitions', 'brokers'],
+  protects: ({ refetches }) => refetches.map(formatPartition),
   check: (now, { refetches }) => {
     const { partitions } = now
-    if (!partitions.known)
-      return buildUnknownRefusal(
-        MIN_ISR_GUARD,
-        unreadablePartitions(partitions.why).unknown,
-        refetches.map(formatPartition),
-      )
-
     for (const { brokers, kept, ...at } of refetches) {
       const [row, name] = [findRow(now, at), formatPartition(at)]
       if (
@@ -275,7 +271,7 @@ const keptCopiesGuard: Guard<RefetchTarget> = {
     }
     return null
   },
-}
+})
 
 const REQUEST_TIMEOUT_MS = seconds(30)
 

@@ -18,6 +18,7 @@ import { compact, unique } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { intactQuorumGuard, rebuiltDisksGuard } from '../../judgement/guards/start-stop.ts'
 import { explainForgetfulQuorum } from '../../judgement/quorum/identity.ts'
@@ -225,8 +226,9 @@ interface InstallTarget extends NodesTarget {
 }
 
 /** Refuses while one of the nodes may run, because it would continue with its old log. */
-const nodesStoppedGuard: Guard<NodesTarget> = {
+const nodesStoppedGuard: Guard<NodesTarget> = defineGuard({
   name: MAJORITY_GUARD,
+  needs: ['members'],
   check: (now, { members }) => {
     const left = listNotStopped(now, members)
     if (left.length === 0) return null
@@ -240,7 +242,7 @@ const nodesStoppedGuard: Guard<NodesTarget> = {
           advise`start a new run, which stops it: ${kdrNext('recover', 'quorum')}`,
         )
   },
-}
+})
 
 const toInstallTarget = ({ chosen, plan }: PreparedRebuild, backup: Message | null): InstallTarget => ({
   members: listNames(plan.nodes).toSorted(),

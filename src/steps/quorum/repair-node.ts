@@ -243,7 +243,7 @@ const resolveNodeStart = (
   if (formatCommand === null) return { target }
 
   // Print the format command only if the start on an empty disk would be safe.
-  const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target) ?? [])
+  const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target))
   if (refusal !== undefined || valueOr(getQuorumStatus(now), null)?.hasQuorum !== true)
     return {
       blocked:

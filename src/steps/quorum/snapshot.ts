@@ -6,6 +6,7 @@ import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { findClusterMismatch, findForeignDisk } from '../../judgement/quorum/identity.ts'
 import {
@@ -259,10 +260,10 @@ export const compareSnapshotWithDisks = (
  * Refuses to install the snapshot while any broker or ZooKeeper node runs, because it could still act on the old
  * metadata.
  */
-const allNodesStoppedGuard: Guard<unknown> = {
+const allNodesStoppedGuard: Guard<unknown> = defineGuard({
   name: MAJORITY_GUARD,
+  needs: ['members'],
   check: ({ members }) => {
-    if (!members.known) return buildUnknownRefusal(MAJORITY_GUARD, 'the nodes could not be read', [])
     const left = members.value.filter((node) => isBrokerOrZooKeeper(node) && getNodeState(node) !== 'stopped')
     if (left.length === 0) return null
     const names = left.map(({ name }) => name)
@@ -271,11 +272,12 @@ const allNodesStoppedGuard: Guard<unknown> = {
       ? buildUnknownRefusal(MAJORITY_GUARD, because, names)
       : buildRefusal(MAJORITY_GUARD, because, names, `stop ${joinTruncated(names)} first`)
   },
-}
+})
 
 /** Refuses unless every ZooKeeper disk is blank, so that a node's own data is never replaced with an older copy. */
-const allDisksBlankGuard: Guard<unknown> = {
+const allDisksBlankGuard: Guard<unknown> = defineGuard({
   name: BLANK_DISK_GUARD,
+  needs: [],
   check: (now) => {
     const quorum = getQuorumStatus(now)
     if (!quorum.known) return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${quorum.why}`, [])
@@ -293,7 +295,7 @@ const allDisksBlankGuard: Guard<unknown> = {
           advise`run ${kdr('recover', 'zookeeper')} without --snapshot: it starts the node with its own data`,
         )
   },
-}
+})
 
 const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown' => {
   const states = listNodeVolumes(now, name).map(({ state }) => valueOr(state, 'unknown'))

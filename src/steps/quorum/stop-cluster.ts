@@ -16,6 +16,7 @@ import {
   type StepResolution,
 } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { kdr } from '../../model/advice.ts'
@@ -37,17 +38,20 @@ import type { QuorumStepInputs } from './failed-quorum.ts'
 export const SHORT_GRACE_STOP_OPTIONS = { grace: seconds(6), skipMinGrace: true } as const
 
 /** Returns the guard that allows a stop only while the quorum is known to be lost. */
-export const quorumLostGuard = <T>(): Guard<T> => ({
-  name: MAJORITY_GUARD,
-  check: (now) => {
-    const hasQuorum = valueOr(getQuorumStatus(now), null)?.hasQuorum
-    if (hasQuorum === true)
-      return buildRefusal(MAJORITY_GUARD, 'there is a quorum: no broker has to be stopped', [], kdr('diagnose'))
-    return hasQuorum === false
-      ? null
-      : buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', [])
-  },
-})
+export const quorumLostGuard = <T>(): Guard<T> =>
+  defineGuard({
+    name: MAJORITY_GUARD,
+    needs: [],
+    check: (now) => {
+      const status = getQuorumStatus(now)
+      const hasQuorum = status.known ? status.value.hasQuorum : null
+      if (hasQuorum === true)
+        return buildRefusal(MAJORITY_GUARD, 'there is a quorum: no broker has to be stopped', [], kdr('diagnose'))
+      return hasQuorum === false
+        ? null
+        : buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', [])
+    },
+  })
 
 /** Returns the node as the target of a stop, unless it is already stopped. */
 export const resolveRunningNode = (now: Survey, name: string): StepResolution<NodeTarget> => {

@@ -18,6 +18,7 @@ import {
 import { errorMessage } from '../../errors.ts'
 import { pickCauseSignal } from '../../judgement/brokers/exit-cause.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
@@ -78,8 +79,9 @@ const readExitSignal = async (world: ReadWorld, node: string): Promise<LogSignal
 }
 
 /** Refuses to move a node's data aside unless the other nodes have quorum without it. --force cannot override this. */
-const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = {
+const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = defineGuard({
   name: BLANK_DISK_GUARD,
+  needs: [],
   check: (now, { member }) => {
     const quorum = getQuorumStatus(now)
     if (!quorum.known || quorum.value.hasQuorum === null)
@@ -100,7 +102,7 @@ const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = {
       'bring another node of the quorum back first',
     )
   },
-}
+})
 
 /** How long the running nodes may take to elect a leader. */
 const ELECTION_TIMEOUT_MS = seconds(60)
@@ -167,8 +169,8 @@ const resolveExitCause = async (
       hint: `repair the cause that its log shows (${logs}), then resume`,
     }
 
-  const refusal = quorumWithoutNodeGuard.check(now, target)
-  if (refusal !== null)
+  const [refusal] = quorumWithoutNodeGuard.check(now, target)
+  if (refusal !== undefined)
     return explainUnreadableMajority(
       await world.survey([...QUORUM_ASPECTS, 'signals']),
       `${member} cannot read its data (${line}), and ${refusal.because}`,
@@ -292,20 +294,23 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
  * Refuses to stop or empty a ZooKeeper node unless the ensemble is proven to have no data of this cluster. It also
  * passes if there is no quorum, because the foreign ensemble loses its quorum while kdr stops its nodes.
  */
-const foreignEnsembleGuard: Guard<NodeTarget> = {
+const foreignEnsembleGuard: Guard<NodeTarget> = defineGuard({
   name: 'CLUSTER',
+  needs: [],
   check: (now, { member }) => {
     if (findForeignEnsemble(now) !== null) return null
-    const hasQuorum = valueOr(getQuorumStatus(now), null)?.hasQuorum
+    const status = getQuorumStatus(now)
+    const hasQuorum = status.known ? status.value.hasQuorum : null
     if (hasQuorum === false) return null
     return hasQuorum === true && now.clusterId.known
       ? buildRefusal('CLUSTER', 'ZooKeeper has this cluster again', [member], kdr('diagnose'))
       : buildUnknownRefusal('CLUSTER', 'the data of ZooKeeper could not be read', [member])
   },
-}
+})
 
-const nodeStoppedGuard: Guard<NodeTarget> = {
+const nodeStoppedGuard: Guard<NodeTarget> = defineGuard({
   name: 'CLUSTER',
+  needs: [],
   check: (now, { member }) => {
     const observed = observeNode(now, member)
     if (observed === null) return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether ${member} runs`, [member])
@@ -313,7 +318,7 @@ const nodeStoppedGuard: Guard<NodeTarget> = {
       ? null
       : buildRefusal('CLUSTER', `${member} is ${observed.state}`, [member], `stop ${member} first`)
   },
-}
+})
 
 /** Returns the survey after a foreign node has stopped, in which the ensemble has no quorum and no cluster id. */
 const withEnsembleDown = (now: Survey): Survey => {

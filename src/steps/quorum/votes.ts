@@ -13,6 +13,7 @@ import {
   type StepResolution,
 } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
@@ -111,8 +112,9 @@ const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransf
  * Refuses to move a vote unless all other voters are active and the voter with the old disk is not. --force cannot
  * override this.
  */
-const otherVotersActiveGuard: Guard<VoteTransfer> = {
+const otherVotersActiveGuard: Guard<VoteTransfer> = defineGuard({
   name: MAJORITY_GUARD,
+  needs: [],
   check: (now, { member, id, gone }) => {
     const view = findVoters(now)
     if (view === null) return buildUnknownRefusal(MAJORITY_GUARD, 'the voters could not be read', [member])
@@ -139,7 +141,7 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
       advise`no vote has to move; run ${kdrNext('diagnose')}`,
     )
   },
-}
+})
 
 export const replaceKraftVoter = (vote: VoteTransfer): Step =>
   act<VoteTransfer>({

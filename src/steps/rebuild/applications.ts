@@ -7,12 +7,13 @@
 // is an entry of the configuration that selects several applications.
 //
 // A survey is one reading of the cluster's state, and an aspect is one part of it.
-import { compact, groupBy, pick, unique } from '../../collections.ts'
+import { groupBy, pick, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } from '../../judgement/guards/platform.ts'
 import { advise, adviseDoctor, type Message, spellCommands } from '../../model/advice.ts'
 import { known, valueOr } from '../../model/known.ts'
@@ -179,14 +180,15 @@ const describeRemaining = (applications: ScaledApplications): readonly string[] 
  * Refuses if a tool manages an application and would scale it up again during the restore. Helm passes, because it does
  * that only at the next upgrade.
  */
-const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
+const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = defineGuard({
   name: 'OWNER',
-  check: (now, { applications }) => {
-    for (const { name } of applications) {
+  needs: ['applications'],
+  check: (now, { applications }) =>
+    applications.map(({ name }) => {
       const owner = findSurveyedApplication(now, name)?.owner
       if (owner?.known === false)
         return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
-      if (owner === undefined || owner.value === null || owner.value.pause === null) continue
+      if (owner === undefined || owner.value === null || owner.value.pause === null) return null
 
       const instead = adviseToolPause(owner.value)
       return buildForcibleRefusal(
@@ -195,19 +197,16 @@ const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
         [name],
         instead,
       )
-    }
-    return null
-  },
-}
+    }),
+})
 
 /** Refuses if scaling an application to 0 would delete its volume claims. */
-const applicationClaimsGuard: Guard<StopApplicationsTarget> = {
+const applicationClaimsGuard: Guard<StopApplicationsTarget> = defineGuard({
   name: 'CLAIMS',
+  needs: ['applications'],
   check: (now, { applications }) =>
-    compact(
-      applications.flatMap(({ name }) => findSurveyedApplication(now, name) ?? []).map(checkApplicationClaims),
-    )[0] ?? null,
-}
+    applications.flatMap(({ name }) => findSurveyedApplication(now, name) ?? []).map(checkApplicationClaims),
+})
 
 const checkApplicationsStopped = (now: Survey, { applications }: StopApplicationsTarget): StepProgress => {
   if (!now.applications.known)

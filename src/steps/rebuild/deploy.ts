@@ -18,6 +18,7 @@ import {
 import { KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -44,16 +45,18 @@ interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'
  * Refuses while old data may be left. Brokers with old disks would find none of their topics in a new quorum, and the
  * last copies would be lost.
  */
-const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> => ({
-  name: 'OLD-DATA',
-  check: (now) => {
-    const verdict = classifyCompleteLoss(now, declared)
-    // `instead` advises what to do in place of a rebuild. It is null if no data is left.
-    if (verdict.instead === null) return null
-    const refuse = verdict.state === 'unseen' ? buildUnknownRefusal : buildRefusal
-    return refuse('OLD-DATA', verdict.because, [], verdict.instead)
-  },
-})
+const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> =>
+  defineGuard({
+    name: 'OLD-DATA',
+    needs: [],
+    check: (now) => {
+      const verdict = classifyCompleteLoss(now, declared)
+      // `instead` advises what to do in place of a rebuild. It is null if no data is left.
+      if (verdict.instead === null) return null
+      const refuse = verdict.state === 'unseen' ? buildUnknownRefusal : buildRefusal
+      return refuse('OLD-DATA', verdict.because, [], verdict.instead)
+    },
+  })
 
 const checkClusterBuilt = (now: Survey): StepProgress => {
   const nodes = listDataNodes(now)

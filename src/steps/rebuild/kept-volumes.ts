@@ -5,7 +5,8 @@ import type { ArchiveManifest } from '../../backup/format/manifest.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { unique } from '../../collections.ts'
 import { type Guard, inspect, type Step } from '../../engine/step.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { adviseOnUnknown, kdr, spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import { buildLossFinding } from '../../model/loss.ts'
@@ -41,11 +42,10 @@ export const checkKeptVolumes = (): Step =>
  * Refuses the start unless the cluster can still start on its kept volumes. `problem` is null if it can, and undefined
  * if no volume is kept any more.
  */
-const allVolumesKeptGuard: Guard<unknown> = {
+const allVolumesKeptGuard: Guard<unknown> = defineGuard({
   name: 'OLD-DATA',
+  needs: ['deployment'],
   check: ({ deployment }) => {
-    if (!deployment.known)
-      return buildUnknownRefusal('OLD-DATA', `the volumes could not be read: ${deployment.why}`, [])
     const { names = [], problem } = deployment.value.keptVolumes ?? {}
     if (problem === null) return null
     return buildRefusal(
@@ -55,7 +55,7 @@ const allVolumesKeptGuard: Guard<unknown> = {
       problem?.hint ?? kdr('diagnose'),
     )
   },
-}
+})
 
 export const startOnKeptVolumes = (): Step =>
   buildDeployStep([], [], {

@@ -9,6 +9,7 @@ import { joinTruncated } from '../../collections.ts'
 import { act, type Guard, inspect, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildRefusal, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import {
   adviseRestoringRest,
   type BackupComparison,
@@ -262,15 +263,16 @@ interface SetAsideTarget {
 }
 
 /** Refuses to move data aside while any node of the cluster may be running. */
-const allStoppedGuard: Guard<SetAsideTarget> = {
+const allStoppedGuard: Guard<SetAsideTarget> = defineGuard({
   name: 'OLD-DATA',
+  needs: ['members'],
   check: (now, { nodes }) => {
     const running = listNodesToStop(now, [...new Set(listNames([...nodes, ...listDataNodes(now)]))])
     return running.length === 0
       ? null
       : buildRefusal('OLD-DATA', 'a node may run, and take new records', running, kdr('recover', 'complete-loss'))
   },
-}
+})
 
 const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise<StepResolution<SetAsideTarget>> => {
   const now = await world.survey()

@@ -25,6 +25,7 @@ import { compact, sumBy } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, Precaution, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
 import { advise } from '../../model/advice.ts'
 import {
   type AccessAndGroups,
@@ -368,34 +369,36 @@ export const formatTargetPartition = (plan: PartitionRestorePlan): string => for
  * Returns the guard that refuses to write if a partition has more records than the backup, which means that a client
  * writes to it.
  */
-export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoadScope> => ({
-  name: 'only-ours',
-  check: (now): GuardRefusal | null => {
-    const plans = restore.plan.valueOrNull()?.partitions ?? []
-    const unreadable = describeUnreadableOffsets(now, plans)
-    if (unreadable !== null) return buildUnknownRefusal('only-ours', unreadable, [])
+export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoadScope> =>
+  defineGuard({
+    name: 'only-ours',
+    needs: [],
+    check: (now): GuardRefusal | null => {
+      const plans = restore.plan.valueOrNull()?.partitions ?? []
+      const unreadable = describeUnreadableOffsets(now, plans)
+      if (unreadable !== null) return buildUnknownRefusal('only-ours', unreadable, [])
 
-    const foreign = plans.filter((plan) => {
-      const extent = findTargetExtent(now, plan)
-      return (
-        extent !== null &&
-        extent.end > getPlannedEndOffset(plan) &&
-        !(extent.start === extent.end && extent.end <= plan.base)
+      const foreign = plans.filter((plan) => {
+        const extent = findTargetExtent(now, plan)
+        return (
+          extent !== null &&
+          extent.end > getPlannedEndOffset(plan) &&
+          !(extent.start === extent.end && extent.end <= plan.base)
+        )
+      })
+
+      // With a `watch`, the restore takes such a topic out of its plan instead of ending.
+      if (foreign.length === 0 || restore.watch !== undefined) return null
+
+      const instead = advise`stop the applications that write to it; then ${adviseOnForeignRecords()}`
+      return buildRefusal(
+        'only-ours',
+        'it has more records than the backup: another client writes to it',
+        foreign.map(formatTargetPartition),
+        instead,
       )
-    })
-
-    // With a `watch`, the restore takes such a topic out of its plan instead of ending.
-    if (foreign.length === 0 || restore.watch !== undefined) return null
-
-    const instead = advise`stop the applications that write to it; then ${adviseOnForeignRecords()}`
-    return buildRefusal(
-      'only-ours',
-      'it has more records than the backup: another client writes to it',
-      foreign.map(formatTargetPartition),
-      instead,
-    )
-  },
-})
+    },
+  })
 
 /** Returns the larger value. `Math.max` does not accept bigints. */
 export const maxBigInt = (a: bigint, b: bigint): bigint => (a < b ? b : a)

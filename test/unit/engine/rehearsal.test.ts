@@ -36,7 +36,7 @@ describe('a dry run', () => {
     const room = createRoom('hall', 'stairs')
     const refusing = {
       name: 'G5' as const,
-      check: () => ({ guard: 'G5' as const, because: 'no', protects: ['hall'], force: null }),
+      check: () => [{ guard: 'G5' as const, because: 'no', protects: ['hall'], force: null }],
     }
     const at = prepareLampRun(
       room,

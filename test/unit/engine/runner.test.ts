@@ -21,8 +21,8 @@ const dark: Guard<LampTarget> = {
   name: 'G5',
   check: (now, { lamp }) =>
     getLampState(now, 'fuse') === 'blown'
-      ? { guard: 'G5', because: 'the fuse is blown', protects: [lamp], force: null }
-      : null,
+      ? [{ guard: 'G5', because: 'the fuse is blown', protects: [lamp], force: null }]
+      : [],
 }
 
 describe('a recovery run', () => {
@@ -302,7 +302,7 @@ describe('a recovery run', () => {
       makeLampRunbook(
         switchOn(room, 'hall', {
           guards: [
-            { name: 'G5', check: () => ({ guard: 'G5', because: 'password hunter2', protects: [], force: null }) },
+            { name: 'G5', check: () => [{ guard: 'G5', because: 'password hunter2', protects: [], force: null }] },
           ],
         }),
       ),
@@ -434,7 +434,7 @@ describe('a recovery run on an unreliable system', () => {
     let looks = 0
     const blind: Guard<LampTarget> = {
       name: 'G5',
-      check: () => (++looks > 3 ? null : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }),
+      check: () => (++looks > 3 ? [] : [{ guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }]),
     }
     expect(
       await executeRun(
@@ -450,7 +450,7 @@ describe('a recovery run on an unreliable system', () => {
     let looks = 0
     const blind: Guard<LampTarget> = {
       name: 'G5',
-      check: () => (++looks > 3 ? null : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }),
+      check: () => (++looks > 3 ? [] : [{ guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }]),
     }
     const approver = createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall')), {
@@ -475,8 +475,8 @@ describe('a recovery run on an unreliable system', () => {
         check: ({ takenAt }) => {
           since ??= takenAt
           return takenAt - since > 60_000
-            ? null
-            : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }
+            ? []
+            : [{ guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }]
         },
       }
       const runbook = makeLampRunbook(switchOn(room, 'hall', { guards: [blind], ...own }), verifyLight('hall'))
@@ -496,9 +496,9 @@ describe('a recovery run on an unreliable system', () => {
         name: 'G5',
         check: () => {
           const refusal = { guard: 'G5', because: 'fog', protects: [], force: null } as const
-          if (++looks < 3) return { ...refusal, lacksData: true }
+          if (++looks < 3) return [{ ...refusal, lacksData: true }]
           room.lamps.set('hall', state)
-          return refusal
+          return [refusal]
         },
       }
       const runbook = makeLampRunbook(switchOn(room, 'hall', { guards: [late] }), verifyLight('hall'))
@@ -512,7 +512,7 @@ describe('a recovery run on an unreliable system', () => {
     let looks = 0
     const sure: Guard<LampTarget> = {
       name: 'G5',
-      check: () => (++looks > 0 ? { guard: 'G5', because: 'the fuse is blown', protects: [], force: null } : null),
+      check: () => (++looks > 0 ? [{ guard: 'G5', because: 'the fuse is blown', protects: [], force: null }] : []),
     }
     const approver = createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [sure] })), { approver })

@@ -46,7 +46,7 @@ it('detects two registry instances that are configured with the same URL, even i
   const both = (...settings: readonly Record<string, string>[]): Survey =>
     settings.reduce((survey, each, at) => changeNode(survey, `sr${at + 1}`, { configured: asKnown(each) }), alone)
   expect(listDuplicateUrls(both({ 'host.name': 'sr' }, { 'host.name': 'sr' }))).toEqual(['http://sr:8081'])
-  expect(uniqueUrlsGuard().check(both({ 'host.name': 'sr' }, { 'host.name': 'sr' }), {})).toMatchObject({
+  expect(uniqueUrlsGuard().check(both({ 'host.name': 'sr' }, { 'host.name': 'sr' }), {})[0]).toMatchObject({
     guard: 'URLS',
     force: null,
   })
@@ -63,7 +63,7 @@ it('prints the command that recreates a missing schemas topic', () => {
     ...base,
     partitions: makeTable([makeTopic('orders')], [...makeRoundRobinRows('orders', 6, 3)]),
   }
-  expect(registryDependencyGuard().check(gone, {})).toMatchObject({
+  expect(registryDependencyGuard().check(gone, {})[0]).toMatchObject({
     guard: 'KAFKA',
     instead: expect.stringContaining('--partitions 1 --config cleanup.policy=compact'),
   })
@@ -174,8 +174,8 @@ describe('the check of the Kafka topics that a Schema Registry needs', () => {
     ['refuses if _schemas is gone', withoutTopic(), '_schemas'],
   ] as const)('%s', (_, survey, protects) => {
     expect(findDependencyProblem(survey)?.protects ?? null).toEqual(protects === null ? null : [protects])
-    expect(registryDependencyGuard().check(survey, {})?.force ?? null).toBeNull()
-    expect(registryDependencyGuard().check(survey, {}) === null).toBe(protects === null)
+    expect(registryDependencyGuard().check(survey, {})[0]?.force ?? null).toBeNull()
+    expect(registryDependencyGuard().check(survey, {}).length === 0).toBe(protects === null)
   })
 
   it('computes the coordinator partition of a group as Kafka does', () => {
@@ -217,29 +217,30 @@ describe('the safety checks for a Schema Registry', () => {
   it('refuse to restart an instance unless another one serves reads, or it is the only one', () => {
     const other = (reads: RegistryInstance['reads']) =>
       makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads })] })
-    expect(registryReadsGuard().check(other(asKnown(true)), target)).toBeNull()
-    expect(registryReadsGuard().check(other(asKnown(false)), target)).toMatchObject({ guard: 'READS', force: null })
-    expect(registryReadsGuard().check(other(UNKNOWN_VALUE), target)).toMatchObject({ guard: 'READS', force: null })
-    expect(registryReadsGuard().check(makeRegistrySurvey({ instances: [makeRegistryInstance(1)] }), target)).toBeNull()
+    expect(registryReadsGuard().check(other(asKnown(true)), target)).toEqual([])
+    expect(registryReadsGuard().check(other(asKnown(false)), target)[0]).toMatchObject({ guard: 'READS', force: null })
+    expect(registryReadsGuard().check(other(UNKNOWN_VALUE), target)[0]).toMatchObject({ guard: 'READS', force: null })
+    expect(registryReadsGuard().check(makeRegistrySurvey({ instances: [makeRegistryInstance(1)] }), target)).toEqual([])
   })
 
   it('refuse a restart that would lose schemas that exist only in memory, unless a schema export has them', () => {
     const empty = makeRegistrySurvey({ stored: asKnown({ records: 0, keys: [], configs: {}, modes: {} }) })
-    expect(noMemoryOnlySchemasGuard(() => []).check(empty, target)).toMatchObject({
+    expect(noMemoryOnlySchemasGuard(() => []).check(empty, target)[0]).toMatchObject({
       guard: 'MEMORY',
       force: null,
       protects: expect.arrayContaining(['orders-value 1 (id 7)']),
     })
-    expect(noMemoryOnlySchemasGuard(() => SCHEMA_KEYS).check(empty, target)).toBeNull()
+    expect(noMemoryOnlySchemasGuard(() => SCHEMA_KEYS).check(empty, target)).toEqual([])
     expect(
-      noMemoryOnlySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target),
+      noMemoryOnlySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target)[0] ?? null,
     ).toMatchObject({
       lacksData: true,
     })
   })
 
   it('refuse a restore if the schemas topic has schemas that the schema export lacks', () => {
-    const check = noUnexpectedSchemasGuard(() => SCHEMA_KEYS).check
+    const check = (now: Survey, target: object) =>
+      noUnexpectedSchemasGuard(() => SCHEMA_KEYS).check(now, target)[0] ?? null
     expect(check(makeRegistrySurvey(), {})).toBeNull()
     const foreign = makeRegistrySurvey({
       stored: asKnown({ records: 1, keys: [makeSchemaKey('other', 1, 7)], configs: {}, modes: {} }),
@@ -249,12 +250,12 @@ describe('the safety checks for a Schema Registry', () => {
   })
 
   it('refuse if two instances advertise the same URL', () => {
-    expect(uniqueUrlsGuard().check(makeRegistrySurvey(), {})).toBeNull()
+    expect(uniqueUrlsGuard().check(makeRegistrySurvey(), {})).toEqual([])
     expect(
       uniqueUrlsGuard().check(
         makeRegistrySurvey({ identities: asKnown([1, 1].map((at) => ({ url: getRegistryUrl(at), eligible: true }))) }),
         {},
-      ),
+      )[0] ?? null,
     ).toMatchObject({ guard: 'URLS' })
   })
 
@@ -263,7 +264,7 @@ describe('the safety checks for a Schema Registry', () => {
     for (const dim of listUnknownVariants(makeRegistrySurvey()).filter(
       ({ path }) => paths.test(path) && /^(partitions(\.size)?|registry)$|_schemas\.minIsr/.test(path),
     )) {
-      expect(registryDependencyGuard().check(dim.survey, {}), dim.path).not.toBeNull()
+      expect(registryDependencyGuard().check(dim.survey, {}), dim.path).not.toEqual([])
     }
   })
 })
@@ -303,7 +304,7 @@ describe('a Schema Registry with random state', () => {
         })
         const names = (list: readonly SchemaKey[]) =>
           new Set(list.map(({ subject, version, id }) => `${subject} ${version} ${id}`))
-        const refused = noUnexpectedSchemasGuard(() => wanted).check(survey, {}) !== null
+        const refused = noUnexpectedSchemasGuard(() => wanted).check(survey, {}).length > 0
         const alien = [...names(stored)].some((name) => !names(wanted).has(name))
         if (alien) expect(refused).toBe(true)
         if (subtractSchemas(stored, wanted).length === 0) expect(refused).toBe(false)

@@ -23,7 +23,7 @@ const voting = (never: boolean): Survey =>
   })
 
 const mayStop = (now: Survey): boolean =>
-  quorumStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }) === null)
+  quorumStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }).length === 0)
 
 it('the diagnosis advises the quorum recovery if a controller is known never to have fetched from the quorum leader', () => {
   expect(diagnoseCluster(voting(true))).toMatchObject({

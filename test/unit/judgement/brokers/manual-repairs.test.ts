@@ -74,7 +74,9 @@ describe('a manual repair that the platform adapter suggests for a failed node',
 describe('a volume claim whose Kubernetes node is gone', () => {
   const backing = { claim: 'data-2', phase: STRANDED_PHASE, volume: 'pv', reclaim: 'Delete', node: 'node2' }
   const check = (now: Survey) =>
-    strandedClaimsGuard().check(changeVolume(now, 'kafka2', { state: UNKNOWN_VALUE, backing }), { member: 'kafka2' })
+    strandedClaimsGuard().check(changeVolume(now, 'kafka2', { state: UNKNOWN_VALUE, backing }), {
+      member: 'kafka2',
+    })[0] ?? null
 
   it('is replaced while other replicas are in sync', () => expect(check(dead)).toBeNull())
 

@@ -33,7 +33,7 @@ const scaledDown = { reason: 'ScaledDown' as const, message: 'the StatefulSet wa
 const at = { broker: 2 }
 
 describe('the safety check against changing a node that another tool manages (OWNER)', () => {
-  const check = (change: Partial<ClusterNode>) => noToolManagesNodeGuard().check(with2(change), at)
+  const check = (change: Partial<ClusterNode>) => noToolManagesNodeGuard().check(with2(change), at)[0] ?? null
 
   it('allows changing a node that no other tool manages', () => expect(check({})).toBeNull())
 
@@ -88,7 +88,7 @@ describe('the safety check that a stopped pod can start again (RETURN)', () => {
       ),
     }
   }
-  const check = (...given: Parameters<typeof pods>) => canRestartGuard().check(pods(...given), at)
+  const check = (...given: Parameters<typeof pods>) => canRestartGuard().check(pods(...given), at)[0] ?? null
 
   it('allows stopping a pod that its StatefulSet would recreate', () => expect(check()).toBeNull())
   it('allows stopping a node that the platform does not restart automatically', () =>
@@ -113,7 +113,7 @@ describe('the safety check that a stopped pod can start again (RETURN)', () => {
 })
 
 describe('the safety check of PodDisruptionBudgets (PDB)', () => {
-  const check = (change: Partial<ClusterNode>) => disruptionBudgetGuard().check(with2(change), at)
+  const check = (change: Partial<ClusterNode>) => disruptionBudgetGuard().check(with2(change), at)[0] ?? null
   const why = 'PodDisruptionBudget kafka allows no disruption: 2 of 3 are healthy, 3 wanted'
 
   it('allows stopping a pod that no budget covers', () => expect(check({})).toBeNull())
@@ -135,14 +135,16 @@ describe('the blank-disk safety check (G2) before a broker is stopped', () => {
   const g2 = (restartPolicy: ClusterNode['restartPolicy']) =>
     brokerStopGuards()
       .find(({ name }) => name === 'G2')
-      ?.check(blank(restartPolicy), at) ?? null
+      ?.check(blank(restartPolicy), at)[0] ?? null
 
   const bound = { claim: 'data-kafka2', phase: 'Bound', volume: 'pv-2', reclaim: 'Delete', node: null }
   const lastOfIsr = (backing: typeof bound | null) => {
     const down = changeVolume(withDeadBroker(withDeadBroker(makeHealthySurvey(), 1), 3), 'kafka2', { backing })
-    return brokerStopGuards()
-      .find(({ name }) => name === 'G2')
-      ?.check(changeNode(down, 'kafka2', { restartPolicy: 'always' }), at)
+    return (
+      brokerStopGuards()
+        .find(({ name }) => name === 'G2')
+        ?.check(changeNode(down, 'kafka2', { restartPolicy: 'always' }), at)[0] ?? null
+    )
   }
 
   it('refuses to stop the last in-sync replica unless its volume claim outlives the pod', () => {

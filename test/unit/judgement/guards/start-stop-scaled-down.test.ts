@@ -175,7 +175,7 @@ describe('the other pods that start when kdr scales a StatefulSet up for one pod
     }
   }
   const refusals = (survey: Survey) =>
-    outageStartGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }) ?? [])
+    outageStartGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }))
 
   it('keep kdr from starting the wanted pod if one of them could win an unclean election', () => {
     expect(refusals(two(known(1), false))).toEqual([])
@@ -207,24 +207,24 @@ describe('the safety checks before kdr recreates a StatefulSet', () => {
 
   it('refuse if another tool manages the StatefulSet, or may manage it', () => {
     const argo = { name: 'Argo CD', reconciles: 'spec' as const, instead: 'argocd app sync kafka', pause: null }
-    expect(noToolManagesStatefulSetGuard().check(survey({}), at)).toBeNull()
-    expect(noToolManagesStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)).toMatchObject({
+    expect(noToolManagesStatefulSetGuard().check(survey({}), at)).toEqual([])
+    expect(noToolManagesStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)[0]).toMatchObject({
       guard: 'OWNER',
     })
-    expect(noToolManagesStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)).toMatchObject({
+    expect(noToolManagesStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)[0]).toMatchObject({
       lacksData: true,
     })
   })
 
   it('refuse if the StatefulSet would delete its volume claims, or may delete them', () => {
     const deleting = { ...SET, deletesClaims: { whenScaled: true, whenDeleted: false } }
-    expect(claimRetentionGuard().check(survey({}), at)).toBeNull()
-    expect(claimRetentionGuard().check(survey({ workload: asKnown(deleting) }), at)).toMatchObject({
+    expect(claimRetentionGuard().check(survey({}), at)).toEqual([])
+    expect(claimRetentionGuard().check(survey({ workload: asKnown(deleting) }), at)[0]).toMatchObject({
       guard: 'CLAIMS',
       force: null,
       instead: expect.stringContaining('Retain'),
     })
-    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)).toMatchObject({
+    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)[0]).toMatchObject({
       lacksData: true,
       force: null,
     })

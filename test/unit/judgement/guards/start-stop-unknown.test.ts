@@ -1,7 +1,6 @@
 // Where a fact is unknown instead of bad, every guard refuses and every row of the diagnosis says so, each with what
 // makes it known.
 import { describe, expect, it } from 'vitest'
-import { compact } from '../../../../src/collections.ts'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
 import { lastCopyGuard } from '../../../../src/judgement/damaged-files.ts'
@@ -44,7 +43,7 @@ import {
 const by =
   <T>(guards: readonly Guard<T>[], target: T) =>
   (name: string, now: Survey): readonly GuardRefusal[] =>
-    guards.flatMap((guard) => (guard.name === name ? (guard.check(now, target) ?? []) : []))
+    guards.flatMap((guard) => (guard.name === name ? guard.check(now, target) : []))
 
 const stopBroker = by(brokerStopGuards<{ readonly broker: number }>(), { broker: 2 })
 const startBroker = by(brokerStartGuards<{ readonly broker: number }>(), { broker: 2 })
@@ -118,7 +117,7 @@ const CASES: readonly (readonly [
   [
     'CLIENTS',
     'which clients run',
-    (_, now) => compact([runningClientsGuard(() => ({ topics: ['orders'], groups: [] })).check(now, null)]),
+    (_, now) => runningClientsGuard(() => ({ topics: ['orders'], groups: [] })).check(now, null),
     makeHealthySurvey(),
   ],
   ['RUNNING', 'whether the broker runs', clear, with2({ state: UNKNOWN_VALUE })],

@@ -50,8 +50,8 @@ const of = (guards: readonly Guard<BrokerTarget>[], name: string): Guard<BrokerT
   if (found === undefined) throw new Error(`there is no guard ${name}`)
   return found
 }
-const refused = (refusal: GuardRefusal | null): GuardRefusal => {
-  expect(refusal).not.toBeNull()
+const refused = ([refusal]: readonly GuardRefusal[]): GuardRefusal => {
+  expect(refusal).toBeDefined()
   return refusal as GuardRefusal
 }
 
@@ -141,7 +141,7 @@ describe('the min ISR safety check (G1) before a broker is stopped', () => {
     ],
   ]
   it.each(passes)('allows the stop, given %s', (_, survey, broker) => {
-    expect(G1.check(survey, { broker })).toBeNull()
+    expect(G1.check(survey, { broker })).toEqual([])
   })
 
   const refusals: readonly (readonly [string, Survey, number, readonly string[] | RegExp])[] = [
@@ -262,7 +262,7 @@ describe('the min ISR safety check (G1) before a broker is stopped', () => {
           makeRow(`t${at}`, 0, spec.replicas, { isr: spec.isr.filter((id) => spec.replicas.includes(id)) }),
         )
         const survey: Survey = { ...makeHealthySurvey('zookeeper', 4), partitions: makeTable(topics, rows) }
-        if (G1.check(survey, { broker }) !== null) return
+        if (G1.check(survey, { broker }).length > 0) return
         specs.forEach((spec, at) => {
           if (!spec.replicas.includes(broker)) return
           const left = (rows[at]?.isr ?? []).filter((id) => id !== broker).length
@@ -275,7 +275,7 @@ describe('the min ISR safety check (G1) before a broker is stopped', () => {
 
 describe('the safety checks before a broker starts', () => {
   const refusals = (survey: Survey, broker: number, guards = brokerStartGuards<BrokerTarget>()) =>
-    guards.flatMap((guard) => guard.check(survey, { broker }) ?? [])
+    guards.flatMap((guard) => guard.check(survey, { broker }))
   const alone = (kind: 'zookeeper' | 'kraft'): Survey => ({
     ...withKilledBroker(makeHealthySurvey(kind, 1), 1),
     partitions: UNKNOWN_VALUE,
@@ -445,7 +445,7 @@ describe('the safety check against unclean elections (UNCLEAN)', () => {
       protects: ['orders-1'],
       force: { as: 'lose-data', partitions: ['orders-1'] },
     })
-    expect(UNCLEAN.check(apart(asKnown(false)), { broker: 1 })).toBeNull()
+    expect(UNCLEAN.check(apart(asKnown(false)), { broker: 1 })).toEqual([])
   })
   it('allows starting a broker that is in the last known ISR of all its leaderless partitions', () => {
     const both = {
@@ -455,10 +455,14 @@ describe('the safety check against unclean elections (UNCLEAN)', () => {
         [makeRow('orders', 0, [1, 2, 3], { isr: [1, 2], leader: -1 })],
       ),
     }
-    expect([1, 2, 3].map((broker) => UNCLEAN.check(both, { broker })?.guard ?? null)).toEqual([null, null, 'UNCLEAN'])
+    expect([1, 2, 3].map((broker) => UNCLEAN.check(both, { broker })[0]?.guard ?? null)).toEqual([
+      null,
+      null,
+      'UNCLEAN',
+    ])
   })
   it('leaves the refusal to a stricter check (G2), which --force cannot override, if unclean election is known to be on', () => {
-    expect(UNCLEAN.check(apart(asKnown(true)), { broker: 1 })).toBeNull()
+    expect(UNCLEAN.check(apart(asKnown(true)), { broker: 1 })).toEqual([])
     expect(refused(of(outageStartGuards(), 'G2').check(apart(asKnown(true)), { broker: 1 }))).toMatchObject({
       force: null,
       protects: ['orders-1'],
@@ -499,7 +503,7 @@ describe('the blank-disk safety check (G2) before a broker starts', () => {
     ['a stale replica of a leaderless partition if unclean election is off', stale(false)],
   ]
   it.each(passes)('allows the start, given %s', (_, survey) => {
-    expect(G2.check(survey, { broker: 2 })).toBeNull()
+    expect(G2.check(survey, { broker: 2 })).toEqual([])
   })
   const refusals: readonly (readonly [string, Survey])[] = [
     ['a stale replica that would be elected because unclean election is on', stale(true)],
@@ -591,7 +595,7 @@ describe("the safety check of the quorum's majority (G5) before a broker is stop
     ['a dead combined node while the other two run', withKilledBroker(combined, 2), 2],
   ]
   it.each(passes)('allows stopping %s', (_, survey, broker) => {
-    expect(G5.check(survey, { broker })).toBeNull()
+    expect(G5.check(survey, { broker })).toEqual([])
   })
   const refusals: readonly (readonly [string, Survey, number])[] = [
     ['if the quorum could not be read', { ...makeHealthySurvey(), coordination: UNKNOWN_VALUE }, 1],
@@ -669,9 +673,9 @@ describe('the safety checks for stopping and starting brokers', () => {
             isr: one.replicas.filter((id) => (sets[at++ % 9] ?? []).includes(id)),
           }))
           for (const guard of [G1, G2, G5]) {
-            if (guard.check(survey, { broker }) === null) continue
+            if (guard.check(survey, { broker }).length === 0) continue
             for (const dim of listUnknownVariants(survey))
-              expect(guard.check(dim.survey, { broker }), `${guard.name} without ${dim.path}`).not.toBeNull()
+              expect(guard.check(dim.survey, { broker }), `${guard.name} without ${dim.path}`).not.toEqual([])
           }
         },
       ),
@@ -701,7 +705,7 @@ describe('the safety checks for stopping and starting brokers', () => {
     ]) {
       for (const { survey, path } of listUnknownVariants(base)) {
         for (const guard of guards) {
-          const refusal = guard.check(survey, { broker: 2 })
+          const refusal = guard.check(survey, { broker: 2 })[0] ?? null
           if (refusal !== null)
             expect(formatRefusalHint(refusal), `${guard.name} without ${path}: ${refusal.because}`).not.toBeNull()
         }

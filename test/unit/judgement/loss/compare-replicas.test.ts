@@ -38,7 +38,7 @@ const CRASHED_ROW = makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [], elr: 
 const CRASHED = allDown('kraft', CRASHED_ROW)
 
 const refusalOf = (now: Survey, facts: ReplicaFacts, broker: number) =>
-  recordLossAtStartGuard(() => facts).check(now, { broker })
+  recordLossAtStartGuard(() => facts).check(now, { broker })[0] ?? null
 const refused = (now: Survey, disks: Disks): readonly number[] =>
   [1, 2, 3].filter((broker) => refusalOf(now, makeReplicaFacts(disks), broker) !== null)
 const planOf = (now: Survey, disks: Disks, blank: 'postpone' | 'too' = 'postpone') =>

@@ -37,7 +37,7 @@ describe('partition folders that the metadata does not list', () => {
       because: expect.stringContaining('such as orders-0.0f5c-stray'),
     })
     expect(checkClusterHealth(now).find(({ id }) => id === 'quorum')?.result).toBe('UNKNOWN')
-    expect(brokerStartGuards().flatMap((guard) => guard.check(now, { broker: 1 })?.guard ?? [])).not.toContain('G5')
+    expect(brokerStartGuards().flatMap((guard) => guard.check(now, { broker: 1 })[0]?.guard ?? [])).not.toContain('G5')
   })
 
   it('leave the cluster healthy if brokers have merely missed a deletion or a reassignment', () => {

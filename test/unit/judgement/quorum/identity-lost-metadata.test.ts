@@ -18,7 +18,9 @@ import {
 const empty = (kind: ClusterKind): Survey => ({ ...makeHealthySurvey(kind), partitions: makeTable([], []) })
 const withFolder = (now: Survey, folder: string): Survey => changeVolume(now, 'kafka1', { partitionFolders: [folder] })
 const isRefused = (now: Survey): boolean =>
-  brokerStartGuards().some((guard) => guard.check(now, { broker: 1 })?.because.includes('lost the metadata') === true)
+  brokerStartGuards().some(
+    (guard) => guard.check(now, { broker: 1 })[0]?.because.includes('lost the metadata') === true,
+  )
 
 it('finds partition folders among the entries of a log directory, and ignores internal and deleted ones', () => {
   const folderIn = (...names: readonly string[]) =>

@@ -32,7 +32,9 @@ const step = replaceKraftVoter(TARGET)
 const refusals = (now: Survey): readonly string[] =>
   isWriteStep(step)
     ? step.guards.flatMap((guard) =>
-        guard.check(now, TARGET) === null ? [] : [`${guard.name} ${guard.check(now, TARGET)?.lacksData ?? ''}`.trim()],
+        guard.check(now, TARGET).length === 0
+          ? []
+          : [`${guard.name} ${guard.check(now, TARGET)[0]?.lacksData ?? ''}`.trim()],
       )
     : []
 

@@ -61,9 +61,9 @@ const one = fc.record({
 })
 const target = (member: string) => ({ member, clusterId: null })
 const mayStart = (now: Survey, member: string) =>
-  quorumStartGuards().every((guard) => guard.check(now, target(member)) === null)
+  quorumStartGuards().every((guard) => guard.check(now, target(member)).length === 0)
 const mayStop = (now: Survey, member: string) =>
-  quorumStopGuards().every((guard) => guard.check(now, target(member)) === null)
+  quorumStopGuards().every((guard) => guard.check(now, target(member)).length === 0)
 
 describe('starting a quorum node', () => {
   it('never creates a majority without data, for any set of running nodes', () => {
@@ -106,7 +106,7 @@ describe('starting a quorum node', () => {
 
   it('is refused until the disk of a running node can be read, and is refused outright if that disk is empty', () => {
     const refusal = (now: Survey, name: string) =>
-      quorumStartGuards().flatMap((guard) => guard.check(now, target(name)) ?? [])[0]
+      quorumStartGuards().flatMap((guard) => guard.check(now, target(name)))[0]
     const [running, stopped] = (['running', 'stopped'] as const).map((state) => ({ disk: 'unknown' as const, state }))
     if (running === undefined || stopped === undefined) throw new Error('there are two')
     expect(refusal(lostWith([running, stopped, stopped]), 'zk2')).toMatchObject({ guard: 'G2', lacksData: true })
@@ -140,7 +140,7 @@ describe('starting a quorum node', () => {
       members: asKnown(members.map((member, at) => (at < 3 ? rename(member, at) : member))),
     }
     expect(listCoStartedPods(now, 'zookeeper-2')).toEqual(['zookeeper-0', 'zookeeper-1'])
-    expect(quorumStartGuards().map((guard) => guard.check(now, target('zookeeper-2'))?.guard)).toContain('G2')
+    expect(quorumStartGuards().map((guard) => guard.check(now, target('zookeeper-2'))[0]?.guard)).toContain('G2')
   })
 
   it('is refused for a node with data if the running ensemble was formed on empty disks', () => {
@@ -148,7 +148,7 @@ describe('starting a quorum node', () => {
       changeNode(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(clusterId) }), 'zk1', {
         state: asKnown('stopped'),
       })
-    const refused = (now: Survey) => quorumStartGuards().flatMap((guard) => guard.check(now, target('zk1')) ?? [])
+    const refused = (now: Survey) => quorumStartGuards().flatMap((guard) => guard.check(now, target('zk1')))
     expect(refused(of(null))).toContainEqual(
       expect.objectContaining({
         guard: 'G2',
@@ -167,7 +167,7 @@ describe('starting a quorum node', () => {
         state: asKnown('stopped'),
       },
     )
-    const refused = quorumStartGuards().flatMap((guard) => guard.check(held, target('zk1')) ?? [])
+    const refused = quorumStartGuards().flatMap((guard) => guard.check(held, target('zk1')))
     expect(refused).toMatchObject([{ guard: 'CLUSTER', lacksData: true, force: null }])
   })
 

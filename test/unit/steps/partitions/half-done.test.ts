@@ -143,7 +143,7 @@ describe('a reassignment', () => {
     isWriteStep(step)
       ? step.guards
           .filter(({ name }) => name === 'MOVING')
-          .map((guard) => guard.check(now, value))
+          .map((guard) => guard.check(now, value)[0] ?? null)
           .at(0)
       : undefined
 

@@ -17,6 +17,7 @@ const SAMPLE_FOLDERS = {
   '0.3.0-encrypted': '.',
   '0.4.0': '314776c',
   '0.4.0-new-formats': '0.4.0',
+  '0.5.0': '4c46868',
   '0.5.0-new-formats': '0.5.0',
 } as const
 

@@ -1,4 +1,4 @@
-// The simulated incidents in which 0.4.0 wrote the journals below `open` of its samples.
+// The simulated incidents in which 0.4.0 and 0.5.0 wrote the journals of their samples.
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
 import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
 import { seconds } from '../../src/units.ts'
@@ -6,6 +6,7 @@ import { NO_ABORT } from '../helpers/no-abort.ts'
 import { parseAcl } from '../simulated/authorizer.ts'
 import { getDisasters } from '../simulated/disasters.ts'
 import { openSimulation } from '../simulated/harness.ts'
+import { SOURCE_TOPICS } from '../simulated/restore-setup.ts'
 import type { Simulation, SimulationOptions } from '../simulated/simulation.ts'
 
 const APPLICATION_ACLS = [parseAcl('ALLOW User:app ALL TOPIC *')]
@@ -45,3 +46,52 @@ export const openPowerCut = async (): Promise<Simulation> => {
       disasters.damageFolder(`kafka${broker}`, { topic: 'orders', partition }, 'shortened')
   return simulation
 }
+
+export const CONNECT_OFFSETS_TOPIC = 'shipper-offsets'
+const TOPICS_WITH_CONNECT = [
+  ...SOURCE_TOPICS,
+  { name: CONNECT_OFFSETS_TOPIC, partitions: 1, configs: { 'cleanup.policy': 'compact' } },
+]
+
+/** The backup has the source position 100. 0.5.0 stopped to wait for Connect's workers, and then resumed its run. */
+export const CONNECT_CASES: readonly CompleteLossCase[] = [
+  {
+    id: 'fenced',
+    cluster: {
+      topics: TOPICS_WITH_CONNECT,
+      rights: { acls: [...APPLICATION_ACLS, parseAcl('ALLOW User:app ALL GROUP *')] },
+    },
+    backup: { first: ['people'] },
+  },
+  // A consumer committed before the load, and a worker stored the position 200 while the run waited.
+  { id: 'unfenced', cluster: { topics: TOPICS_WITH_CONNECT }, backup: {} },
+]
+
+const openOutage = (options: Partial<SimulationOptions>, harm: (simulation: Simulation) => unknown) => async () => {
+  const simulation = openSimulation({ partitions: 3, ...options })
+  for (const partition of [0, 1, 2])
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from('a') }],
+      NO_ABORT,
+    )
+  await harm(simulation)
+  await simulation.clock.sleep(seconds(30))
+  return simulation
+}
+
+const cutPower =
+  (...names: string[]) =>
+  (simulation: Simulation) =>
+    getDisasters(simulation).cutPower(names)
+
+/** The outages in which 0.5.0 started several brokers, one after the other. */
+export const BROKER_START_CASES = [
+  { id: 'two-kraft', open: openOutage({ mode: 'kraft' }, cutPower('kafka2', 'kafka3')) },
+  { id: 'all-kraft', open: openOutage({ mode: 'kraft' }, cutPower('kafka1', 'kafka2', 'kafka3')) },
+  { id: 'all-zookeeper', open: openOutage({ mode: 'zookeeper' }, cutPower('kafka1', 'kafka2', 'kafka3')) },
+  {
+    id: 'scaled-to-zero',
+    open: openOutage({ mode: 'kraft', set: true }, ({ faults }) => faults.inject('scale-to-zero', {}, NO_ABORT)),
+  },
+]

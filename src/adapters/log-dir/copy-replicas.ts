@@ -7,10 +7,8 @@
 // 4. Swap: move the old folders aside, where they are kept, and rename the complete copies into their place.
 //
 // `copied-state.ts` says which files are copied, and what else changes in the log directory.
-import { randomUUID } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { posix } from 'node:path'
-import { promisify } from 'node:util'
-import { gzip } from 'node:zlib'
 import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { buildOwnKeptDir, KEPT_FILES_DIR, type LogDirEntries } from '../../model/damaged-files/formats.ts'
@@ -27,12 +25,10 @@ import {
   TARGET_CHECKPOINTS,
 } from './copied-state.ts'
 import { CREATE_KEPT_DIR_SCRIPT, moveAsideByShell } from './data-files.ts'
+import { type FileByteRange, RANGE_FUNCTION, readRangeBatch } from './file-ranges.ts'
 import { HIGH_WATERMARK_FILE, parseOffsetCheckpoint } from './replicas.ts'
-import { type FileByteRange, readRangeBatch } from './replicas-by-shell.ts'
 import { SEGMENT_FILE_PATTERN, type SegmentBatch, SegmentScanner } from './segments.ts'
 import { type DiskShell, parseDfLine } from './shell.ts'
-
-const deflate = promisify(gzip)
 
 export interface BrokerDisks {
   readonly run: DiskShell
@@ -166,7 +162,8 @@ const createLogCheck = ({ name, end, replaces }: ReplicaFolder, files: readonly 
 
     // Kafka cuts a log off at its first damage, so the copy ends in the first damaged segment, if there is one.
     const endingSegment = segments.find((file) => !scanners.get(file)?.isWhole) ?? lastSegment
-    const lastValidBatch = endingSegment && scanners.get(endingSegment)?.end.lastValidBatch
+    const { lastValidBatch, unread } = (endingSegment && scanners.get(endingSegment)?.end) ?? {}
+    if (unread !== undefined) return { name, diverged: false, why: unread }
     // A segment without a valid batch ends at its base offset, which is its name.
     const validEnd = lastValidBatch?.end ?? Number.parseInt(endingSegment?.name ?? '0', 10)
     if (endingSegment !== undefined && validEnd === end) return null
@@ -245,19 +242,28 @@ df -Pk . || true
 `
 
 /**
- * Unpacks its input, and appends the parts to the named files. `head` reads exactly $2 bytes, because kdr cannot close
- * the input without losing the answer. gzip notices a damaged or incomplete input.
+ * Appends the parts of its input to the named files. `head` reads exactly $2 bytes, because kdr cannot close the input
+ * without losing the answer. $3 is the input's checksum; without `sha256sum`, only its length is checked.
  */
-const APPEND_SCRIPT = `
-umask "$1"; head -c "$2" | gzip -dc > .input || exit 1
-shift 2; at=1
-while [ "$#" -gt 1 ]; do tail -c "+$at" .input | head -c "$2" >> "./$1" || [ "$2" = 0 ] || exit 1; at=$((at + $2)); shift 2; done
+const APPEND_SCRIPT = `${RANGE_FUNCTION}
+umask "$1"; { [ "$2" = 0 ] || head -c "$2"; } > .input || exit 1
+if command -v sha256sum > /dev/null; then s=$(sha256sum < .input); [ "\${s%% *}" = "$3" ]; else [ "$(wc -c < .input)" -eq "$2" ]; fi ||
+  { echo 'the copy differs from the bytes that kdr sent' >&2; exit 1; }
+shift 3; at=0
+while [ "$#" -gt 1 ]; do range .input "$at" "$2" >> "./$1" || exit 1; at=$((at + $2)); shift 2; done
 `
 
 const appendToStaged = async (to: CopyDestination, parts: readonly (readonly [path: string, content: Buffer])[]) => {
-  const input = await deflate(Buffer.concat(parts.map(([, content]) => content)), { level: 1 })
+  const input = Buffer.concat(parts.map(([, content]) => content))
+  const checksum = createHash('sha256').update(input).digest('hex')
   const args = parts.flatMap(([path, content]) => [path, `${content.length}`])
-  await runIn(to.run, `${to.path}/${to.staging}`, APPEND_SCRIPT, [to.umask, `${input.length}`, ...args], input)
+  await runIn(
+    to.run,
+    `${to.path}/${to.staging}`,
+    APPEND_SCRIPT,
+    [to.umask, `${input.length}`, checksum, ...args],
+    input,
+  )
 }
 
 function* splitIntoRanges(folders: readonly SourceFolder[]) {

@@ -1,11 +1,9 @@
 // Reads the small files of log directories, and moves files aside, through a shell that reaches the disks. The scripts
-// use only POSIX tools and gzip, so they run in any image and on the operator's machine. The callers decide whether a
+// use only basic tools, so they run in any image and on the operator's machine. The callers decide whether a
 // file is damaged.
 import { posix } from 'node:path'
-import { promisify } from 'node:util'
-import { gunzip } from 'node:zlib'
 import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { KdrError } from '../../errors.ts'
 import {
   type DataFile,
   KEPT_FILES_DIR,
@@ -17,8 +15,6 @@ import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 import { MIB } from '../../units.ts'
 import { runProgram } from '../system/programs.ts'
 import type { DiskShell } from './shell.ts'
-
-const inflate = promisify(gunzip)
 
 /** Opens a shell on this machine. */
 export const openLocalShell =
@@ -34,14 +30,16 @@ export type ShellPathResolver = (path: string) => string | Promise<string>
 
 /**
  * Lists $1, which is a log directory or a mount with log directories one level below. It prints `@` and each log
- * directory, `/` and each folder, and the line of `wc -c` for each file of interest.
+ * directory, `/` and each folder, and the size and path of each file of interest.
  *
- * A broker may have a million files, so the script passes many files to each `wc`. A name with a line break would be
- * misread, so it makes the script fail.
+ * A broker may have a million files, so the script passes many files to each `stat`. It uses `wc` only where `stat`
+ * is missing or has other options, because BusyBox's `wc` reads whole files. A name with a line break would be misread,
+ * so it makes the script fail.
  */
 const LIST_SCRIPT = `
 [ -e "$1" ] || { echo end; exit; }
 cd "$1" && ls . > /dev/null || exit 1
+if stat -Lc %s . > /dev/null 2>&1; then sizes() { stat -Lc '%s %n' "$@"; }; else sizes() { wc -c "$@"; }; fi
 used() { [ -f "$1/meta.properties" ] || [ -f "$1/recovery-point-offset-checkpoint" ]; }
 plain() { case $1 in *'
 '*) echo "a name has a line break: $1" >&2; exit 1 ;; esac; }
@@ -60,12 +58,12 @@ list() {
         *) case $n in *.*.*) continue ;; *.log) last=$f; first=\${first:-$f}; continue ;; *.txnindex) ;; *) continue ;; esac ;;
       esac
       [ -f "$f" ] && [ -r "$f" ] && set -- "$@" "$f"
-      [ "$#" -lt 200 ] || { wc -c "$@" || exit 1; set --; }
+      [ "$#" -lt 200 ] || { sizes "$@" || exit 1; set --; }
     done
     [ -z "$first" ] || set -- "$@" "$first"
     [ "$first" = "$last" ] || set -- "$@" "$last"
   done
-  [ "$#" -eq 0 ] || wc -c "$@" || exit 1
+  [ "$#" -eq 0 ] || sizes "$@" || exit 1
 }
 if used .; then list .; else
   below=
@@ -75,8 +73,7 @@ fi
 echo end
 `
 
-/** Prints the contents of files. The output is compressed, because gzip then notices if it was cut short. */
-const READ_SCRIPT = 'cd "$1" && shift && cat "$@" | gzip -c'
+const READ_SCRIPT = 'cd "$1" && shift && cat "$@"'
 
 const TEXT_FILE_PATTERN =
   /^(?:[a-z-]+-checkpoint|meta\.properties|partition\.metadata|quorum-state|bootstrap\.checkpoint)$/
@@ -112,12 +109,14 @@ const selectFilesToRead = (files: readonly ListedFile[]): readonly ListedFile[] 
 const readContents = async (run: DiskShell, root: string, files: readonly ListedFile[]) => {
   const contents = new Map<string, Buffer>()
   for (const part of inChunksBySize(files, ({ bytes }) => bytes, EXEC_LIMITS.bytes, EXEC_LIMITS.files)) {
-    const { stdout, stderr } = await run(['sh', '-c', READ_SCRIPT, 'kdr', root, ...part.map(({ path }) => path)])
+    const {
+      code,
+      stdout: joined,
+      stderr,
+    } = await run(['sh', '-c', READ_SCRIPT, 'kdr', root, ...part.map(({ path }) => path)])
     const total = sumBy(part, ({ bytes }) => bytes)
-    const joined = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
-      throw unreachableError(`the files in ${root} were not read to their end: ${stderr.trim() || errorMessage(cause)}`)
-    })
-    if (joined.length !== total) throw unreachableError(stderr.trim() || `a file in ${root} changed while kdr read it`)
+    if (code !== 0 || joined.length !== total)
+      throw unreachableError(stderr.trim() || `a file in ${root} changed while kdr read it`)
 
     let position = 0
     for (const { path, bytes } of part) {

@@ -1,17 +1,24 @@
 // Reads a broker's log directory from its files, whether the broker runs or not: each replica's log end offset, leader
-// epoch and topic id. The files are on this machine, or come as a tar stream. The index parser also serves
-// disks that only a shell can reach.
+// epoch and topic id. The files are on this machine, or come as a tar stream.
 // Formats of kafka.log.LogManager, LeaderEpochCheckpointFile and PartitionMetadataFile.
-import { open, readdir, readFile } from 'node:fs/promises'
+import { open, readdir, readFile, stat } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { inChunks } from '../../collections.ts'
-import { onCode } from '../../errors.ts'
+import { errorMessage, onCode } from '../../errors.ts'
 import { EPOCH_ENTRY_PATTERN, OFFSET_ENTRY_PATTERN } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { KIB, MIB } from '../../units.ts'
+import { MIB } from '../../units.ts'
 import { type ChunkCollector, createChunkCollector, type TarEntrySource } from '../system/tar.ts'
+import type { FileByteRange } from './file-ranges.ts'
+import {
+  findSegmentEnds,
+  getIndexPath,
+  type RangeContent,
+  type SegmentReader,
+  SHORT_SCAN_BYTES,
+} from './segment-ends.ts'
 import { EMPTY_SEGMENT_END, SEGMENT_FILE_PATTERN, type SegmentEnd, SegmentScanner } from './segments.ts'
 
 /** `topic-3`; directories that are being deleted or moved have another ending (LocalLog). */
@@ -40,24 +47,6 @@ export const completeLogDirReplicas = (
     return parsed === null ? [] : [buildMissingReplica(parsed.topic, parsed.partition, offset)]
   })
   return [...found, ...missing].map((replica) => (isClean ? replica : { ...replica, crashed: true }))
-}
-
-/**
- * Returns the position of the last batch that an offset index names, in a segment of `size` bytes, or 0 if it names
- * none. An entry has a relative offset and a position, four bytes each; preallocated space is zeros (OffsetIndex).
- *
- * The index of a segment that was cut short names batches beyond its end. The batch before those may be incomplete, so
- * it is skipped too.
- */
-export const findLastIndexedPosition = (index: Buffer, size: number): number => {
-  let isNextBeyondEnd = false
-  for (let at = index.length - (index.length % 8) - 8; at >= 0; at -= 8) {
-    if (index.readUInt32BE(at) === 0) continue
-    const position = index.readUInt32BE(at + 4)
-    if (position < size && !isNextBeyondEnd) return position
-    isNextBeyondEnd = position >= size
-  }
-  return 0
 }
 
 export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown'
@@ -142,35 +131,28 @@ const toReplica = (
   ]
 }
 
-/** Segments are read in large chunks. One may have a million batches, and a read for each would take 1 min. */
-const READ_CHUNK_BYTES = 256 * KIB
-/** Longer segments are read from the batch that their offset index names last. */
-const FULL_SCAN_MAX_BYTES = 64 * MIB
-
-/** Goes through a segment, batch by batch. A batch that was cut short or is being written does not count. */
-const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment'], 'name'>> => {
-  const file = await open(path)
+const readLocalRange = async ({ path, from, bytes }: FileByteRange): Promise<RangeContent> => {
   try {
-    const { size, mtimeMs } = await file.stat()
-    const chunk = Buffer.alloc(Math.min(READ_CHUNK_BYTES, size))
-    const scan = async (first: number): Promise<SegmentEnd> => {
-      const scanner = new SegmentScanner(path, size - first)
-      for (let at = first; at < size && !scanner.isOver; ) {
-        const { bytesRead } = await file.read(chunk, 0, Math.min(chunk.length, size - at), at)
-        if (bytesRead === 0) break
-        scanner.add(chunk.subarray(0, bytesRead))
-        at += bytesRead
-      }
-      return scanner.end
-    }
-
-    const index = size > FULL_SCAN_MAX_BYTES ? await readFileOrNull(path.replace(/log$/, 'index')) : null
-    const tail = index === null ? EMPTY_SEGMENT_END : await scan(findLastIndexedPosition(index, size))
-    // Without a batch from the index, the whole segment is scanned.
-    return { end: tail.end === null ? await scan(0) : tail, modifiedAt: mtimeMs }
-  } finally {
-    await file.close()
+    const file = await open(path)
+    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(bytes), 0, bytes, from).finally(() => file.close())
+    return bytesRead === bytes ? buffer : { unread: `${path} became shorter while kdr read it` }
+  } catch (error) {
+    return { unread: `cannot read ${path}: ${errorMessage(error)}` }
   }
+}
+
+const LOCAL_READER: SegmentReader = {
+  read: (ranges) => Promise.all(ranges.map(readLocalRange)),
+  chunkBytes: MIB,
+  fullScanBytes: SHORT_SCAN_BYTES,
+  longScanBytes: Number.POSITIVE_INFINITY,
+}
+
+const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment'], 'name'>> => {
+  const [log, index] = await Promise.all([path, getIndexPath(path)].map((file) => stat(file).catch(() => null)))
+  const segment = { path, bytes: log?.size ?? null, indexBytes: index?.size ?? 0 }
+  const [end = EMPTY_SEGMENT_END] = await findSegmentEnds([segment], LOCAL_READER)
+  return { end, modifiedAt: log?.mtimeMs ?? 0 }
 }
 
 const readPartitionFiles = async (folder: string, name: string): Promise<PartitionFiles[]> => {
@@ -199,10 +181,7 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
 /** A broker may hold thousands of partitions. */
 const PARALLEL_PARTITION_READS = 32
 
-/**
- * Returns the replicas in one log directory. Throws the file system's errors, and `data-unreachable` for unknown
- * formats.
- */
+/** Returns the replicas in one log directory. Throws the file system's errors, except those of a segment. */
 export const readLogDirReplicas = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
   // The watermarks are read before the segments. Otherwise a running broker's watermark could be beyond the log end
   // offset that kdr has read.
@@ -223,8 +202,7 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
 
 /**
  * Returns the replicas in a tar of one log directory, whose entries begin with the directory's name. `checkpoint` is
- * the text of its high watermark file, which the caller has read earlier. Throws on a truncated archive, and throws
- * `data-unreachable` for an unknown record format.
+ * the text of its high watermark file, which the caller has read earlier. Throws on a truncated archive.
  */
 export const readTarReplicas = async (
   readEntries: TarEntrySource,

@@ -1,5 +1,4 @@
 // Follows the record batches of a segment as its bytes arrive, and checks their checksums (DefaultRecordBatch).
-import { KdrError } from '../../errors.ts'
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, crc32c } from '../../model/batches/batch.ts'
 import type { BatchIdentity, ReplicaOnDisk } from '../../model/disks.ts'
 
@@ -18,18 +17,13 @@ export interface SegmentBatch extends BatchIdentity {
   readonly isCompacted: boolean
 }
 
-/**
- * Parses the header of a batch. Returns null if the batch is incomplete or only zeros. Throws `data-unreachable` if the
- * segment begins in an old record format.
- */
-const parseBatchHeader = (header: Buffer, bytesLeft: number, path: string, isFirst: boolean): SegmentBatch | null => {
+/** Parses the header of a batch. Returns null if the batch is incomplete or only zeros. */
+const parseBatchHeader = (header: Buffer, bytesLeft: number): SegmentBatch | 'old-format' | null => {
   // A batch's length field counts the bytes from the leader epoch on.
   const bytes = header.readInt32BE(BATCH_FIELD_OFFSET.length) + BATCH_FIELD_OFFSET.leaderEpoch
   if (bytes <= BATCH_FIELD_OFFSET.leaderEpoch || bytes > bytesLeft) return null
-  const isCurrentFormat = header[BATCH_FIELD_OFFSET.magic] === BATCH_MAGIC
-  if (!isCurrentFormat && isFirst)
-    throw new KdrError(`${path} is in a record format older than KIP-98`, { code: 'data-unreachable' })
-  if (!isCurrentFormat || bytes < HEADER_BYTES) return null
+  if (header[BATCH_FIELD_OFFSET.magic] !== BATCH_MAGIC) return 'old-format'
+  if (bytes < HEADER_BYTES) return null
 
   const base = Number(header.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset))
   const offsetCount = header.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta) + 1
@@ -48,7 +42,7 @@ const parseBatchHeader = (header: Buffer, bytesLeft: number, path: string, isFir
 }
 
 export interface SegmentEnd
-  extends Pick<ReplicaOnDisk, 'written' | 'writtenAt' | 'producerId' | 'lastValidBatch' | 'corruptFrom'> {
+  extends Pick<ReplicaOnDisk, 'written' | 'writtenAt' | 'producerId' | 'lastValidBatch' | 'corruptFrom' | 'unread'> {
   /** The offset after the last complete batch, or null if there is none. */
   readonly end: number | null
 }
@@ -60,7 +54,7 @@ const maxIfSet = <T extends number | bigint>(a: T | null, b: T): T | null => (b 
 
 /**
  * Takes the bytes of a segment in parts, and tracks where its valid batches end. It keeps only one batch header in
- * memory. `add` throws `data-unreachable` for an old record format.
+ * memory.
  */
 export class SegmentScanner {
   readonly #path: string
@@ -112,7 +106,10 @@ export class SegmentScanner {
     this.#received += used
     if (isSplit && this.#received < HEADER_BYTES) return used
     const header = isSplit ? this.#header : rest
-    this.#batch = parseBatchHeader(header, this.#size - this.#position, this.#path, this.#position === 0)
+    const batch = parseBatchHeader(header, this.#size - this.#position)
+    if (batch === 'old-format' && this.#position === 0)
+      this.#found.unread = `${this.#path} is damaged, or in a record format older than KIP-98`
+    this.#batch = batch === 'old-format' ? null : batch
     this.#isOver = this.#batch === null
     this.#crc = isSplit ? crc32c(header.subarray(BATCH_FIELD_OFFSET.attributes)) : 0
     if (this.#batch?.bytes === this.#received) this.#endBatch(this.#batch)

@@ -12,6 +12,7 @@ import { parsePropertyLine } from '../../../model/formats/java-properties.ts'
 import type { MetadataLogCopy } from '../../../model/formats/metadata-log.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
+import { archiveFolderByShell } from '../../log-dir/archive-by-shell.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { listMetadataDirByShell, readMetadataLog } from '../../log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
@@ -127,12 +128,6 @@ export const parseDiskScriptOutput = ({ stdout }: { readonly stdout: string | Bu
       return parseDisk(path, lines)
     })
 
-/**
- * Printed last, as proof that the archive is complete: a shell does not report how the first command of a pipe ended.
- */
-const ARCHIVE_END_MARKER = ' end'
-const ARCHIVE_SCRIPT = `cd "$1" && tar -czf - . && printf '%s' '${ARCHIVE_END_MARKER}'`
-
 const copyFailedError = (podName: string, why: string): KdrError =>
   new KdrError(`cannot copy the data of ${podName}: ${why}`, {
     code: 'data-unreachable',
@@ -141,10 +136,7 @@ const copyFailedError = (podName: string, why: string): KdrError =>
       'ReadWriteOnce), and copy the data from there',
   })
 
-/**
- * Yields a gzipped tar of a folder in a pod. It must fit the output limit of an exec, 64 MiB. Throws
- * `data-unreachable`.
- */
+/** Yields a gzipped tar of a folder in a pod. Throws `data-unreachable`. */
 async function* streamArchive(
   client: KubeClient,
   podName: string,
@@ -152,16 +144,11 @@ async function* streamArchive(
   path: string,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  const { code, stdout, stderr } = await execInPodRaw(
-    client,
-    podName,
-    container,
-    ['sh', '-c', ARCHIVE_SCRIPT, 'kdr', path],
-    signal,
-  )
-  if (code !== 0 || stdout.subarray(-ARCHIVE_END_MARKER.length).toString('latin1') !== ARCHIVE_END_MARKER)
-    throw copyFailedError(podName, `tar in it ended with ${code}: ${stderr.trim()}`)
-  yield stdout.subarray(0, -ARCHIVE_END_MARKER.length)
+  try {
+    yield* archiveFolderByShell((argv) => execInPodRaw(client, podName, container, argv, signal), path)
+  } catch (error) {
+    throw hasCode(error, 'data-unreachable') ? copyFailedError(podName, errorMessage(error)) : error
+  }
 }
 
 const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })

@@ -1,7 +1,7 @@
 // Reads the log directories of a broker with shell commands, as in a pod, and from a tar, as from a Docker engine. The
 // result must equal a direct read of the files, for short segments and, through their index, for long ones.
 import { execFile, spawn } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { uptime } from 'node:os'
 import path from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
@@ -10,6 +10,7 @@ import { readReplicasByShell } from '../../../../src/adapters/log-dir/replicas-b
 import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
 import { readTarEntries } from '../../../../src/adapters/system/tar.ts'
 import { updateBatchCrc } from '../../../helpers/batches.ts'
+import { IMAGE_KINDS, openImageShell } from '../../../helpers/image-shell.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
 let root: string
@@ -150,15 +151,41 @@ describe('reading a log directory through a shell, as in a pod', () => {
     expect(commands).toBe(4)
   })
 
-  it('fails if the directory is missing, or if a large segment has an empty index', async () => {
+  it('fails if the directory is missing', async () => {
     await expect(readReplicasByShell(here, [path.join(root, 'nowhere')])).rejects.toMatchObject({
       code: 'data-unreachable',
     })
-    writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
-    partition('', 'long-0', { [segment(0)]: Buffer.alloc(33 << 20), [segment(0, 'index')]: Buffer.alloc(1 << 20) })
-    await expect(readReplicasByShell(here, [root])).rejects.toMatchObject({
-      code: 'data-unreachable',
-      message: expect.stringContaining('has no usable index'),
-    })
+  })
+})
+
+describe.for(IMAGE_KINDS)('reading log ends with the programs of %s', (kind) => {
+  beforeEach(() => writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n'))
+  const files = (log: Buffer, offsets = index(0)) => ({ [segment(0)]: log, [segment(0, 'index')]: offsets })
+
+  it('confines the damage of a segment to its replica, as the direct reader does', async (context) => {
+    const run = openImageShell(kind, context)
+    partition('', 'healthy-0', files(long(0)))
+    partition('', 'index-at-zeros-0', files(long(0).fill(0, 30 * (61 + BODY))))
+    partition('', 'index-of-garbage-0', files(long(0), Buffer.alloc(80, Buffer.from([0, 1]))))
+    const large = Buffer.concat(Array.from({ length: 33 }, (_, at) => batch(at, 1, -1n, 1 << 20)))
+    partition('', 'index-zeroed-0', files(large, Buffer.alloc(1 << 20)))
+    partition('', 'long-zeros-0', files(long(0).fill(0, 30 * (61 + BODY))))
+    truncateSync(path.join(root, 'long-zeros-0', segment(0)), 1 << 30)
+    partition('', 'old-format-0', files(batch(0, 1, -1n, 30).fill(1, 16, 17)))
+    partition('', `read-error-0/${segment(0)}`, { file: '' })
+    partition('', 'stat-error-0', {})
+    symlinkSync('nowhere', path.join(root, 'stat-error-0', segment(0)))
+
+    for (const replicas of [await readReplicasByShell(run, [root]), await readLogDirReplicas(root)])
+      expect(Object.fromEntries(replicas.map(({ topic, end, unread }) => [topic, unread ? 'unread' : end]))).toEqual({
+        healthy: LONG + 3,
+        'index-at-zeros': 30,
+        'index-of-garbage': LONG + 3,
+        'index-zeroed': 33,
+        'long-zeros': 30,
+        'old-format': 'unread',
+        'read-error': 'unread',
+        'stat-error': 'unread',
+      })
   })
 })

@@ -119,9 +119,9 @@ describe("reading a broker's log directory", () => {
     expect(await readLogDirReplicas(root)).toMatchObject([{ end: many + 6, producerId: 4000n }])
   })
 
-  it('fails if the records use an old message format, or if the directory is missing', async () => {
+  it('marks a replica in an old message format as unread, and fails if the directory is missing', async () => {
     partition('orders-0', { [segment(0)]: batch(0, 1, -1n, 30, 1) })
-    await expect(readLogDirReplicas(root)).rejects.toMatchObject({ code: 'data-unreachable' })
+    expect(await readLogDirReplicas(root)).toMatchObject([{ unread: expect.stringContaining('KIP-98') }])
     await expect(readLogDirReplicas(path.join(root, 'nowhere'))).rejects.toMatchObject({ code: 'ENOENT' })
   })
 })

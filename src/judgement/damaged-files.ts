@@ -19,8 +19,9 @@ import {
   type MoveCondition,
 } from '../model/damaged-files/table.ts'
 import { lacksIdentity, METADATA_LOG_DIR, OLD_DISK_PREFIX } from '../model/disks.ts'
-import { isKnownAs, listKnownValues, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../model/facts.ts'
+import { isKnownAs, listKnownValues, valueOrSafeChoice } from '../model/known.ts'
+import { type ClusterNode, findCommonSetting, type LogSignal } from '../model/node.ts'
 import {
   countConfiguredVoters,
   countMajority,
@@ -60,7 +61,7 @@ export interface DamageFinding {
  * host, a person has to format it.
  */
 const listUnformattedDirs = (survey: Survey): readonly string[] =>
-  (isLocalPlatform({ survey }) ? filterNodesByRole(survey.members, 'broker') : [])
+  (isLocalPlatform({ survey }) && hasFacts(survey, 'members') ? listNodesWithRole(survey, 'broker') : [])
     .flatMap(({ volumes }) => volumes)
     .flatMap(({ path, state }) => (lacksIdentity(state) ? path : []))
 
@@ -178,10 +179,12 @@ const checkOtherVoters = (now: Survey, { name, id, roles }: ClusterNode): MoveOb
   if (obstacle !== null || !roles.includes('controller')) return obstacle
   if (view?.voters.known !== true) return refuseForNow('the voters could not be read')
 
+  if (!hasFacts(now, 'members')) return refuseForNow(explainUnread(now, 'members').unknown)
+
   const voters = view.voters.value
   // A node that exits before it logs its id has no known id. Treat every voter whose id belongs to no other node as if
   // it were this node.
-  const otherIds = listKnownValues(filterNodesByRole(now.members, 'controller').map((each) => each.id))
+  const otherIds = listKnownValues(listNodesWithRole(now, 'controller').map((each) => each.id))
   const ownVoters = voters.filter((voter) => (id.known ? voter.id === id.value : !otherIds.includes(voter.id)))
 
   const hasWholeLog = (voter: QuorumVoter): boolean =>
@@ -196,10 +199,15 @@ const checkOtherVoters = (now: Survey, { name, id, roles }: ClusterNode): MoveOb
     : refuseForNow(`without ${name}, only ${wholeLogCount} of ${voters.length} voters are seen to have the whole log`)
 }
 
-const isOnlyVoter = ({ members }: Survey): boolean => {
-  const servers = valueOr(findCommonSetting(members, 'controller', 'controller.quorum.bootstrap.servers', ''), '')
+const isOnlyVoter = (now: Survey): boolean => {
+  if (!hasFacts(now, 'members')) return false
+  const { members } = now
+  const servers = valueOrSafeChoice(
+    findCommonSetting(members, 'controller', 'controller.quorum.bootstrap.servers', ''),
+    '',
+  )
   const voters = countConfiguredVoters(members, 'kraft') ?? servers.split(',').filter(Boolean).length
-  return voters === 1 && filterNodesByRole(members, 'controller').length === 1
+  return voters === 1 && listNodesWithRole(now, 'controller').length === 1
 }
 
 /**

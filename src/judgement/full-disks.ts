@@ -2,14 +2,9 @@
 import { compact } from '../collections.ts'
 import { advise } from '../model/advice.ts'
 import { sumTopicSizes, type TopicSize } from '../model/disk-usage.ts'
-import { valueOr } from '../model/known.ts'
-import {
-  type Diagnosis,
-  findBrokerNode,
-  listSurveyedBrokerIds,
-  type Survey,
-  withDiagnosisReason,
-} from '../model/survey.ts'
+import { hasFacts, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
+import { valueOrSafeChoice } from '../model/known.ts'
+import { type Diagnosis, findBrokerNode, type Survey, withDiagnosisReason } from '../model/survey.ts'
 import { formatBytes } from '../units.ts'
 import { getDiskSpaceStatus } from './brokers/classify-failure.ts'
 import { KEEP_SEGMENTS } from './diagnosis/warnings.ts'
@@ -21,16 +16,17 @@ const MAX_NAMED_TOPICS = 3
 const MAX_NAMED_BROKERS = 8
 
 /** The brokers whose disk was measured as full, or that died of a full disk which kdr cannot measure now. */
-export const listFullDiskBrokers = (now: Survey): readonly number[] =>
-  listSurveyedBrokerIds(now).filter((id) => getDiskSpaceStatus(now, id).freeSpace !== 'enough')
+export const listFullDiskBrokers = (now: SurveyWith<'brokers'>): readonly number[] =>
+  listAllBrokerIds(now).filter((id) => getDiskSpaceStatus(now, id).freeSpace !== 'enough')
 
 /** The brokers with a full disk that must not get room yet, because they would start by themselves and could lead. */
-export const listUnsafeFullDiskBrokers = (now: Survey): readonly number[] =>
+export const listUnsafeFullDiskBrokers = (now: SurveyWith<'brokers'>): readonly number[] =>
   listFullDiskBrokers(now).filter((broker) => checkStartAfterRoom(now, { broker }) !== null)
 
 /** Whether the quorum is lost, and cannot come back without one of these nodes. */
 export const isNeededForQuorum = (now: Survey, nodes: readonly string[]): boolean => {
-  const quorum = valueOr(getQuorumStatus(now), null)
+  // Only a quorum that is seen to need these nodes justifies their early start.
+  const quorum = valueOrSafeChoice(getQuorumStatus(now), null)
   if (quorum === null || quorum.hasQuorum === true) return false
   const others = quorum.members.filter(({ name }) => !nodes.includes(name))
   return others.length < quorum.members.length && others.length < quorum.majority
@@ -64,6 +60,7 @@ export const MAKE_ROOM_ADVICE =
 
 /** Adds which disks are full and what fills them. The recovery that the diagnosis names stays the same. */
 export const addFullDisks = (diagnosis: Diagnosis, now: Survey): Diagnosis => {
+  if (!hasFacts(now, 'brokers')) return diagnosis
   const { verdict, because, doNot } = diagnosis
   const brokers = verdict === 'healthy' || verdict === 'complete-loss' ? [] : listFullDiskBrokers(now)
   if (brokers.length === 0) return diagnosis

@@ -3,7 +3,7 @@
 import { compact, groupBy, unique } from '../collections.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { isKnownTrue } from '../model/known.ts'
-import { filterNodesByRole, type ManagingTool } from '../model/node.ts'
+import type { ManagingTool } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import type { PlatformPermission } from '../ports/platform.ts'
 
@@ -83,7 +83,7 @@ const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[
   const advice = 'if one does (kubectl get kafkatopics), pause it first'
   if (!nodes.known) return [`${prefix}: ${nodes.why}; ${advice}`]
 
-  const brokers = filterNodesByRole(nodes, 'broker')
+  const brokers = nodes.value.filter(({ roles }) => roles.includes('broker'))
   const owners = new Map<string, ManagingTool>()
   for (const { owner } of brokers)
     if (owner.known && owner.value?.freeTopics !== undefined) owners.set(owner.value.freeTopics, owner.value)

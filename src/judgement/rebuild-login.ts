@@ -8,7 +8,7 @@
 import { compact, unique } from '../collections.ts'
 import { type AclBinding, ALLOW_EVERYONE_KEY } from '../model/contents.ts'
 import { isKnownAs, isUnknownBecause, type Known, known, listKnownValues, unknown } from '../model/known.ts'
-import { filterNodesByRole, findCommonSetting } from '../model/node.ts'
+import { findCommonSetting } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import type { AclOperations } from '../ports/kafka-backup.ts'
 import { ANY_USER, indexAcls, listPrincipals } from './acls.ts'
@@ -53,7 +53,8 @@ const listGrantees = ({ onCluster, onTopic }: LoginFacts, acls: readonly AclBind
 
 /** Lists the `super.users` of each broker. Returns null unless kdr can read the configuration of every broker. */
 const listSuperUsers = ({ members }: Survey): readonly (readonly string[])[] | null => {
-  const brokers = filterNodesByRole(members, 'broker')
+  if (!members.known) return null
+  const brokers = members.value.filter(({ roles }) => roles.includes('broker'))
   const settings = listKnownValues(compact(brokers.map(({ configured }) => configured)))
   if (brokers.length === 0 || settings.length < brokers.length) return null
   return settings.map((each) => (each['super.users'] ?? '').split(';').map((user) => user.trim()))

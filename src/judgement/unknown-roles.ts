@@ -1,7 +1,7 @@
 // Finds the containers and pods whose role (broker, controller and so on) kdr could not tell, and builds the lines of
 // configuration with which the operator can name it.
 import { joinTruncated, unique } from '../collections.ts'
-import { valueOr } from '../model/known.ts'
+import type { SurveyWith } from '../model/facts.ts'
 import type { ClusterNode, PlatformKind } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 
@@ -43,7 +43,7 @@ export const findUnknownNodeRoles = (platform: PlatformKind, nodes: readonly Clu
 /** Describes the unknown roles of the cluster, including the case that no node is known as a broker. */
 export const findUnknownRoles = ({ target, members, brokers }: Survey): UnknownRoles | null => {
   // A namespace without brokers may simply have lost them.
-  const hasCluster = members.known && (target.platform === 'docker' || valueOr(brokers, []).length > 0)
+  const hasCluster = members.known && (target.platform === 'docker' || (brokers.known && brokers.value.length > 0))
   return hasCluster ? findUnknownNodeRoles(target.platform, members.value) : null
 }
 
@@ -52,10 +52,10 @@ export const findUnknownRoles = ({ target, members, brokers }: Survey): UnknownR
  * none. Nodes for which `isSettled` is true are skipped, for example because the operator has declared them lost.
  */
 export const findDoubtfulRoles = (
-  { target, members }: Survey,
+  { target, members }: SurveyWith<'members'>,
   isSettled: (node: ClusterNode) => boolean = () => false,
 ): UnknownRoles | null => {
-  const nodes = valueOr(members, []).filter((node) => node.identification?.doubt && !isSettled(node))
+  const nodes = members.value.filter((node) => node.identification?.doubt && !isSettled(node))
   return nodes.length === 0 ? null : findUnknownNodeRoles(target.platform, nodes)
 }
 

@@ -4,7 +4,7 @@
 // A disk is `intact` if it has the node's data, `blank` if it is there but has none, and `gone` if it is proven to be
 // missing. A `Known` value is either a value with its source, or the reason why kdr could not read it.
 import { GIB, type Instant } from '../units.ts'
-import { isUnknownBecause, type Known, known, unknown, unknownBecause, valueOr } from './known.ts'
+import { isUnknownBecause, type Known, known, unknown, unknownBecause, valueOrSafeChoice } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
 import { isProbeTopic } from './partitions.ts'
 
@@ -265,7 +265,7 @@ export const isFullVolume = ({
   totalBytes,
   readOnly,
 }: Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly'>): boolean =>
-  readOnly !== true && isDiskFull(valueOr(usableBytes, null), valueOr(totalBytes, null))
+  readOnly !== true && usableBytes.known && isDiskFull(usableBytes.value, valueOrSafeChoice(totalBytes, null))
 
 // The following types describe a replica as kdr reads it from the files on a broker's disks, which works while the
 // broker is down.

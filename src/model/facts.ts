@@ -1,7 +1,7 @@
 // Lets a decision say in its type which facts of a survey it needs. Its caller must first prove with `hasFacts` that
 // they were read, and so has to give its own answer for the case that they were not.
 
-import type { Message } from './advice.ts'
+import { adviseOnUnknown, type Message } from './advice.ts'
 import type { Known } from './known.ts'
 import type { ClusterNode, NodeRole } from './node.ts'
 import type { PartitionRow } from './partitions.ts'
@@ -52,8 +52,7 @@ export const explainUnread = (survey: Survey, ...needed: Fact[]): UnreadFact => 
   for (const fact of needed) {
     const observed = survey[fact]
     if (observed.known) continue
-    const { why, hint } = observed
-    return { unknown: `kdr could not read ${FACT_NAMES[fact]}: ${why}`, ...(hint !== undefined && { hint }) }
+    return { unknown: `kdr could not read ${FACT_NAMES[fact]}: ${observed.why}`, hint: adviseOnUnknown(observed) }
   }
   throw new Error(`no fact is unread among ${needed.join(', ')}`)
 }

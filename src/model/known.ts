@@ -54,6 +54,12 @@ export const unknownBecause = (code: UnknownCode, why: string, by: ValueSource):
 export const isUnknownBecause = (observed: Known<unknown>, code: UnknownCode): boolean =>
   !observed.known && observed.code === code
 
+const PASSING_CODES: readonly (UnknownCode | undefined)[] = [undefined, 'timeout', 'no-quorum-leader']
+
+/** Whether the value is unread for a reason that may pass by itself. A refused login or permission does not. */
+export const mayStillCome = (observed: Known<unknown>): boolean =>
+  !observed.known && PASSING_CODES.includes(observed.code)
+
 /** Kafka's answers to a request that it does not take from this client. */
 const REFUSAL_CODES: readonly ErrorCode[] = [
   'kafka-cluster-authorization-failed',

@@ -275,7 +275,7 @@ export interface WaitingReason {
 
 /** Tells whether a node is only a volume claim that an old scale-down left behind, with no known broker id. */
 export const isScaleDownLeftover = ({ state, waiting, id }: ClusterNode): boolean =>
-  !id.known && isKnownAs(state, 'stopped') && valueOr(waiting, null)?.reason === 'ScaledDown'
+  !id.known && isKnownAs(state, 'stopped') && waiting.known && waiting.value?.reason === 'ScaledDown'
 
 /** Tells whether the platform proves that the node does not run. An unknown state does not count as down. */
 export const isNodeDown = ({ state }: ClusterNode): boolean => state.known && state.value !== 'running'
@@ -573,7 +573,7 @@ export const findCommonSetting = (
   fallback: string,
 ): Known<string> => {
   if (!nodes.known) return unknown(nodes.why, nodes.by)
-  const own = filterNodesByRole(nodes, role)
+  const own = nodes.value.filter(({ roles }) => roles.includes(role))
   if (own.length === 0) return unknown(`kdr found no ${role}`, nodes.by)
   const values = new Set<string>()
   for (const { name, configured } of own) {

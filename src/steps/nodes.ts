@@ -13,7 +13,7 @@ import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
 import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
-import { isKnownFalse, known, valueOr } from '../model/known.ts'
+import { isKnownFalse, known, valueForDisplay } from '../model/known.ts'
 import {
   type ClusterNode,
   hasOldRevision,
@@ -28,7 +28,7 @@ import type { WriteWorld } from '../ports/world.ts'
 import { projectNode, projectOperator } from '../survey/projection.ts'
 
 /** Returns the state of the node, or null if the node or its state could not be read. */
-export const getNodeState = (node: ClusterNode | undefined) => (node === undefined ? null : valueOr(node.state, null))
+export const getNodeState = (node: ClusterNode | undefined) => (node?.state.known === true ? node.state.value : null)
 
 export const listNodeVolumes = (now: Survey, name: string): readonly NodeVolume[] =>
   findNodeByName(now, name)?.volumes ?? []
@@ -156,7 +156,7 @@ export const planOperatedStart = (now: Survey, name: string): OperatedStart | nu
   const node = findNodeByName(now, name)
   const lostClaims = node === undefined ? [] : listLostClaims(node)
   if (node?.operator === undefined) return lostClaims.length === 0 ? null : { lostClaims, unpause: null }
-  const started = joinTruncated(listNames([node, ...listNodesStartedWith(node, valueOr(now.members, []))]))
+  const started = joinTruncated(listNames([node, ...listNodesStartedWith(node, valueForDisplay(now.members, []))]))
   const unpause = `${describePause(node.operator)}. kdr ends that pause: the operator then starts ${started}`
   return { lostClaims, unpause: node.operator.heldDown === 'together' ? unpause : null }
 }

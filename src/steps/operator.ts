@@ -24,6 +24,7 @@ import {
   uncreatedNodesFitGuard,
 } from '../judgement/operator.ts'
 import { listBrokersOnNodes } from '../judgement/survey-views.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../model/facts.ts'
 import { isKnownFalse } from '../model/known.ts'
 import type { Survey } from '../model/survey.ts'
 import { asProjected, projectNode, projectOperator } from '../survey/projection.ts'
@@ -105,7 +106,10 @@ const unpauseOperator = (disks: ReplicaDisks): Step =>
   })
 
 /** Builds the step that pauses the operator. `listToHold` returns the nodes that the next step will hold down. */
-const pauseOperator = (listToHold: (now: Survey) => readonly string[], disks: ReplicaDisks): Step =>
+const pauseOperator = (
+  listToHold: (now: SurveyWith<'members' | 'brokers'>) => readonly string[],
+  disks: ReplicaDisks,
+): Step =>
   act<OperatorTarget>({
     id: 'pause-operator',
     title: 'Pause the operator',
@@ -118,6 +122,7 @@ const pauseOperator = (listToHold: (now: Survey) => readonly string[], disks: Re
     guards: [],
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const [operator, members] = [findOperator(now), listToHold(now)]
       if (operator === null || members.length === 0) return { nothing: 'kdr holds no node down' }
       if (operator.pause !== null) return { nothing: describePause(operator) }
@@ -161,7 +166,9 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
     budget: { expected: seconds(3), deadline: minutes(2) },
     guards: [],
     resolve: async (world) => {
-      const members = listPodsToHold(await world.survey(['members']))
+      const now = await world.survey(['members'])
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+      const members = listPodsToHold(now)
       return members.length === 0 ? { nothing: 'no pod waits for the operator to run again' } : { target: { members } }
     },
     preview: ({ members }) => ({
@@ -212,6 +219,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
       const isDecided = (now: Survey) => hasWaited || isOperatorDown(now) || findOperatorProblem(now, need) === null
       const onWait = () => world.reportProgress({ detail: 'waiting for the operator to react' })
       const now = await surveyUntil(world, isDecided, { aspects: ['members'], timeout: REACTION_TIMEOUT_MS, onWait })
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       hasWaited = true
       const [operator, problem] = [findOperator(now), findOperatorProblem(now, need)]
       if (operator === null || problem === null) return { nothing: 'the operator is not seen to be stuck' }
@@ -240,6 +248,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
     },
     expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
     done: (now) => {
+      if (result === null && !now.members.known) return OPERATOR_UNSEEN
       const problem = findOperatorProblem(now, need)
       return result === null && problem !== null
         ? { state: 'not-started', detail: problem }
@@ -266,7 +275,9 @@ const waitForOperator = (need: OperatorNeed): Step => {
     aspects: ['members'],
     budget: { expected: seconds(20), deadline: minutes(15) },
     resolve: async (world) => {
-      const wait = describeWait(await world.survey(['members']))
+      const now = await world.survey(['members'])
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+      const wait = describeWait(now)
       return wait === null ? { nothing: 'kdr waits for nothing of the operator' } : { target: { wait } }
     },
     preview: ({ wait }) => ({ sentence: 'wait for the operator', changes: [wait] }),
@@ -314,7 +325,10 @@ export const ensureOperatorCreatesPods = (
 }
 
 /** Returns the steps that pause the operator. They belong before any step that calls `holdNodeDown`. */
-export const pauseOperatorToHold = (listToHold: (now: Survey) => readonly string[], disks: ReplicaDisks): RunbookPart =>
+export const pauseOperatorToHold = (
+  listToHold: (now: SurveyWith<'members' | 'brokers'>) => readonly string[],
+  disks: ReplicaDisks,
+): RunbookPart =>
   withOperator('operator-pause', 'pause it', [
     pauseOperator(listToHold, disks),
     restartOperator('pause', disks),

@@ -15,6 +15,7 @@ import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { partitionsScenario } from '../../src/scenarios/partitions/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
+import { withFacts } from '../helpers/facts.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
@@ -215,7 +216,7 @@ describe('a throttled replica with the same leader and follower as a failed repl
   it('postpones the deletion of the failed replica until after the throttle has been lifted', async () => {
     const { observe } = await stallTwo(formatFailedFetcherLog)
     const now = changeLagging(await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT), { 'pay-1': { throttledTo: 1000 } })
-    expect(planReplicaRepairs(now, explainLaggingReplicas(now), [])).toMatchObject({
+    expect(planReplicaRepairs(now, explainLaggingReplicas(withFacts(now, 'lagging', 'partitions')), [])).toMatchObject({
       throttled: ['pay'],
       refetches: [],
     })

@@ -2,7 +2,7 @@
 // StatefulSet is the cause.
 import { compact } from '../../collections.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueForDisplay, valueOr, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown, type NodeRollout } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncatedNames } from '../findings.ts'
@@ -15,7 +15,8 @@ export const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to regi
 
 /** Returns the log line with the cause of a failed start, or undefined if no start has failed. */
 const findFatalLine = ({ signals }: ClusterNode): string | undefined => {
-  const all = valueOr(signals, [])
+  // An unread log blames no rollout.
+  const all = valueOrSafeChoice(signals, [])
   return all.some(({ kind }) => kind === 'started') ? undefined : pickCauseSignal(all)?.line
 }
 
@@ -28,7 +29,7 @@ const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout
   const { obstacle } = rollout
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
-  const signals = valueOr(node.signals, [])
+  const signals = valueOrSafeChoice(node.signals, [])
   const hasRejectedSettings = signals.some(({ kind }) => kind === 'bad-configuration')
   const hasNoOtherCause = signals.every((each) => each.kind === 'fatal' && !NO_QUORUM_PATTERN.test(getFullLine(each)))
   if (!hasRejectedSettings && !(hasNoOtherCause && hasQuorum(now))) return null
@@ -45,7 +46,7 @@ export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) =>
   const broken = nodes.filter((node) => findRolloutError(now, node) !== null)
   const [first] = broken
   if (first === undefined) return null
-  const statefulSet = valueOr(first.workload, null)?.name
+  const statefulSet = valueForDisplay(first.workload, null)?.name
   return {
     because: `a rollout of StatefulSet ${statefulSet} has broken ${joinTruncatedNames(broken)}`,
     line: findRolloutError(now, first) ?? '',
@@ -58,7 +59,7 @@ export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) =>
  * returns null.
  */
 export const adviseLateRollback = (now: Survey): Message | null => {
-  const broken = valueOr(now.members, []).find(
+  const broken = valueForDisplay(now.members, []).find(
     (node) => node.finishedRollout !== undefined && findRolloutError(now, node, node.finishedRollout) !== null,
   )
   return broken === undefined
@@ -82,7 +83,7 @@ export const describeOldRevision = (nodes: readonly ClusterNode[]): string =>
 const isCrashLooping = (node: ClusterNode): boolean =>
   node.rollout !== undefined ||
   isWaitingFor(node, 'CrashLoopBackOff') ||
-  (node.restartPolicy === 'always' && isNodeDown(node) && valueOr(node.restarts, 0) > 0)
+  (node.restartPolicy === 'always' && isNodeDown(node) && valueForDisplay(node.restarts, 0) > 0)
 
 /**
  * Describes the nodes that fail at every start. `quoted` is the text that the user already gets: a log line that
@@ -93,7 +94,9 @@ export const describeFailingStarts = (now: Survey, quoted = ''): readonly string
   if (badRollout !== null)
     return [quoted.includes(badRollout.line) ? badRollout.because : `${badRollout.because}: ${badRollout.line}`]
   const onOldRevision = listOldRevisionNodes(now)
-  const crashing = valueOr(now.members, []).find((node) => isCrashLooping(node) && findFatalLine(node) !== undefined)
+  const crashing = valueForDisplay(now.members, []).find(
+    (node) => isCrashLooping(node) && findFatalLine(node) !== undefined,
+  )
   const line = crashing && findFatalLine(crashing)
   return compact([
     onOldRevision.length > 0 && describeOldRevision(onOldRevision),

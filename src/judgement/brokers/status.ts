@@ -2,7 +2,17 @@
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Without one, its status is unknown.
 import { isFullVolume } from '../../model/disks.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../model/known.ts'
+import { explainUnread, type Fact, hasFacts, listAllBrokerIds, type UnreadFact } from '../../model/facts.ts'
+import {
+  isKnownAs,
+  isKnownFalse,
+  isKnownTrue,
+  isUnknownBecause,
+  type Known,
+  mayStillCome,
+  valueForDisplay,
+  valueOrSafeChoice,
+} from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import { isVoterActive } from '../../model/quorum.ts'
@@ -15,6 +25,7 @@ import {
   type Survey,
   type SurveyedBroker,
 } from '../../model/survey.ts'
+import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, formatInstant, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { describeLoggedDamage, getKraftView, isMisadvertised, listNodesWithoutBroker } from '../survey-views.ts'
@@ -98,8 +109,10 @@ const collectStatusEvidence = (broker: SurveyedBroker, node: ClusterNode | undef
 
 type BrokerStateReason = Omit<BrokerStatus, 'evidence'>
 
+/** Whether the log shows a recovery. If the log is unread, the question before a stop says that there may be one. */
 const isRecoveringLogs = (node: ClusterNode): boolean => {
-  const kinds = valueOr(node.signals, []).map((signal) => signal.kind)
+  if (!node.signals.known) return false
+  const kinds = node.signals.value.map((signal) => signal.kind)
   return kinds.lastIndexOf('log-recovery') > kinds.lastIndexOf('started')
 }
 
@@ -111,14 +124,15 @@ const isRecoveringLogs = (node: ClusterNode): boolean => {
 export const findManualRepair = (node: ClusterNode | undefined): ManualRepair | null => {
   if (node?.repair === undefined) return null
   const { repair, signals } = node
-  if (repair.cause === 'heap') return valueOr(signals, []).some(({ kind }) => kind === 'out-of-memory') ? repair : null
+  if (repair.cause === 'heap')
+    return valueOrSafeChoice(signals, []).some(({ kind }) => kind === 'out-of-memory') ? repair : null
   if (repair.cause !== 'probe') return repair
   return isRecoveringLogs(node) ? { ...repair, because: `${repair.because}, before it has recovered its logs` } : null
 }
 
 /** Returns the cause that the platform gives for a node that does not serve, as ": cause", or else an empty text. */
 const describePlatformCause = (node: ClusterNode | undefined): string => {
-  const waiting = node && valueOr(node.waiting, null)
+  const waiting = node && valueForDisplay(node.waiting, null)
   const isUsefulReason = ['Unschedulable', 'VolumeLost', 'NodeLost'].includes(waiting?.reason ?? '')
   const cause = findManualRepair(node)?.because ?? (isUsefulReason ? waiting?.message : undefined)
   return cause === undefined ? '' : `: ${cause}`
@@ -274,6 +288,27 @@ export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
 
 export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStatus(survey, id).status === 'up'
 
+/** Names the first of these brokers that is neither known to be up nor known not to be. Null if there is none. */
+export const findUnknownStatus = (survey: Survey, ids: readonly number[]): UnreadFact | null => {
+  const id = ids.find((each) => getBrokerStatus(survey, each).status === 'unknown')
+  return id === undefined
+    ? null
+    : { unknown: `kdr cannot tell whether broker ${id} is up: ${getBrokerStatus(survey, id).because}` }
+}
+
+/**
+ * Names a fact that is unread although a broker is up that could have given it, or returns null. A task that must also
+ * work while every broker is down uses this, so that one missed answer does not become a lasting decision.
+ */
+export const findMissedFact = (survey: Survey, ...facts: Fact[]): UnreadFact | null => {
+  const missed = facts.find((fact) => mayStillCome(survey[fact]))
+  if (missed === undefined || isProjected(survey)) return null
+  const mayBrokerAnswer =
+    !hasFacts(survey, 'brokers') ||
+    listAllBrokerIds(survey).some((id) => ['up', 'unknown'].includes(getBrokerStatus(survey, id).status))
+  return mayBrokerAnswer ? explainUnread(survey, missed) : null
+}
+
 // The rest of this file is about failed log directories of a live broker. The broker works without them, and uses them
 // again only after a repair and a restart (KIP-112).
 
@@ -331,7 +366,11 @@ export const formatFailedLogDirs = (now: Survey, id: number): string | null => {
 
 const isSilentVoter = (now: Survey, id: number): boolean => {
   const view = getKraftView(now)
-  return view !== null && valueOr(view.voters, []).some((each) => each.id === id && isVoterActive(view, each) === false)
+  // A voter that kdr could not read is no reason for a restart.
+  return (
+    view !== null &&
+    valueOrSafeChoice(view.voters, []).some((each) => each.id === id && isVoterActive(view, each) === false)
+  )
 }
 
 /**

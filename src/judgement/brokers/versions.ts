@@ -2,7 +2,7 @@
 
 import { groupBy } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 
 /**
@@ -23,7 +23,7 @@ interface VersionGroup {
 
 /** Groups the brokers that answer by their version of Kafka, with the oldest version first. */
 export const groupBrokersByVersion = ({ brokers }: Survey): readonly VersionGroup[] => {
-  const versions = valueOr(brokers, []).flatMap(({ id, release }) => {
+  const versions = valueForDisplay(brokers, []).flatMap(({ id, release }) => {
     // `release` is undefined if kdr has not read it, and null if it is newer than those that kdr knows.
     if (release === undefined) return []
     return [{ id, version: release === null ? AFTER_KNOWN_RELEASES : (RELEASE_RANGES[release] ?? release) }]

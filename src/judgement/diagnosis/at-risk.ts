@@ -9,6 +9,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'
 import {
   formatPartition,
@@ -248,6 +249,7 @@ const explainLagWithoutCause = (survey: Survey, match: RuleResult, lagging: read
 
 /** Adds the cause of the lag and its repair to `match`, which is the finding that partitions are under-replicated. */
 const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult => {
+  if (!hasFacts(survey, 'lagging', 'partitions')) return match
   const lagging = explainLaggingReplicas(survey)
   if (lagging.length === 0) return match
   const withCause = lagging.filter(({ cause }) => cause !== 'unexplained')

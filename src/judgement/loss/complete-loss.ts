@@ -5,8 +5,9 @@
 import type { StepResolution } from '../../engine/step.ts'
 import { advise, adviseDoctor, asNext, formatGoneCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../model/contents.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOr, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
@@ -132,22 +133,26 @@ const listServingNodes = (now: Survey): ReadonlySet<string> => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.hasQuorum !== true) return new Set()
   const voters = quorum.value.members.filter(({ serves }) => serves === true).map(({ name }) => name)
-  const brokers = valueOr(now.brokers, []).flatMap(({ id, member: node }) =>
+  // A broker that kdr could not read does not count as serving.
+  const brokers = valueOrSafeChoice(now.brokers, []).flatMap(({ id, member: node }) =>
     node.known && isBrokerUp(now, id) ? [node.value] : [],
   )
   return new Set([...voters, ...brokers])
 }
 
-/** Returns a sign that an earlier run has rebuilt the existing cluster, or null if there is none. */
+/**
+ * Returns a sign that an earlier run has rebuilt the existing cluster, or null if kdr sees none. Without a sign, kdr
+ * refuses to build on that cluster.
+ */
 const findRebuildSign = (now: Survey): string | null => {
   // kdr sets `savedReplicas` on an application for as long as it keeps the application stopped.
-  const stoppedByKdr = valueOr(now.applications, []).filter((each) => each.savedReplicas !== null)
+  const stoppedByKdr = valueOrSafeChoice(now.applications, []).filter((each) => each.savedReplicas !== null)
   if (stoppedByKdr.length > 0) return `kdr still has ${joinTruncatedNames(stoppedByKdr)} stopped`
   const topics = now.contents.known ? [...now.contents.value.topics] : []
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))
   if (loading !== undefined) return `topic ${loading[0]} has the settings of a running restore`
 
-  const acls = now.rights.known ? [...valueOr(now.rights.value.acls, [])] : []
+  const acls = now.rights.known ? [...valueOrSafeChoice(now.rights.value.acls, [])] : []
   // A restore keeps clients out with DENY ACLs, and labels each of those with a marker ACL.
   if (acls.map(parseAclKey).some(isFenceMarker)) return 'it has the DENY ACLs of a running restore'
   const topicNames = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
@@ -218,7 +223,7 @@ const checkMetadataLeft = (
  * clusters on this platform. Where it cannot, it also cannot look for unused volumes, and its advice says so.
  */
 export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, builds = true): CompleteLossVerdict => {
-  if (!now.members.known) return dataUnseen(`the nodes could not be read: ${now.members.why}`, adviseDoctor())
+  if (!hasFacts(now, 'members')) return dataUnseen(explainUnread(now, 'members').unknown, adviseDoctor())
 
   const unusedVolumes = builds ? checkUnusedVolumes(now, declared) : null
   if (unusedVolumes !== null) return unusedVolumes

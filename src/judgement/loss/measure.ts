@@ -11,11 +11,11 @@ import { compact, unique } from '../../collections.ts'
 import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { isKnownFalse, valueOrSafeChoice } from '../../model/known.ts'
 import { addDoubt, buildLossFinding, type LossFinding } from '../../model/loss.ts'
-import { filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey, type TieredLog } from '../../model/survey.ts'
+import { findBrokerNode, type Survey, type TieredLog } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
 import { usesKraft } from '../quorum/identity.ts'
@@ -141,7 +141,7 @@ const addDiskDoubt = (
 
   const minIsr = getEffectiveMinIsr(table, row)
   // Failed machines need no doubt here, because `findDiskLoss` reports them.
-  if (Math.max(...damagedCounts) < valueOr(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
+  if (Math.max(...damagedCounts) < valueOrSafeChoice(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
   return {
     ...outcome,
     doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them`,
@@ -176,10 +176,13 @@ const buildServedThroughout = (
   now: Survey,
   { processes }: RecordLossBaseline,
 ): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
-  const neverRestarted = listSurveyedBrokerIds(now).filter((id) => {
-    const node = findBrokerNode(now, id)
-    return processes.some((before) => before.member === node?.name && node.uid.known && node.uid.value === before.uid)
-  })
+  // Without the brokers, none counts as having served, and the loss stays in doubt.
+  const neverRestarted = valueOrSafeChoice(now.brokers, [])
+    .map(({ id }) => id)
+    .filter((id) => {
+      const node = findBrokerNode(now, id)
+      return processes.some((before) => before.member === node?.name && node.uid.known && node.uid.value === before.uid)
+    })
   return (row, brokers) =>
     row.leader >= 0 &&
     brokers.some((id) => neverRestarted.includes(id) && (row.isr.includes(id) || !row.replicas.includes(id)))
@@ -206,13 +209,15 @@ const judgeUnexaminedLoss = (
   if (isrBaseline.topics.some(({ name }) => !isOwnTopic(name)))
     return doubt('none has had a leader since before the run')
 
-  const volumes = filterNodesByRole(now.members, 'broker').flatMap((node) => node.volumes)
+  if (!hasFacts(now, 'members', 'partitions')) return doubt(explainUnread(now, 'members', 'partitions').unknown)
+
+  const volumes = listNodesWithRole(now, 'broker').flatMap((node) => node.volumes)
   const evidence = toEvidence(volumes.length, 'disk')
   if (evidence === null || volumes.some(({ state }) => !state.known))
     return doubt('it saw no topic before the run, and could not read every disk')
 
   const isListedByCluster = (folder: string): boolean =>
-    !isStrayFolder(folder) && valueOr(now.partitions, null)?.topic(parseFolderTopic(folder) ?? '') !== undefined
+    !isStrayFolder(folder) && now.partitions.value.topic(parseFolderTopic(folder) ?? '') !== undefined
   const unlistedFolder = volumes
     .flatMap(({ partitionFolders = [] }) => partitionFolders)
     .find((folder) => !isListedByCluster(folder))

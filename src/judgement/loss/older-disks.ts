@@ -2,8 +2,8 @@
 // checkpoints, so only the partitions that it shares with other brokers can show that it lacks records. `listLedEpochs`
 // picks the epochs to ask today's leaders about, and `listOlderDisks` judges their answers.
 import { unique } from '../../collections.ts'
+import { listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { isOutOfService } from '../brokers/status.ts'
 import { listWitnesses } from './baseline.ts'
 import type { ReplicaComparison, ReplicaFacts } from './compare-replicas.ts'
@@ -26,15 +26,15 @@ interface LedEpoch {
  * although it could have been counted.
  */
 export const listLedEpochs = (
-  now: Survey,
+  now: SurveyWith<'brokers' | 'partitions'>,
   { disks }: ReplicaFacts,
   offline: readonly ReplicaComparison[],
 ): readonly LedEpoch[] => {
-  const running = listSurveyedBrokerIds(now).filter((id) => !isOutOfService(now, id))
+  const running = listAllBrokerIds(now).filter((id) => !isOutOfService(now, id))
   const witnesses = unique(offline.flatMap(listWitnesses)).filter((id) => !running.includes(id))
   if (witnesses.length === 0) return []
 
-  return listPartitionRows(now).flatMap(({ topic, partition, leader, leaderEpoch, replicas: [broker = -1] }) => {
+  return listAllPartitions(now).flatMap(({ topic, partition, leader, leaderEpoch, replicas: [broker = -1] }) => {
     const listing = witnesses.includes(broker) && running.includes(leader) ? disks.get(broker) : undefined
     const replica = listing?.known ? listing.value.replicas.get(formatPartition({ topic, partition })) : undefined
     // `epoch` is the latest epoch that the replica knows, and `written` is that of its last record. The epoch counts

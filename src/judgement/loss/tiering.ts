@@ -19,7 +19,7 @@ import {
 
 /** Whether the topic uses tiered storage. Returns undefined if kdr could not read its settings. */
 export const isTopicTiered = ({ partitions }: Survey, topic: string): boolean | undefined =>
-  valueOr(partitions, null)?.topic(topic)?.isTiered
+  partitions.known ? partitions.value.topic(topic)?.isTiered : undefined
 
 /**
  * Whether this copy lacks its leader epochs, and so would delete the remote segments as leader. If the topic's settings

@@ -2,7 +2,7 @@
 // cluster's state). A "link" is the connection over which one follower fetches from one leader. A single replica that
 // stands still does not prove that its link is broken: a fetcher serves its partitions in turn, and a throttled
 // follower pauses.
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { createStallDetector, findRow, type ReplicaStall } from './stalled-replicas.ts'
@@ -17,7 +17,7 @@ export const createLinkWatch = () => {
   const linksWithProgress = new Set<string>()
 
   return (now: Survey): ((follower: number, leader: number) => boolean) => {
-    for (const { partition, broker, end } of valueOr(now.lagging, [])) {
+    for (const { partition, broker, end } of valueOrSafeChoice(now.lagging, [])) {
       const leader = findRow(now, parsePartition(partition))?.leader ?? -1
       const key = `${partition} ${broker} ${leader}`
       const previousEnd = watched.get(key)?.end ?? null

@@ -1,7 +1,8 @@
 // Plans the moves of replicas or leadership: away from lost brokers, off a full disk, and back to the preferred leader.
 // The input is a survey, which is one reading of the cluster's state.
 import { compact } from '../../collections.ts'
-import { isKnownTrue, known, valueOr } from '../../model/known.ts'
+import { listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { isKnownTrue, known, valueOrSafeChoice } from '../../model/known.ts'
 import {
   formatPartition,
   getEffectiveMinIsr,
@@ -9,14 +10,7 @@ import {
   type PartitionRow,
   PartitionTable,
 } from '../../model/partitions.ts'
-import {
-  findBrokerById,
-  findBrokerNode,
-  listPartitionRows,
-  listSurveyedBrokerIds,
-  type Survey,
-  type SurveyedBroker,
-} from '../../model/survey.ts'
+import { findBrokerById, findBrokerNode, type Survey, type SurveyedBroker } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PartitionSize } from '../../ports/platform.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../brokers/classify-failure.ts'
@@ -40,7 +34,8 @@ interface ReassignmentPlan {
 
 /** Kafka gives no new replica to a broker whose working log directories are all cordoned (KIP-1066). */
 export const isBrokerCordoned = ({ logDirs }: SurveyedBroker): boolean => {
-  const working = valueOr(logDirs, []).filter(({ error }) => error === null)
+  // If the directories are unread, kdr may try this broker: Kafka itself refuses a cordoned one.
+  const working = valueOrSafeChoice(logDirs, []).filter(({ error }) => error === null)
   return working.length > 0 && working.every(({ isCordoned }) => isCordoned)
 }
 
@@ -91,13 +86,13 @@ const replaceLostReplicas = (
  * because they have no leader to copy from or keep a replica on such a broker.
  */
 export const listRunningMovesAway = (
-  { partitions, reassigning }: Survey,
+  { partitions, reassigning }: SurveyWith<'partitions' | 'reassigning'>,
   gone: readonly number[],
 ): readonly ReplicaMove[] =>
-  valueOr(reassigning, []).flatMap((each) => {
+  reassigning.value.flatMap((each) => {
     const after = getTargetReplicas(each)
     const leaves = each.removing.some((id) => gone.includes(id)) && !after.some((id) => gone.includes(id))
-    const hasLeader = partitions.known && (partitions.value.find(each)?.leader ?? -1) >= 0
+    const hasLeader = (partitions.value.find(each)?.leader ?? -1) >= 0
     return leaves && hasLeader ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
 
@@ -106,16 +101,18 @@ const describeTooFewLeft = (replicas: number, minIsr: number): string =>
 
 /**
  * Plans new brokers for the replicas of brokers that will not come back. The plan respects racks, and never leaves
- * fewer replicas than min.insync.replicas needs. Partitions that are already moving away are not planned again. The
- * plan is also empty if the partitions could not be read, so check `partitions.known` first.
+ * fewer replicas than min.insync.replicas needs. Partitions that are already moving away are not planned again.
  */
-export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
-  const brokers = valueOr(now.brokers, [])
+export const planReassignment = (
+  now: SurveyWith<'brokers' | 'partitions' | 'reassigning'>,
+  gone: readonly number[],
+): ReassignmentPlan => {
+  const brokers = now.brokers.value
   const live = brokers
     .filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id))
     .filter((broker) => !isBrokerCordoned(broker))
-  const rows = listPartitionRows(now)
-  const table = valueOr(now.partitions, null)
+  const rows = listAllPartitions(now)
+  const table = now.partitions.value
   const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
   const placement: ReplicaPlacement = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), load }
   const moves: ReplicaMove[] = []
@@ -132,8 +129,8 @@ export const planReassignment = (now: Survey, gone: readonly number[]): Reassign
       continue
     }
     const after = replaceLostReplicas(placement, row, gone)
-    const minIsr = table === null ? null : getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
-    if (minIsr?.known !== true) stuck.push({ name, because: 'min.insync.replicas could not be read' })
+    const minIsr = getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
+    if (!minIsr.known) stuck.push({ name, because: 'min.insync.replicas could not be read' })
     else if (after.length < Math.max(1, minIsr.value))
       stuck.push({ name, because: describeTooFewLeft(after.length, minIsr.value) })
     else moves.push({ topic: row.topic, partition: row.partition, before: row.replicas, after })
@@ -217,13 +214,13 @@ const excludeIfFull = (
  * space, their size is not known, or no other broker can take a replica.
  */
 export const planMovesOffFullDisk = (
-  now: Survey,
+  now: SurveyWith<'brokers' | 'partitions' | 'reassigning'>,
   broker: number,
   sizes: readonly PartitionSize[],
   share: number,
 ): readonly ReplicaMove[] => {
   const bytesToFreeByPath = new Map(findOverfullDisks(now, broker, share))
-  if (bytesToFreeByPath.size === 0 || !now.partitions.known || !now.brokers.known || !now.reassigning.known) return []
+  if (bytesToFreeByPath.size === 0) return []
   const table = now.partitions.value
   const brokers = now.brokers.value
   const moving = new Set(now.reassigning.value.map(formatPartition))
@@ -286,8 +283,8 @@ export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): b
 }
 
 /** Serving brokers that need disk space: those with a full disk, else those with one that is nearly full. */
-export const listServingWithFullDisk = (now: Survey, diskUsed: number): readonly number[] => {
-  const serving = listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id))
+export const listServingWithFullDisk = (now: SurveyWith<'brokers'>, diskUsed: number): readonly number[] => {
+  const serving = listAllBrokerIds(now).filter((id) => isBrokerUp(now, id))
   const full = serving.filter((id) => isServingWithoutLogDir(now, id) || describeFullDisk(now, id) !== null)
   return full.length > 0 ? full : serving.filter((id) => needsDiskSpace(now, id, diskUsed))
 }
@@ -304,12 +301,9 @@ export const needsPreferredElection = (row: PartitionRow, broker?: number): bool
   return row.leader >= 0 && row.leader !== preferred && row.isr.includes(preferred)
 }
 
-/**
- * Lists the partitions that need a preferred leader election: all of them, or those that prefer `broker`. The list is
- * also empty if the partitions could not be read, so check `survey.partitions.known` first.
- */
-export const listNonPreferredLeaders = (survey: Survey, broker?: number): readonly TopicPartition[] =>
-  listPartitionRows(survey)
+/** Lists the partitions that need a preferred leader election: all of them, or those that prefer `broker`. */
+export const listNonPreferredLeaders = (survey: SurveyWith<'partitions'>, broker?: number): readonly TopicPartition[] =>
+  listAllPartitions(survey)
     .filter((row) => needsPreferredElection(row, broker))
     .map(({ topic, partition }) => ({ topic, partition }))
 

@@ -4,9 +4,11 @@
 //
 // A replica is "whole" if it lacks no record of any other replica. A broker is "eligible" if Kafka may elect it.
 // `isStopped` tells whether a broker is stopped and stays so, which a copy needs at both ends.
-import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, parsePodOrdinal } from '../../model/node.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+
+import { listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { isKnownAs, isKnownFalse, valueOrSafeChoice } from '../../model/known.ts'
+import { type ClusterNode, parsePodOrdinal } from '../../model/node.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isBrokerUp } from '../brokers/status.ts'
 import { getDiskFitness } from '../guards/partitions.ts'
 import {
@@ -78,7 +80,8 @@ const listPossibleCopies = (now: Survey, compared: ReplicaComparison, isStopped:
  */
 const isStartedAlong = (now: Survey, broker: number, started: readonly number[]): boolean => {
   const getStatefulSet = (node: ClusterNode | undefined) => {
-    const workload = node === undefined ? null : valueOr(node.workload, null)
+    // The guard of the start checks every pod that starts along, so a copy that is not planned loses nothing.
+    const workload = node === undefined ? null : valueOrSafeChoice(node.workload, null)
     return workload?.kind === 'StatefulSet' ? workload.name : null
   }
   const ownNode = findBrokerNode(now, broker)
@@ -93,12 +96,12 @@ const isStartedAlong = (now: Survey, broker: number, started: readonly number[])
 
 /** Plans the copies that this start order needs. Each partition is copied only to the brokers that start first. */
 export const planCopiesForOrder = (
-  now: Survey,
+  now: SurveyWith<'brokers'>,
   compared: readonly ReplicaComparison[],
   order: readonly number[],
   isStopped = staysStopped,
 ): readonly PlannedReplicaCopy[] => {
-  const ids = listSurveyedBrokerIds(now)
+  const ids = listAllBrokerIds(now)
   const live = new Set(ids.filter((id) => isBrokerUp(now, id)))
   const copies: PlannedReplicaCopy[] = []
   const completed = new Set<string>()
@@ -118,14 +121,15 @@ export const planCopiesForOrder = (
  * Lists the brokers that will be running at the moment when the quorum comes back. `lateNodes` are the nodes that
  * should start later. A voter among them can wait only if the other voters make a majority without it.
  */
-const listEarlyBrokers = (now: Survey, lateNodes: readonly string[]): readonly number[] => {
-  const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
+const listEarlyBrokers = (now: SurveyWith<'brokers'>, lateNodes: readonly string[]): readonly number[] => {
+  // If the quorum is unread, no voter can wait.
+  const { members = [], majority = 0 } = valueOrSafeChoice(getQuorumStatus(now), null) ?? {}
   const voters = members.filter(({ disk }) => disk === 'intact').map(({ name }) => name)
   const votersThatCanWait = lateNodes
     .filter((name) => voters.includes(name))
     .reverse()
     .slice(0, Math.max(0, voters.length - majority))
-  const ids = listSurveyedBrokerIds(now)
+  const ids = listAllBrokerIds(now)
   const early = ids.filter((id) => {
     const node = findBrokerNode(now, id)
     return (
@@ -140,7 +144,7 @@ const listEarlyBrokers = (now: Survey, lateNodes: readonly string[]): readonly n
  * that lacks records cannot wait for the quorum, every replica gets the whole log. Otherwise nothing is copied.
  */
 export const planCopiesBeforeQuorum = (
-  now: Survey,
+  now: SurveyWith<'brokers'>,
   compared: readonly ReplicaComparison[],
   lateNodes: readonly string[],
   isStopped = staysStopped,
@@ -153,9 +157,13 @@ export const planCopiesBeforeQuorum = (
 /** Whether no broker accepts connections, so that stopping one takes nothing from clients. */
 export const isEveryBrokerSilent = ({ members, brokers }: Survey): boolean =>
   members.known &&
-  filterNodesByRole(members, 'broker').every(
-    ({ name, state }) =>
-      isKnownAs(state, 'stopped') ||
-      isKnownAs(state, 'pending') ||
-      valueOr(brokers, []).some(({ member, reachable }) => isKnownAs(member, name) && isKnownFalse(reachable)),
-  )
+  members.value
+    .filter(({ roles }) => roles.includes('broker'))
+    .every(
+      ({ name, state }) =>
+        isKnownAs(state, 'stopped') ||
+        isKnownAs(state, 'pending') ||
+        valueOrSafeChoice(brokers, []).some(
+          ({ member, reachable }) => isKnownAs(member, name) && isKnownFalse(reachable),
+        ),
+    )

@@ -11,6 +11,7 @@
 // 3. It deletes one copy first, and no other until that one receives records, which proves that its link works. Each
 //    further link is tried with one copy too.
 import { compact, groupBy, unique } from '../../collections.ts'
+import { hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -144,7 +145,7 @@ const limitDeletions = (
   earlierRefetches: readonly ReplicaRefetch[],
   liftedTopics: ReadonlySet<string>,
 ): Pick<ReplicaRepairPlan, 'refetches' | 'postponed'> => {
-  if (wanted.length === 0) return { refetches: [], postponed: 0 }
+  if (wanted.length === 0 || !hasFacts(now, 'lagging', 'partitions')) return { refetches: [], postponed: 0 }
   const lagging = explainLaggingReplicas(now)
   const byReplica = new Map(lagging.map((stall) => [toReplicaKey(stall), stall]))
   if (!earlierRefetches.every((refetch) => hasReceivedRecords(now, refetch, byReplica)))
@@ -224,7 +225,7 @@ interface DeletionCheck {
 }
 
 /** Returns a function that checks whether a planned deletion is still justified in the cluster's newer state `now`. */
-export const createDeletionCheck = (now: Survey) => {
+export const createDeletionCheck = (now: SurveyWith<'brokers' | 'lagging' | 'partitions'>) => {
   const lagging = explainLaggingReplicas(now)
   const listStalledOnLink = indexStalledLinks(now, lagging)
   const replicasByCause = {

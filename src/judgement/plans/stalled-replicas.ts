@@ -11,16 +11,11 @@ import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import type { StepProgress } from '../../engine/step.ts'
 import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { valueOr } from '../../model/known.ts'
+import { hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { isCleanerEvent, type ReplicaLogEvent } from '../../model/node.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
-import {
-  findBrokerNode,
-  type LaggingReplica,
-  listSurveyedBrokerIds,
-  type ReplicationThrottle,
-  type Survey,
-} from '../../model/survey.ts'
+import { findBrokerNode, type LaggingReplica, type ReplicationThrottle, type Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { formatBytes, formatDuration, type Instant, MIB, type Millis, minutes, seconds } from '../../units.ts'
 import { isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
@@ -95,13 +90,14 @@ export const listOtherCopies = (
 ): readonly number[] => replicas.filter((id) => isr.includes(id) && !except.includes(id) && isBrokerUp(now, id))
 
 export const findRow = ({ partitions }: Survey, partition: TopicPartition): PartitionRow | undefined =>
-  valueOr(partitions, null)?.find(partition)
+  partitions.known ? partitions.value.find(partition) : undefined
 
 export const toReplicaKey = ({ row, broker }: Pick<ReplicaStall, 'row' | 'broker'>): string =>
   `${formatPartition(row)} ${broker}`
 
+/** Only the advice depends on this list: a guard refuses to change replicas while the reassignments are unread. */
 const listReassigningPartitions = ({ reassigning }: Survey): ReadonlySet<string> =>
-  new Set(valueOr(reassigning, []).map(formatPartition))
+  new Set(valueForDisplay(reassigning, []).map(formatPartition))
 
 /**
  * The advice for a partition that is being reassigned. kdr does not repair such a partition itself: its repair is a new
@@ -229,7 +225,8 @@ export const mayBeCutOff = ({ cause }: ReplicaStall): boolean => cause === 'unex
  */
 export const indexStalledLinks = (now: Survey, lagging: readonly ReplicaStall[]) => {
   const adding = new Set(
-    valueOr(now.reassigning, []).flatMap((move) => move.adding.map((id) => `${formatPartition(move)} ${id}`)),
+    // If the reassignments are unread, every stalled replica counts against its link.
+    valueOrSafeChoice(now.reassigning, []).flatMap((move) => move.adding.map((id) => `${formatPartition(move)} ${id}`)),
   )
   const isBeingFilled = (stall: ReplicaStall) => adding.has(toReplicaKey(stall)) && (stall.end ?? 0) > 0
   const byLink = groupBy(
@@ -273,11 +270,11 @@ const withholdDeletions = (now: Survey, lagging: readonly ReplicaStall[]): reado
  * Lists every replica on a running broker that is outside the ISR, with its cause. Brokers with a failed log directory
  * are left out, because their disk has to be repaired instead.
  */
-export const explainLaggingReplicas = (now: Survey): readonly ReplicaStall[] => {
-  if (valueOr(now.lagging, []).length === 0) return []
+export const explainLaggingReplicas = (now: SurveyWith<'lagging' | 'partitions'>): readonly ReplicaStall[] => {
+  if (now.lagging.value.length === 0) return []
 
   const moving = listReassigningPartitions(now)
-  const lagging = [...groupBy(valueOr(now.lagging, []), ({ broker }) => broker)].flatMap(([broker, replicas]) => {
+  const lagging = [...groupBy(now.lagging.value, ({ broker }) => broker)].flatMap(([broker, replicas]) => {
     if (listFailedLogDirs(now, broker).length > 0) return []
     const events = new Map(
       listEvents(now, broker).flatMap((each) => (isCleanerEvent(each) ? [] : [[each.partition, each]])),
@@ -293,8 +290,8 @@ export const explainLaggingReplicas = (now: Survey): readonly ReplicaStall[] => 
 }
 
 /** Lists the copies that the log cleaner skips from now on. They grow until the disk is full. */
-export const listUncleanableReplicas = (now: Survey): readonly ReplicaStall[] => {
-  const uncleanable = listSurveyedBrokerIds(now).flatMap((broker) =>
+export const listUncleanableReplicas = (now: SurveyWith<'brokers' | 'partitions'>): readonly ReplicaStall[] => {
+  const uncleanable = listAllBrokerIds(now).flatMap((broker) =>
     listEvents(now, broker).flatMap((event) => {
       const row = event.kind === 'uncleanable' ? findRow(now, parsePartition(event.partition ?? '')) : undefined
       return row?.replicas.includes(broker) === true ? [{ broker, event, row }] : []
@@ -324,8 +321,8 @@ export const listUncleanableReplicas = (now: Survey): readonly ReplicaStall[] =>
 type DeadCleaner = Pick<ReplicaStall, 'broker' | 'because' | 'instead'>
 
 /** Lists the brokers whose log cleaner has died. A restart repairs that, unless the cleaner has died repeatedly. */
-export const listDeadCleaners = (now: Survey): readonly DeadCleaner[] =>
-  listSurveyedBrokerIds(now).flatMap((broker) => {
+export const listDeadCleaners = (now: SurveyWith<'brokers'>): readonly DeadCleaner[] =>
+  listAllBrokerIds(now).flatMap((broker) => {
     const event = listEvents(now, broker).find(({ kind }) => kind === 'cleaner-died')
     if (event === undefined) return []
     const died = `the log cleaner of broker ${broker} has died${event.repeated ? ' again' : ''}${quoteError(event)}`
@@ -365,10 +362,10 @@ const THROTTLED_FETCH_BYTES = 20 * MIB
  */
 const createProgressTimer = (timeout: Millis) => {
   let lastChanges = new Map<string, { readonly end: number | null; readonly since: Instant }>()
-  return ({ lagging, takenAt }: Survey): ReadonlyMap<string, Millis> => {
+  return ({ lagging, takenAt }: SurveyWith<'lagging'>): ReadonlyMap<string, Millis> => {
     const [previousChanges, timedOut] = [lastChanges, new Map<string, Millis>()]
     lastChanges = new Map()
-    for (const { partition, broker, end, refusal, throttledTo } of valueOr(lagging, [])) {
+    for (const { partition, broker, end, refusal, throttledTo } of lagging.value) {
       // Without an answer of the broker, kdr cannot tell whether the replica copies.
       if (end === null && refusal === undefined) continue
       const key = `${partition} ${broker}`
@@ -416,7 +413,10 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
     // sample.
     if (lastResult?.lagging === now.lagging) return lastResult.stalls
 
-    const sample = takeStallSample(now, valueOr(now.lagging, []))
+    // A survey without the lag is no sample either. It begins no repair, and the wait goes on.
+    if (!hasFacts(now, 'lagging', 'partitions')) return []
+
+    const sample = takeStallSample(now, now.lagging.value)
     // For each timeout, find the newest sample that is at least that old. Older samples are no longer needed.
     const [slowSample, hopelessSample] = [STALL_TIMEOUT_MS.slow, STALL_TIMEOUT_MS.hopeless].map((age) =>
       samples.findLast(({ at }) => sample.at - at >= age),
@@ -500,7 +500,8 @@ export const reportStalls = (
   const detail = joinAdvice(compact([progress.detail, describeFindings(hopelessFirst), advice]), '; ')
 
   const givenUp = stalls.filter((stall) => isHopeless(stall) || stall.timedOutAfter !== undefined)
-  if (givenUp.length < explainLaggingReplicas(now).filter(isAwaited).length) return { ...progress, detail }
+  if (!hasFacts(now, 'lagging', 'partitions') || givenUp.length < explainLaggingReplicas(now).filter(isAwaited).length)
+    return { ...progress, detail }
   const [timeout, [first]] = [explainTimeout(now, stalls), hopeless]
   if (timeout !== null || first === undefined) return { ...progress, detail, ...timeout }
   const instead = first.instead ?? `kdr has no further repair: read the log of broker ${first.broker}`
@@ -514,12 +515,14 @@ export interface ThrottleRemoval extends Pick<ReplicationThrottle, 'type' | 'nam
 
 /**
  * Plans the removal of the throttles that no running reassignment needs, from these topics, or from all if `topics` is
- * null. The brokers' rates are removed only together with the last list of throttled replicas. Check `throttles.known`
- * and `reassigning.known` first.
+ * null. The brokers' rates are removed only together with the last list of throttled replicas.
  */
-export const planThrottleRemoval = (now: Survey, topics: readonly string[] | null): readonly ThrottleRemoval[] => {
-  const movesByTopic = groupBy(valueOr(now.reassigning, []), ({ topic }) => topic)
-  const throttles = valueOr(now.throttles, [])
+export const planThrottleRemoval = (
+  now: SurveyWith<'throttles' | 'reassigning'>,
+  topics: readonly string[] | null,
+): readonly ThrottleRemoval[] => {
+  const movesByTopic = groupBy(now.reassigning.value, ({ topic }) => topic)
+  const throttles = now.throttles.value
   const isChosen = (name: string) => topics === null || topics.includes(name)
   const topicThrottles = throttles.filter(({ type }) => type === 'topic')
 

@@ -3,14 +3,15 @@
 // on the disks. `planStartOrder` describes the algorithm.
 import { compact } from '../../collections.ts'
 import { advise, type Message } from '../../model/advice.ts'
-import { isKnownFalse, valueOr } from '../../model/known.ts'
+import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse, valueOrSafeChoice } from '../../model/known.ts'
 import {
   findCrashedLastLeader,
   formatPartition,
   listElectableReplicas,
   type PartitionRow,
 } from '../../model/partitions.ts'
-import { findBrokerNode, listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
 import { findConnectionFailure, isBrokerUp } from '../brokers/status.ts'
@@ -35,7 +36,8 @@ const SESSION_TIMEOUT_SETTINGS = {
 export const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
   const { key, otherwise: defaultTimeout } =
     SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
-  const timeouts = valueOr(nodes, []).flatMap(({ configured }) =>
+  // This is only the length of a wait, after which kdr reads the registration itself.
+  const timeouts = valueOrSafeChoice(nodes, []).flatMap(({ configured }) =>
     configured?.known === true ? Number(configured.value[key]) : [],
   )
   return Math.max(defaultTimeout, ...timeouts.filter((timeout) => Number.isFinite(timeout)))
@@ -186,8 +188,12 @@ const explainStart = (state: StartOrderState, broker: number): string => {
  * after another broker of the last known ISR. Partitions whose only replica is proven lost are left out, because the
  * safety check at the start asks the operator about them.
  */
-const listEndangered = ({ survey, live }: StartOrderState, broker: number): readonly string[] =>
-  listPartitionRows(survey)
+const listEndangered = (
+  survey: SurveyWith<'partitions'>,
+  live: ReadonlySet<number>,
+  broker: number,
+): readonly string[] =>
+  listAllPartitions(survey)
     .filter(
       ({ replicas }) => replicas.includes(broker) && !(replicas.length === 1 && isDataProvenLost(survey, broker, [])),
     )
@@ -225,12 +231,13 @@ const explainLateRestart = (survey: Survey, broker: number, dead: readonly numbe
  * disks, if kdr has read them.
  */
 export const planStartOrder = (
-  survey: Survey,
+  survey: SurveyWith<'brokers'>,
   dead: readonly number[],
   riskyStarts: 'postpone' | 'too',
   compared: readonly ReplicaComparison[] = [],
 ): BrokerStartOrder => {
-  const leaderless = listPartitionRows(survey)
+  // While no broker runs, the partitions may be unreadable. The order then says so, and the guards hold each start.
+  const leaderless = [...(valueOrSafeChoice(survey.partitions, null)?.rows() ?? [])]
     .filter(({ leader }) => leader < 0)
     .map((row) => ({
       name: formatPartition(row),
@@ -243,7 +250,7 @@ export const planStartOrder = (
   const state: StartOrderState = {
     survey,
     leaderless,
-    live: new Set(listSurveyedBrokerIds(survey).filter((id) => !dead.includes(id) && isBrokerUp(survey, id))),
+    live: new Set(listAllBrokerIds(survey).filter((id) => !dead.includes(id) && isBrokerUp(survey, id))),
     uneven: compared.filter(({ behind }) => behind.length > 0),
   }
   const order: PlannedBrokerStart[] = []
@@ -274,15 +281,17 @@ export const planStartOrder = (
   }
 
   for (const broker of [...startable].filter((id) => !withIntactDisks.includes(id)).sort((a, b) => a - b)) {
-    const names = listEndangered(state, broker)
+    const names = hasFacts(survey, 'partitions') ? listEndangered(survey, state.live, broker) : null
     const disk = 'its disk may have lost the data'
-    const risk =
-      `it is the only one left of the last known ISR of ${joinTruncated(names)}: ` +
-      'it would lead with an empty log (G2)'
+
     if (riskyStarts === 'postpone') postponed.push({ broker, because: `${disk}: it starts last, when the others lead` })
+    else if (names === null) order.push({ broker, because: `${disk}: ${explainStart(state, broker)}` })
     else if (names.length === 0)
       order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
-    else postponed.push({ broker, because: `${disk}, and ${risk}` })
+    else {
+      const risk = `it is the only one left of the last known ISR of ${joinTruncated(names)}`
+      postponed.push({ broker, because: `${disk}, and ${risk}: it would lead with an empty log (G2)` })
+    }
   }
 
   const postponedOrOrder = riskyStarts === 'postpone' ? postponed : order
@@ -295,8 +304,10 @@ export const planStartOrder = (
  * replica of their leaderless partitions is up to take over.
  */
 export const listWaitingBrokers = (survey: Survey): readonly number[] => {
-  const down = listSurveyedBrokerIds(survey).filter((id) => !isBrokerUp(survey, id))
-  const leaderless = listPartitionRows(survey).filter(({ leader }) => leader < 0)
+  // Without these facts, another run may help every broker.
+  if (!hasFacts(survey, 'brokers', 'partitions')) return []
+  const down = listAllBrokerIds(survey).filter((id) => !isBrokerUp(survey, id))
+  const leaderless = listAllPartitions(survey).filter(({ leader }) => leader < 0)
   return planStartOrder(survey, down, 'too').held.flatMap(({ broker }) => {
     const leaderlessOnBroker = leaderless.filter(({ replicas }) => replicas.includes(broker))
     return leaderlessOnBroker.length > 0 &&

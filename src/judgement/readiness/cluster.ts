@@ -4,6 +4,7 @@ import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isKnownTrue, type Known, mapKnown, valueOr } from '../../model/known.ts'
 import {
@@ -305,8 +306,8 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
 }
 
 const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer => {
-  for (const part of [survey.throttles, survey.reassigning])
-    if (!part.known) return unknownReadiness(part.why, null, 'low')
+  if (!hasFacts(survey, 'throttles', 'reassigning'))
+    return unknownReadiness(explainUnread(survey, 'throttles', 'reassigning').unknown, null, 'low')
   const removals = planThrottleRemoval(survey, null)
   if (removals.length === 0)
     return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')

@@ -11,8 +11,9 @@ import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judg
 import { KEEP_FULL_BROKER_RUNNING, KEEP_SEGMENTS } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise } from '../../model/advice.ts'
+import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { known } from '../../model/known.ts'
-import { findBrokerNode, listSurveyedBrokerIds } from '../../model/survey.ts'
+import { findBrokerNode } from '../../model/survey.ts'
 import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectNode } from '../../survey/projection.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
@@ -87,8 +88,9 @@ export const diskFullScenario: Scenario = {
   // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if `broker`, or
   // else the first broker, were down with a full disk.
   example: (now, broker) => {
+    if (!hasFacts(now, 'brokers')) return null
     const withBrokerDown = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
-    const id = broker ?? listSurveyedBrokerIds(now)[0]
+    const id = broker ?? listAllBrokerIds(now)[0]
     const node = id === undefined ? undefined : findBrokerNode(now, id)
     if (withBrokerDown === null || node === undefined) return null
     const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))

@@ -25,7 +25,8 @@ import {
 import type { ScenarioDecision } from '../../judgement/diagnosis/table.ts'
 import { KEEP_FAILED_DISKS, KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { hasUninspectedDisks } from '../../model/node.ts'
 import { resolveBrokerOutage } from '../../steps/brokers/outage.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -92,7 +93,8 @@ const severalBrokersDownRule: DiagnosisRule = {
  * the recovery first mounts such disks and reads the ids.
  */
 const decideOnOutage: ScenarioDecision = (now, diagnosis) =>
-  filterNodesByRole(now.members, 'broker').some((node) => !node.id.known && hasUninspectedDisks(node))
+  hasFacts(now, 'members') &&
+  listNodesWithRole(now, 'broker').some((node) => !node.id.known && hasUninspectedDisks(node))
     ? { unknown: 'kdr has not looked at the disks yet' }
     : resolveBrokerOutage(now, diagnosis, [])
 

@@ -11,6 +11,7 @@ import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judg
 import { KEEP_FILES_OF_RUNNING_BROKERS } from '../../judgement/diagnosis/warnings.ts'
 import { sortIds } from '../../judgement/findings.ts'
 import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -29,6 +30,8 @@ const stoppedCleanerRule: DiagnosisRule = {
   doNot: [KEEP_FILES_OF_RUNNING_BROKERS],
   evaluate: ({ survey, status }) => {
     if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
+    // The rules for outages report unread brokers and partitions.
+    if (!hasFacts(survey, 'brokers', 'partitions')) return RULE_NOT_APPLICABLE
     const findings = [...listDeadCleaners(survey), ...listUncleanableReplicas(survey)]
     // A finding's `instead` is advice for a repair by hand, so kdr can repair those without one. They are named first.
     const curable = findings.filter(({ instead }) => instead === null)

@@ -15,7 +15,8 @@ import {
   listUncleanableReplicas,
 } from '../../judgement/plans/stalled-replicas.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
-import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
+import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
+import type { OpenTransaction, Survey } from '../../model/survey.ts'
 import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
 import { plural } from '../../units.ts'
 
@@ -37,8 +38,8 @@ export const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction,
 export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResolution<StuckPartitions> => {
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
-  for (const part of [now.members, now.brokers, now.partitions, now.lagging])
-    if (!part.known) return { unknown: `the cluster could not be read: ${part.why}`, hint: adviseOnUnknown(part) }
+  const needed = ['members', 'brokers', 'partitions', 'lagging'] as const
+  if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
 
   const [hanging, lagging] = [listProvenHanging(now), explainLaggingReplicas(now)]
   const findings = [
@@ -52,7 +53,7 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
     findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,
   ]).join('; ')
 
-  const brokers = listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id))
+  const brokers = listAllBrokerIds(now).filter((id) => isBrokerUp(now, id))
   if (because !== '') return { target: { brokers, because } }
 
   if (!now.transactions.known)

@@ -4,6 +4,7 @@
 // A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
 // list, and its `value()` gives the result. A survey is one reading of the cluster's state.
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { findMissedFact } from '../../judgement/brokers/status.ts'
 import {
   describeHangingTransactions,
   listHangingTransactions,
@@ -14,7 +15,8 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
 import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
 import { kdr } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { OpenTransaction, Survey } from '../../model/survey.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
@@ -73,7 +75,10 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
     why: 'kdr looks twice: a transaction that is just ending looks like a hanging one.',
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
-      const suspects = listProvenHanging(await world.survey())
+      const first = await world.survey()
+      const missed = findMissedFact(first, 'transactions')
+      if (missed !== null) return missed
+      const suspects = listProvenHanging(first)
       if (suspects.length === 0) return { target: { transactions: [] } }
       await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
       const now = await world.survey()
@@ -85,7 +90,7 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       // not known.
       const queries = hanging.map(({ partition }) => {
         const at = parsePartition(partition)
-        return { ...at, epoch: (valueOr(now.partitions, null)?.find(at)?.leaderEpoch ?? -1) - 1 }
+        return { ...at, epoch: (valueOrSafeChoice(now.partitions, null)?.find(at)?.leaderEpoch ?? -1) - 1 }
       })
       // A dry run's prediction of the cluster cannot be queried.
       const asked = isProjected(now) ? [] : queries.filter(({ epoch }) => epoch >= 0)
@@ -183,13 +188,15 @@ const requireCleanersWork = (): Step =>
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members', 'brokers', 'partitions'))
+        return explainUnread(now, 'members', 'brokers', 'partitions')
       const stopped = [...listDeadCleaners(now), ...listUncleanableReplicas(now)]
       // A dry run cannot predict what the brokers will log after the repairs. So it counts only the problems that kdr
       // cannot repair, which are those with advice for the operator (`instead`).
       const remaining = isProjected(now) ? stopped.filter(({ instead }) => instead !== null) : stopped
       const [first] = remaining
       if (first !== undefined) return { blocked: describeFindings(remaining), hint: first.instead ?? kdr('diagnose') }
-      const readLogCount = valueOr(now.members, []).filter(({ replicaEvents }) => replicaEvents !== undefined).length
+      const readLogCount = now.members.value.filter(({ replicaEvents }) => replicaEvents !== undefined).length
       if (readLogCount === 0) return { nothing: 'not checked: kdr could not read the log of any broker' }
       return { target: `the last lines of ${plural(readLogCount, 'broker')} show none` }
     },

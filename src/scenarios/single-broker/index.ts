@@ -28,9 +28,8 @@ import {
 } from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
 import { isDataProvenLost } from '../../judgement/plans/unclean-election.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
-import { listPartitionRows } from '../../model/survey.ts'
 import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes, plural } from '../../units.ts'
@@ -55,7 +54,10 @@ export const oneBrokerDownRule: DiagnosisRule = {
       return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
 
     // Exactly one broker is down. Name the partitions that have no leader without it.
-    const leaderless = listPartitionRows(facts.survey).filter((row) => row.leader < 0)
+    // If the partitions are unread, the broker is down all the same, and the guards of its start need them.
+    const leaderless = [...(valueOrSafeChoice(facts.survey.partitions, null)?.rows() ?? [])].filter(
+      (row) => row.leader < 0,
+    )
     const hasLeaderless = leaderless.length > 0
     const leaderlessSentence = hasLeaderless
       ? `. ${plural(leaderless.length, 'partition has', 'partitions have')} no leader ` +
@@ -92,7 +94,8 @@ const flappingBrokerRule: DiagnosisRule = {
   serves: true,
   doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
   evaluate: ({ survey, status }) => {
-    const broker = valueOr(survey.brokers, []).find(({ flaps }) => flaps !== undefined)
+    if (!survey.brokers.known) return RULE_NOT_APPLICABLE
+    const broker = survey.brokers.value.find(({ flaps }) => flaps !== undefined)
     if (broker?.flaps === undefined || [...status.values()].some((each) => each.status !== 'up'))
       return RULE_NOT_APPLICABLE
     const match = ruleMatches('at-risk', broker.flaps.because, 'logs', [broker.id])

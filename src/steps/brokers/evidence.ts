@@ -10,11 +10,13 @@ import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
+import { findMissedFact } from '../../judgement/brokers/status.ts'
 import { advise, joinAdvice, type Message, spellCommands, uniqueMessages } from '../../model/advice.ts'
-import { mapKnown, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { adviseToolPause, type ManagingTool } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { type LogEndOffsets, listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { LogEndOffsets, Survey } from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -193,15 +195,18 @@ const SNAPSHOT_LOG_LINES = 2000
 
 const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
   Object.fromEntries(
-    [...valueOr(logs, [])].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0),
+    // A partition without a recorded end has no upper limit for its loss.
+    [...valueOrSafeChoice(logs, [])].filter(
+      ([, { highWatermark, local }]) => highWatermark !== null || local.length > 0,
+    ),
   )
 
 const describeNodeOwner = (tool: ManagingTool): string =>
   `${tool.name} manages these nodes${tool.pause === null ? '' : `; to ${adviseToolPause(tool)}`}`
 
 /** Returns warnings about the settings and tools that would delete data or undo the recovery. */
-const listRecoveryWarnings = (now: Survey): readonly Message[] => {
-  const warnings = valueOr(now.members, []).flatMap(({ workload, owner, operator }) =>
+const listRecoveryWarnings = (now: SurveyWith<'members'>): readonly Message[] => {
+  const warnings = now.members.value.flatMap(({ workload, owner, operator }) =>
     compact([
       workload.known &&
         workload.value?.deletesClaims.whenScaled === true &&
@@ -215,12 +220,16 @@ const listRecoveryWarnings = (now: Survey): readonly Message[] => {
 }
 
 const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends'], selection: ReadWorld['selection']): string => {
-  const rows = listPartitionRows(now).map((row) => ({ name: formatPartition(row), ...row }))
+  const rows = Array.from(valueForDisplay(now.partitions, null)?.rows() ?? [], (row) => ({
+    name: formatPartition(row),
+    ...row,
+  }))
   const { members, brokers, coordination } = spellCommands(pick(now, ['members', 'brokers', 'coordination']), selection)
   const reassigning = mapKnown(now.reassigning, (all) => all.map(formatPartition))
   return toJsonText({
     takenAt: now.takenAt,
     partitionsBy: now.partitions.by,
+    ...(!now.partitions.known && { partitionsUnread: now.partitions.why }),
     partitions: rows,
     ends,
     members,
@@ -230,8 +239,11 @@ const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends'], selection:
   })
 }
 
-const captureSnapshot = async (world: ReadWorld, outage: BrokerOutage): Promise<OutageSnapshot> => {
-  const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'logs'])
+const captureSnapshot = async (
+  world: ReadWorld,
+  now: SurveyWith<'members'>,
+  outage: BrokerOutage,
+): Promise<OutageSnapshot> => {
   const ends = collectLogEnds(now)
   const files = [world.saveEvidence('snapshot.json', serializeSnapshot(now, ends, world.selection))]
   const requests = outage.dead.map(({ member }) => ({ member, previous: false, tail: SNAPSHOT_LOG_LINES }))
@@ -249,7 +261,11 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
     title: 'Record current leaders, ISRs, log end offsets and disks',
     why: 'kdr measures losses against this record. A start overwrites logs, and an election overwrites ISRs.',
     budget: { expected: seconds(10), deadline: minutes(2) },
-    resolve: async (world) => ({ target: await captureSnapshot(world, outage.value()) }),
+    resolve: async (world) => {
+      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'logs'])
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+      return findMissedFact(now, 'partitions', 'logs') ?? { target: await captureSnapshot(world, now, outage.value()) }
+    },
     preview: (_, commands) => ({
       sentence: 'save the state of the cluster in the folder of the run',
       commands: [commands.kafka('kafka-topics', ['--describe']), commands.kafka('kafka-get-offsets', ['--time', '-1'])],

@@ -13,7 +13,8 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { findUnreadWorkload } from '../../judgement/survey-views.ts'
 import { advise, adviseDoctor, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse, isKnownTrue, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import {
   type Diagnosis,
@@ -56,7 +57,7 @@ export interface FailedBrokerCriteria {
   /** If set, a broker that serves is restarted only for a cause that kdr sees, and not just because it was named. */
   readonly ifNeeded?: boolean
   /** Returns the brokers that are up but still need the recovery. They are considered only if no broker is down. */
-  readonly serving?: (now: Survey) => readonly number[]
+  readonly serving?: (now: SurveyWith<'brokers'>) => readonly number[]
 }
 
 /**
@@ -86,8 +87,7 @@ export const resolveFailedBroker = (
     return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
   const quorumProblem = findCoordinationProblem(now)
   if (quorumProblem !== null) return quorumProblem
-  if (!now.brokers.known)
-    return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
+  if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
 
   const ids = now.brokers.value.map((broker) => broker.id)
   if (requested !== null && !ids.includes(requested)) return explainUnlistedBrokers(now, [requested], ids)
@@ -132,7 +132,7 @@ export const resolveFailedBroker = (
  */
 export const explainIdlessNodes = (now: Survey): StepResolution<never> | null => {
   const nodes = listIdlessStoppedNodes(now).filter((node) => !isAutoRestarting(node) && !hasUninspectedDisks(node))
-  const brokersWithoutNode = valueOr(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
+  const brokersWithoutNode = valueForDisplay(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
   if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return null
 
   const names = joinTruncatedNames(nodes)
@@ -209,7 +209,7 @@ const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResol
       broker,
       member: node.name,
       uid: node.uid.value,
-      restarts: valueOr(node.restarts, 0),
+      restarts: valueOrSafeChoice(node.restarts, 0),
       because,
       healthy: status === 'up',
       verdict,
@@ -260,5 +260,6 @@ export const hasNewIncarnation = (now: Survey, { member, uid }: FailedBroker): b
   return observed?.state === 'running' && observed.uid !== uid
 }
 
-export const isBrokerRegistered = (now: Survey, broker: number): boolean =>
-  valueOr(now.brokers, []).some(({ id, registered }) => id === broker && isKnownTrue(registered))
+/** True only if kdr has seen the registration. False does not prove that the broker is unregistered. */
+export const isBrokerRegistered = ({ brokers }: Survey, broker: number): boolean =>
+  brokers.known && brokers.value.some(({ id, registered }) => id === broker && isKnownTrue(registered))

@@ -19,10 +19,11 @@ import {
 import { planStartOrder } from '../../judgement/plans/start-order.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { kdr } from '../../model/advice.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse } from '../../model/known.ts'
 import { filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
-import { findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown, projectDisksInspected, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { canHoldDown, listNodesToStop, withNodeStopped } from '../nodes.ts'
@@ -46,15 +47,15 @@ const isHoldHarmless = (now: Survey): boolean =>
   isEveryBrokerSilent(now) &&
   ((now.coordination.known && isKnownFalse(now.coordination.value.quorum)) ||
     (hasQuorum(now) &&
-      now.partitions.known &&
-      filterNodesByRole(now.members, 'broker').every(({ roles }) => roles.length === 1)))
+      hasFacts(now, 'partitions', 'members') &&
+      listNodesWithRole(now, 'broker').every(({ roles }) => roles.length === 1)))
 
 /**
  * Returns the broker nodes to stop. The list is empty unless a replica must be copied from or to a broker that is
  * running or could be restarted by its platform.
  */
-const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] => {
-  const nodes = filterNodesByRole(now.members, 'broker')
+const listNodesToHold = (now: SurveyWith<'members' | 'brokers'>, disks: ReplicaDisks): readonly string[] => {
+  const nodes = listNodesWithRole(now, 'broker')
   const names = listNodesToStop(now, listNames(nodes))
   if (
     names.length === 0 ||
@@ -63,7 +64,7 @@ const listNodesToHold = (now: Survey, disks: ReplicaDisks): readonly string[] =>
   )
     return []
 
-  const ids = listSurveyedBrokerIds(now)
+  const ids = listAllBrokerIds(now)
   const compared = compareOfflinePartitions(now, disks.facts(), ids)
   // Plan as if all brokers were stopped (`() => true`). With `too`, the order includes the brokers whose start would
   // otherwise be postponed.
@@ -104,6 +105,7 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
     guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), noBrokerServesGuard],
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       await disks.refresh(world, now, [])
       const members = listNodesToHold(now, disks)
       return members.length === 0

@@ -10,9 +10,9 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { advise, adviseDoctor, adviseOnUnknown, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { hasFacts, listAllPartitions } from '../../model/facts.ts'
 import {
   type Diagnosis,
-  listPartitionRows,
   listUnmatchedBrokerNodes,
   nameVerdict,
   STANDARD_ASPECTS,
@@ -122,9 +122,9 @@ const explainNotMultiBroker = (
     }
   if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true }
 
-  const leaderless = listPartitionRows(now).some(({ leader }) => leader < 0)
+  const isEveryPartitionLed = hasFacts(now, 'partitions') && listAllPartitions(now).every(({ leader }) => leader >= 0)
   // One dead broker plus one without a node count as several.
-  return dead.length === 1 && unrun.length === 0 && !leaderless
+  return dead.length === 1 && unrun.length === 0 && isEveryPartitionLed
     ? {
         blocked: `only broker ${dead[0]} is down, and every partition has a leader`,
       }

@@ -12,11 +12,12 @@ import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgem
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkNodesStartingTogether, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isKnownAs, valueForDisplay, valueOr } from '../../model/known.ts'
 import { type ClusterNode, hasOldRevision, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
-import { findBrokerNode, findNodeByName, listPartitionRows, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectPodOrdering } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -42,11 +43,12 @@ interface PodOrderCheck {
 const hasNoPod = ({ state, uid, waiting }: ClusterNode): boolean =>
   isKnownAs(state, 'stopped') &&
   isKnownAs(uid, null) &&
-  ['ScaledDown', 'NotCreated'].includes(valueOr(waiting, null)?.reason ?? '')
+  waiting.known &&
+  ['ScaledDown', 'NotCreated'].includes(waiting.value?.reason ?? '')
 
 /** Returns the leaderless partitions that only this broker can lead. */
-const listPartitionsAwaiting = (now: Survey, broker: number): readonly string[] =>
-  listPartitionRows(now).flatMap((row) =>
+const listPartitionsAwaiting = (now: SurveyWith<'partitions'>, broker: number): readonly string[] =>
+  listAllPartitions(now).flatMap((row) =>
     row.leader < 0 && listElectableReplicas(row)?.join() === String(broker) ? [formatPartition(row)] : [],
   )
 
@@ -56,11 +58,12 @@ const describeBlockedPod = (
   broker: number,
   blockers: readonly ClusterNode[],
 ): string => {
-  const awaiting = listPartitionsAwaiting(now, broker)
+  const awaiting = hasFacts(now, 'partitions') ? listPartitionsAwaiting(now, broker) : []
   const needed =
     awaiting.length === 0 ? '' : `; only this broker is in the last known ISR of ${joinTruncated(awaiting)}`
   const states = blockers.map(
-    ({ name, state, waiting }) => `${name} (${valueOr(waiting, null)?.reason ?? valueOr(state, 'state not known')})`,
+    ({ name, state, waiting }) =>
+      `${name} (${valueForDisplay(waiting, null)?.reason ?? valueForDisplay(state, 'state not known')})`,
   )
   const condition = `${joinTruncated(states)} ${states.length === 1 ? 'is' : 'are'} ready`
   return `${node.name} (broker ${broker}) waits until ${condition} (podManagementPolicy OrderedReady)${needed}`
@@ -70,8 +73,8 @@ const describeBlockedPod = (
  * Returns the pods with lower ordinals that keep this node from getting the new pod that it needs. kdr starts a
  * crashing pod by deleting it. So such a pod is blocked too by the pods whose disks stay full until it has started.
  */
-const listPodsInTheWay = (now: Survey, node: ClusterNode): readonly ClusterNode[] => {
-  const blockers = listBlockingPods(node, valueOr(now.members, []))
+const listPodsInTheWay = (now: SurveyWith<'members' | 'brokers'>, node: ClusterNode): readonly ClusterNode[] => {
+  const blockers = listBlockingPods(node, now.members.value)
   if (blockers.length === 0 || hasNoPod(node) || hasOldRevision(node)) return blockers
 
   // kdr makes no room yet on the full disk of a broker that would then start by itself and could lead without all
@@ -81,7 +84,10 @@ const listPodsInTheWay = (now: Survey, node: ClusterNode): readonly ClusterNode[
   return postponed.includes(node.name) ? [] : blockers.filter(({ name }) => postponed.includes(name))
 }
 
-const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): readonly BlockedStatefulSet[] => {
+const findBlockedStatefulSets = (
+  now: SurveyWith<'members' | 'brokers'>,
+  brokers: readonly number[],
+): readonly BlockedStatefulSet[] => {
   const sets = new Map<string, BlockedStatefulSet>()
   for (const broker of brokers) {
     const node = findBrokerNode(now, broker)
@@ -95,7 +101,7 @@ const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): reado
   return [...sets.values()]
 }
 
-const isStillBlocked = (now: Survey, { members }: BlockedStatefulSet): boolean =>
+const isStillBlocked = (now: SurveyWith<'members' | 'brokers'>, { members }: BlockedStatefulSet): boolean =>
   members.some(({ member }) => {
     const node = findNodeByName(now, member)
     return node === undefined || listPodsInTheWay(now, node).length > 0
@@ -106,7 +112,8 @@ const listBlockedNodes = (blocked: readonly BlockedStatefulSet[]): readonly stri
 
 /** Whether the last known ISRs can be read, so that the message can name the partitions that wait for a broker. */
 const hasLastKnownIsrs = (now: Survey): boolean =>
-  now.partitions.known && listPartitionRows(now).every((row) => row.leader >= 0 || listElectableReplicas(row) !== null)
+  hasFacts(now, 'partitions') &&
+  listAllPartitions(now).every((row) => row.leader >= 0 || listElectableReplicas(row) !== null)
 
 const NO_POD_WAITS = 'no pod waits for a lower ordinal'
 
@@ -123,6 +130,7 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
       const { dead, gone } = outage.value()
       const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
       const now = await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 })
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       return { target: { blocked: findBlockedStatefulSets(now, brokers) } }
     },
     preview: ({ blocked }) => ({
@@ -207,7 +215,7 @@ const buildPolicyChangeStep = (
     resolve: async (world) => {
       if (order.value().blocked.length === 0) return { nothing: NO_POD_WAITS }
       const now = await world.survey()
-      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       // Always restore the old policy. Switch to the new one only for a StatefulSet that still blocks a pod.
       const blocked = order.value().blocked.filter((set) => policy === 'OrderedReady' || isStillBlocked(now, set))
       if (blocked.length === 0) return { nothing: NO_POD_WAITS }

@@ -4,7 +4,7 @@
 //
 // A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
-import { isKnownTrue, isUnknownBecause, valueOr } from '../../model/known.ts'
+import { isKnownTrue, isUnknownBecause } from '../../model/known.ts'
 import { findBrokerById, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
@@ -41,7 +41,8 @@ export const surveyAfterSilence = (world: ReadWorld, broker: number): Promise<Su
 
 const isOnlySilentBroker = (now: Survey, broker: number): boolean =>
   isBrokerSilent(now, broker) &&
-  valueOr(now.brokers, []).every(({ id, reachable }) => id === broker || isKnownTrue(reachable))
+  now.brokers.known &&
+  now.brokers.value.every(({ id, reachable }) => id === broker || isKnownTrue(reachable))
 
 interface WatchedBroker {
   readonly broker: number

@@ -21,7 +21,13 @@ import {
   waitFor,
 } from '../../engine/step.ts'
 import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, isBrokerUp, isOutOfService } from '../../judgement/brokers/status.ts'
+import {
+  findMissedFact,
+  findUnknownStatus,
+  getBrokerStatus,
+  isBrokerUp,
+  isOutOfService,
+} from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
 import {
@@ -32,6 +38,7 @@ import {
 } from '../../judgement/plans/start-order.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { advise, joinAdvice, type Message } from '../../model/advice.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
@@ -105,10 +112,14 @@ export const planBrokerStarts = (
     budget: { expected: seconds(3), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await surveyAfterFencing(world, disks)
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const { dead, gone } = outage.value()
       const brokers = dead
         .map(({ broker }) => broker)
         .filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
+      const unread =
+        brokers.length === 0 ? null : (findUnknownStatus(now, brokers) ?? findMissedFact(now, 'partitions'))
+      if (unread !== null) return unread
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
       // The first plan postpones the starts that are not safe yet. The second one plans those `too`.
@@ -234,11 +245,13 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
 
       const brokers = left.map(describeStart)
       if (isProjected(now)) return { target: { brokers } }
+      const ids = left.map(({ broker }) => broker)
+      const unread = findUnknownStatus(now, ids)
+      if (unread !== null) return unread
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`
       // Give no hint for a full disk: the diagnosis recommends `recover disk-full` (`next`), which makes room.
       if (world.diagnose(now).next[1] === 'disk-full') return { blocked }
 
-      const ids = left.map(({ broker }) => broker)
       const byHand = `repair it and resume the run; if it will never come back, start a new run with --gone ${ids.join()}`
       return { blocked, hint: adviseManualRepair(now, ids) ?? byHand }
     },

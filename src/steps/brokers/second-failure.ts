@@ -23,9 +23,10 @@ import {
 import { findMetadataLossProof, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise } from '../../model/advice.ts'
-import { isKnownFalse, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse } from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
 import { getNodeState, isAutoRestarting } from '../nodes.ts'
 
@@ -94,10 +95,14 @@ const findLostBroker = (now: Survey, id: number): WatchedFailure | null => {
 const describeDownNode = (node: ClusterNode): string => `${node.name} is ${getNodeState(node)}`
 
 /** Returns a failure of the ZooKeeper ensemble or of the KRaft controllers, or null if there is none. */
-const findQuorumFailure = (now: Survey, { voters }: RunSubjects, isVerifying: boolean): WatchedFailure | null => {
+const findQuorumFailure = (
+  now: SurveyWith<'members'>,
+  { voters }: RunSubjects,
+  isVerifying: boolean,
+): WatchedFailure | null => {
   // A volume claim that a scale-down left behind has no vote.
   const formerVoters = listScaledAwayVoters(now)
-  const all = valueOr(now.members, []).filter(
+  const all = now.members.value.filter(
     ({ name, roles }) => !formerVoters.has(name) && roles.some((role) => role === 'zookeeper' || role === 'controller'),
   )
   const down = all.filter(staysDown)
@@ -128,7 +133,7 @@ const findQuorumFailure = (now: Survey, { voters }: RunSubjects, isVerifying: bo
 
 /** Returns the failure of a broker that the run is not about, or else of one that it has brought back, or null. */
 const findBrokerFailure = (
-  now: Survey,
+  now: SurveyWith<'brokers'>,
   subjects: RunSubjects,
   step: Step,
   isVerifying: boolean,
@@ -136,7 +141,7 @@ const findBrokerFailure = (
   const [recovering, before] = [subjects.brokers(), subjects.priorProblems.valueOrNull()]
   if (recovering === null || before === null) return null
   const ignored = new Set([...recovering, ...before.brokers, ...(subjects.gone ?? [])])
-  const [other] = listSurveyedBrokerIds(now).flatMap((id) => (ignored.has(id) ? [] : (findLostBroker(now, id) ?? [])))
+  const [other] = listAllBrokerIds(now).flatMap((id) => (ignored.has(id) ? [] : (findLostBroker(now, id) ?? [])))
   if (other !== undefined) return asSecondFailure(other)
 
   // Before the verification, the steps that start the run's own brokers handle their failures themselves.
@@ -148,8 +153,8 @@ const findBrokerFailure = (
   return relapse ?? null
 }
 
-const findRegistryFailure = (now: Survey): WatchedFailure | null => {
-  const lost = filterNodesByRole(now.members, 'schema-registry').find(staysDown)
+const findRegistryFailure = (now: SurveyWith<'members'>): WatchedFailure | null => {
+  const lost = listNodesWithRole(now, 'schema-registry').find(staysDown)
   return lost === undefined ? null : toNodeFailure(describeDownNode(lost), mayPlatformRetry(lost))
 }
 
@@ -188,10 +193,11 @@ const createFailureDetector = (step: Step, subjects: RunSubjects) => {
   return (now: Survey): WatchedFailure | null => {
     // Until the earlier problems are recorded, kdr cannot tell a new failure from an old one.
     if (subjects.voters === undefined && subjects.priorProblems.valueOrNull() === null) return null
+    // Only a failure that kdr has seen ends a wait early. Without the facts, the task's own check keeps it waiting.
     const found =
-      findQuorumFailure(now, subjects, isVerifying) ??
-      findBrokerFailure(now, subjects, step, isVerifying) ??
-      (needsRegistries ? findRegistryFailure(now) : null) ??
+      (hasFacts(now, 'members') ? findQuorumFailure(now, subjects, isVerifying) : null) ??
+      (hasFacts(now, 'brokers') ? findBrokerFailure(now, subjects, step, isVerifying) : null) ??
+      (needsRegistries && hasFacts(now, 'members') ? findRegistryFailure(now) : null) ??
       (step.proves === undefined ? null : findStuckReplicas(now))
     return found && { ...found, grace: Math.max(found.grace, minGrace) }
   }

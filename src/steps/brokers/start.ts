@@ -22,7 +22,7 @@ import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.
 import { findLongestSession } from '../../judgement/plans/start-order.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
-import { isKnownTrue, known, valueOr } from '../../model/known.ts'
+import { isKnownTrue, known, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBroker, projectBrokerLeading, projectElrLeft, projectVoterFetching } from '../../survey/projection.ts'
@@ -54,14 +54,14 @@ const MAX_EXITS = 3
 
 /** Returns the log line that says why the node has exited, or else the last line that kdr recognises. */
 export const getLastLogSignal = (node: ClusterNode | undefined): string | undefined =>
-  node && (findExitCause(node) ?? valueOr(node.signals, []).at(-1)?.line)
+  node && (findExitCause(node) ?? valueForDisplay(node.signals, []).at(-1)?.line)
 
 /**
  * Returns the broker's newest log line about log recovery, as a sign of progress. After a crash, a broker first
  * recovers its logs, which may take hours.
  */
 export const findLogRecoveryActivity = ({ signals }: ClusterNode): { readonly activity?: string } =>
-  omitUndefined({ activity: valueOr(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
+  omitUndefined({ activity: valueOrSafeChoice(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
 
 /**
  * Returns a sentence if the node has started with another broker id than expected, and otherwise null. That happens
@@ -86,7 +86,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
     if (listLostClaims(node).length > 0) return { state: 'not-started', detail }
 
     // Count the exits since the run began. A new pod counts its restarts from 0, while the old pod continues its count.
-    const count = valueOr(node.restarts, 0)
+    const count = valueOrSafeChoice(node.restarts, 0)
     const newExits = count < restarts ? count : count - restarts
     // Where the platform restarts the broker, one exit with NODEEXISTS is no reason to give up.
     if (node.restartPolicy !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
@@ -99,7 +99,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
 
   // Right after a start, the log may still end with errors of the previous process. Until the new process has had time
   // to log, only an expired certificate counts as a reason to give up.
-  const hasOwnLog = now.takenAt - (valueOr(node.startedAt, null) ?? now.takenAt) > BROKER_STARTUP_MS
+  const hasOwnLog = now.takenAt - (valueOrSafeChoice(node.startedAt, null) ?? now.takenAt) > BROKER_STARTUP_MS
   const failure = findConnectionFailure(now, broker)
   const fatalProblem =
     failure !== null && (failure.cause === 'certificate' || hasOwnLog) ? failure.because : describeOtherId(node, broker)
@@ -249,7 +249,7 @@ interface StartBrokerTarget extends NodeTarget, StartTarget {
 
 /** Classifies the node's disk: `blank` if any volume is empty or lost, and `intact` only if that is proven for all. */
 const classifyStartDisk = (node: ClusterNode): StartBrokerTarget['disk'] => {
-  const states = node.volumes.map(({ state }) => valueOr(state, 'unknown'))
+  const states = node.volumes.map(({ state }) => valueOrSafeChoice(state, 'unknown'))
   if (listLostClaims(node).length > 0 || states.some((state) => state === 'blank' || state === 'gone')) return 'blank'
   return states.length > 0 && states.every((state) => state === 'intact') ? 'intact' : 'unknown'
 }

@@ -19,9 +19,10 @@ import { minIsrGuard } from '../../judgement/guards/partitions.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
-import { isKnownFalse, isKnownTrue, known, valueOr } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -128,6 +129,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
   // The engine calls `resolve` again after the operator has answered. Across these calls, kdr remembers whether the
   // broker has served, and whether it has hung again since (a "relapse").
   const history = { serving: false, relapse: false }
+  let isLogUnread = false
   return buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the hung broker',
@@ -153,6 +155,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
 
       const { status, because } = getBrokerStatus(now, broker)
       const failure = classifyFailure(now, broker)
+      isLogUnread = observed.state === 'running' && status !== 'up' && !observed.node.signals.known
       history.relapse ||= history.serving && status === 'hung'
       history.serving ||= status === 'up'
       // A broker that serves may only be between two pauses, so kdr watches it before it leaves it running.
@@ -186,6 +189,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
           : `${member} stays stopped until kdr starts it`,
         expired &&
           'kdr cannot see whether its certificate was renewed. Approve only if it was: otherwise it may not start again',
+        isLogUnread && 'kdr could not read its log. If the broker is still loading its logs, a stop only delays it',
         status === 'flapping' && `broker ${broker} serves at times, but its failure keeps coming back`,
         status === 'up' &&
           `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
@@ -201,7 +205,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
       if (observed.state === 'stopped' || observed.uid !== uid)
         return { state: 'done', detail: `${member} no longer runs` }
-      if (valueOr(observed.node.waiting, null)?.reason === 'Terminating')
+      if (isWaitingFor(observed.node, 'Terminating'))
         return { state: 'under-way', detail: `${member} is shutting down` }
       return { state: 'not-started', detail: `${member} still runs` }
     },

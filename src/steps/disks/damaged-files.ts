@@ -42,12 +42,12 @@ import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findLoggedDamage, isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { isKnownAs, type Known, known, unknown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -111,7 +111,10 @@ const findBrokerId = (now: Survey, member: string): number | null => listBrokers
 export const isServing = (now: Survey, member: string): boolean => {
   const broker = findBrokerId(now, member)
   if (broker !== null) return isBrokerUp(now, broker)
-  return valueOr(getQuorumStatus(now), null)?.members.some(({ name, serves }) => name === member && serves) === true
+  return (
+    valueOrSafeChoice(getQuorumStatus(now), null)?.members.some(({ name, serves }) => name === member && serves) ===
+    true
+  )
 }
 
 export const listFailedDirPaths = (now: Survey, member: string): readonly string[] =>
@@ -156,7 +159,7 @@ const findCrashLoop = async (
   node: ClusterNode,
 ): Promise<readonly LogSignal[] | null> => {
   const { name, restartPolicy, restarts } = node
-  if (restartPolicy === 'never' || valueOr(restarts, 0) === 0 || isServing(now, name)) return null
+  if (restartPolicy === 'never' || isKnownAs(restarts, 0) || isServing(now, name)) return null
   // Read the logs of the current process and of the previous one.
   const logs = [await readSignals(world, name, false), await readSignals(world, name, true)]
   const signals = logs.find((each) => findLoggedDamage(now, each) !== null)
@@ -184,7 +187,7 @@ const checkFiles = (context: FileRepairContext): Step =>
       const { state, round } = context
       const [member, now] = [context.member(), await world.survey(NODE_ASPECTS)]
       const observed = observeNode(now, member)
-      if (observed === null) return { nothing: `kdr cannot tell whether ${member} runs` }
+      if (observed === null) return unknownNodeState(member)
 
       const signals =
         observed.state === 'stopped' || round === 'failed-dirs'
@@ -193,11 +196,11 @@ const checkFiles = (context: FileRepairContext): Step =>
       if (signals === null) return { nothing: `${member} is ${observed.state}` }
 
       Object.assign(state, { signals, dirs: await readNodeFiles(world, now, context) })
-      const findings = findDamagedFiles(now, valueOr(state.dirs, []), signals)
+      const findings = findDamagedFiles(now, valueForDisplay(state.dirs, []), signals)
       state.needsRepair = state.dirs.known ? findings.length > 0 : findLoggedDamage(now, signals) !== null
       return { target: { result: describeCheck(member, state, findings) } }
     },
-    isRoutine: () => !context.state.needsRepair && valueOr(context.state.dirs, []).length > 0,
+    isRoutine: () => !context.state.needsRepair && valueForDisplay(context.state.dirs, []).length > 0,
     summary: ({ result }) => result,
   })
 
@@ -273,7 +276,7 @@ const inspectFiles = (context: FileRepairContext): Step =>
     done: (now, { member }) => {
       const { state } = context
       if (!state.inspected) return { state: 'not-started', detail: `the files of ${member} were not read yet` }
-      const findings = findDamagedFiles(now, valueOr(state.dirs, []), state.signals)
+      const findings = findDamagedFiles(now, valueForDisplay(state.dirs, []), state.signals)
       return { state: 'done', detail: describeCheck(member, state, findings) }
     },
   })
@@ -392,8 +395,8 @@ const hasJustCrashed = (node: ClusterNode | undefined): boolean =>
   node !== undefined &&
   getNodeState(node) === 'stopped' &&
   isAutoRestarting(node) &&
-  valueOr(node.restarts, 0) > 0 &&
-  valueOr(node.waiting, null)?.reason !== 'NotCreated'
+  !isKnownAs(node.restarts, 0) &&
+  !isWaitingFor(node, 'NotCreated')
 
 const withMovedDirsBlank = (now: Survey, { member, findings }: MoveFilesTarget): Survey => {
   const dirs = findings.filter(movesWholeDir).map(({ dir }) => dir)
@@ -429,7 +432,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
     act: async (world, { member, uid, findings }, signal) => {
       const now = await world.survey(['members'])
       disks.expire(listBrokersOnNodes(now, [member]))
-      const hasSeveralDirs = round === 'failed-dirs' || valueOr(state.dirs, []).length > 1
+      const hasSeveralDirs = round === 'failed-dirs' || !state.dirs.known || state.dirs.value.length > 1
       const entries = listEntriesToMove(findings, hasSeveralDirs && !usesKraft(now))
       state.kept = await world.change.platform.moveAside({ name: member, uid }, entries, signal)
     },

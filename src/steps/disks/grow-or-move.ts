@@ -8,7 +8,7 @@
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
-import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { findMissedFact, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { startAfterRoomGuard } from '../../judgement/guards/partitions.ts'
@@ -24,8 +24,9 @@ import { isMeasured, listVolumeSizes } from '../../judgement/survey-views.ts'
 import { advise } from '../../model/advice.ts'
 import { rankTopicsBySize } from '../../model/disk-usage.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known, valueOrSafeChoice } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
@@ -68,7 +69,7 @@ const selectClaimsToGrow = (now: Survey, name: string): readonly string[] => {
   const bound = listBoundClaims(now, name)
   const volumes = listNodeVolumes(now, name).filter(({ backing }) => backing !== null && bound.includes(backing.claim))
   // An unknown free space counts as -1, and so as less than any known one.
-  const usable = ({ usableBytes }: NodeVolume): number => valueOr(usableBytes, -1)
+  const usable = ({ usableBytes }: NodeVolume): number => valueOrSafeChoice(usableBytes, -1)
   const minUsable = Math.min(...volumes.map(usable))
   return unique(volumes.filter((volume) => usable(volume) === minUsable).flatMap(({ backing }) => backing?.claim ?? []))
 }
@@ -77,7 +78,7 @@ const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Su
   withVolumesChanged(now, member, (volume) => {
     const growth = claims.find(({ seen }) => seen.claim === volume.backing?.claim)
     if (growth === undefined) return volume
-    const before = valueOr(volume.usableBytes, 0)
+    const before = valueOrSafeChoice(volume.usableBytes, 0)
     return {
       ...volume,
       usableBytes: known(before + growth.to - growth.seen.bytes, 'projected'),
@@ -200,16 +201,20 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
     resolve: async (world) => {
       const now = await world.survey(PLAN_ASPECTS)
       const { broker, member } = owner.value()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
 
       const usage = await readNodeDiskUsage(world, member)
-      if (!usage.known || !(now.throttles.known || isProjected(now))) return { target: NO_MOVES }
+      // Without a move the disk stays nearly full, which a later task reports.
+      if (!usage.known || !hasFacts(now, 'partitions', 'reassigning') || !(now.throttles.known || isProjected(now)))
+        return findMissedFact(now, 'partitions', 'reassigning', 'throttles') ?? { target: NO_MOVES }
       const moves = planMovesOffFullDisk(now, broker, usage.value.partitions, diskUsed)
       if (moves.length === 0)
         return {
           target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(usage.value)) },
         }
-      return { target: { ...NO_MOVES, moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))) } }
+      const throttled = hasFacts(now, 'throttles') ? planThrottles(now, unique(moves.map(({ topic }) => topic))) : []
+      return { target: { ...NO_MOVES, moves, throttled } }
     },
     preview: ({ moves }) => ({
       sentence: `move ${moves.length} partitions`,

@@ -14,10 +14,11 @@ import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { kdr } from '../../model/advice.ts'
 import { rankTopicsBySize, sumTopicSizes, type TopicSize } from '../../model/disk-usage.ts'
 import { isDiskFull } from '../../model/disks.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, unknown, valueForDisplay } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -177,8 +178,8 @@ const MAX_LISTED_TOPICS = 10
 const listVolumeSpace = (now: Survey, node: string): readonly MeasuredVolume[] =>
   listNodeVolumes(now, node).map(({ path, usableBytes, totalBytes }) => ({
     path,
-    usable: valueOr(usableBytes, null),
-    total: valueOr(totalBytes, null),
+    usable: valueForDisplay(usableBytes, null),
+    total: valueForDisplay(totalBytes, null),
   }))
 
 const listFullPaths = (disks: readonly MeasuredVolume[]): readonly string[] =>
@@ -195,7 +196,9 @@ const countInSyncCopies = ({ partitions }: Survey, broker: number): DiskMeasurem
 
 /** Estimates topic sizes from what other brokers report, for a disk that kdr cannot read, as in a crashing pod. */
 const estimateTopicSizes = async ({ backup, clock }: ReadWorld, now: Survey, broker: number): Promise<TopicSizes> => {
-  const hosted = listPartitionRows(now).filter(({ replicas }) => replicas.includes(broker))
+  const hosted = [...(valueForDisplay(now.partitions, null)?.rows() ?? [])].filter(({ replicas }) =>
+    replicas.includes(broker),
+  )
   const sizes = await callWithin(clock, seconds(10), async (signal) => backup.sizes?.(signal)).catch(() => undefined)
   return sumTopicSizes(
     hosted.flatMap((row) => {
@@ -272,6 +275,7 @@ export const measureBrokerDisk = (
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member } = owner.value()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const isBack = purpose === 'if-needed' && ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
       if (purpose !== 'among-several' && !isBack && !needsDiskSpace(now, broker, diskUsed))
         return {
@@ -280,7 +284,7 @@ export const measureBrokerDisk = (
         }
 
       const usageReading = await readNodeDiskUsage(world, member, true)
-      const diskUsage = valueOr(usageReading, null)
+      const diskUsage = valueForDisplay(usageReading, null)
       const disks = listVolumeSpace(now, member)
       const topics =
         diskUsage === null

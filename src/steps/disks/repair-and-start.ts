@@ -4,7 +4,7 @@
 import { forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { findLoggedDamage } from '../../judgement/survey-views.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { findNodeByName } from '../../model/survey.ts'
 import { startFailedBroker, waitForBrokerRejoin } from '../brokers/start.ts'
 import type { BrokerStartInputs } from '../brokers/stop.ts'
@@ -64,7 +64,9 @@ export const repairAndStartBroker = (
     ...step,
     done: (now, target) => {
       const node = findNodeByName(now, member())
-      const logged = node && getNodeState(node) === 'stopped' ? findLoggedDamage(now, valueOr(node.signals, [])) : null
+      // An unread log ends no wait.
+      const logged =
+        node && getNodeState(node) === 'stopped' ? findLoggedDamage(now, valueOrSafeChoice(node.signals, [])) : null
       // A kind of damage has `find` only if kdr can locate its files, and so may be able to move them.
       const isNewDamage =
         logged?.damage.find !== undefined && logged.damage !== findLoggedDamage(now, firstCheck.signals())?.damage

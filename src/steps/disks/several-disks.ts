@@ -27,6 +27,7 @@ import {
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { checkUncleanKnown, hasQuorumRole } from '../../judgement/guards/partitions.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
@@ -75,9 +76,13 @@ interface FullDisks {
 }
 
 /** Returns the brokers whose disks to postpone. The recovery of a quorum cannot wait with the nodes of that quorum. */
-const findPostponedBrokers = async (world: ReadWorld, { outage }: FullDiskOptions): Promise<readonly number[]> => {
+const findPostponedBrokers = async (
+  world: ReadWorld,
+  { outage }: FullDiskOptions,
+  full: readonly number[],
+): Promise<readonly number[]> => {
   const now = await surveyUntil(world, (each) => each.partitions.known || !hasQuorum(each), { attempts: 3 })
-  return listUnsafeFullDiskBrokers(now).filter(
+  return (hasFacts(now, 'brokers') ? listUnsafeFullDiskBrokers(now) : full).filter(
     (broker) => outage !== undefined || !hasQuorumRole(now, findBrokerNode(now, broker)),
   )
 }
@@ -100,14 +105,16 @@ const findFullDisks = (options: FullDiskOptions) =>
     resolve: async (world) => {
       const { outage, isAllowed = () => true } = options
       const now = await world.survey(['members', 'signals'])
-      const brokers = isAllowed() ? listFullDiskBrokers(now).filter((id) => !outage?.value().gone.includes(id)) : []
+      if (!isAllowed()) return { target: { owners: [], postponed: [] } }
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
+      const brokers = listFullDiskBrokers(now).filter((id) => !outage?.value().gone.includes(id))
       const owners = brokers.flatMap((broker) => {
         const node = findBrokerNode(now, broker)
         return node === undefined ? [] : [{ broker, member: node.name }]
       })
 
       const mayStartByItself = brokers.some((broker) => findBrokerNode(now, broker)?.restartPolicy === 'always')
-      const unsafe = mayStartByItself ? await findPostponedBrokers(world, options) : []
+      const unsafe = mayStartByItself ? await findPostponedBrokers(world, options, brokers) : []
       return { target: { owners, postponed: owners.map(({ broker }) => broker).filter((id) => unsafe.includes(id)) } }
     },
     // Journals of older releases do not have the field `postponed`.
@@ -195,6 +202,7 @@ const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskSteps[]): S
       // Do not refuse in a dry run. An unattended run begins only if its dry run passes, and it should begin even if it
       // can bring back only some of the brokers.
       if (isProjected(now)) return { nothing: 'kdr measures the disks again after the starts' }
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
 
       const brokers = listFullDiskBrokers(now).filter((id) => !isBrokerUp(now, id))
       const left = listDiskSteps().filter(({ inputs }) => brokers.includes(inputs.from.value().broker))

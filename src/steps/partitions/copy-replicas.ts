@@ -9,6 +9,7 @@
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { findMissedFact, hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
@@ -27,6 +28,7 @@ import {
 import { kdr } from '../../model/advice.ts'
 import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import type { ReplicaFolder } from '../../model/disks.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReplicaCopyRequest } from '../../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -44,7 +46,7 @@ interface CopyTarget {
   readonly routes: readonly CopyRoute[]
 }
 
-type CopyPlanner = (world: ReadWorld, now: Survey) => Promise<readonly PlannedReplicaCopy[]>
+type CopyPlanner = (world: ReadWorld, now: SurveyWith<'brokers'>) => Promise<readonly PlannedReplicaCopy[]>
 
 /** Describes the source's folder, and the last valid batch of the target's folder that it replaces. */
 const toFolder = ({ name, from, to }: PlannedReplicaCopy): ReplicaFolder => ({
@@ -144,7 +146,9 @@ const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean)
     guards: [targetsUnmanagedGuard, brokersStoppedGuard],
     resolve: async (world) => {
       const now = await world.survey()
-      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
+      const missed = findMissedFact(now, 'partitions')
+      if (missed !== null && hasQuorum(now)) return missed
       const copies = await plan(world, now)
       return copies.length > 0 && copies.some(({ isRequired }) => isRequired) === required
         ? { target: { routes: groupIntoRoutes(now, copies) } }

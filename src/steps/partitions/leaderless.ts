@@ -13,6 +13,7 @@ import {
   act,
   type Decision,
   decide,
+  doneWith,
   type ForEachPart,
   forEach,
   type Guard,
@@ -37,15 +38,11 @@ import {
 } from '../../judgement/plans/unclean-election.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
-import {
-  listPartitionRows,
-  listSurveyedBrokerIds,
-  type OpenTransaction,
-  type Survey,
-  type SurveyAspect,
-} from '../../model/survey.ts'
+import type { OpenTransaction, Survey, SurveyAspect } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectElectedLeaders } from '../../survey/projection.ts'
@@ -110,7 +107,8 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
     resolve: async (world) => {
       const now = await surveyUntilLogsKnown(world, inputs)
       if (!now.partitions.known && isProjected(now)) return { target: { elections: [], stuck: [] } }
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      if (!hasFacts(now, 'partitions', 'members', 'brokers'))
+        return explainUnread(now, 'partitions', 'members', 'brokers')
       const verdicts = judgePartitions(now, inputs)
       return {
         target: {
@@ -162,11 +160,14 @@ const REQUIRE_LEADER_TEXTS = {
 } as const
 
 /** Returns the leaderless partitions whose replicas were all on brokers that will not come back. */
-const findPartitionsLostWith = (now: Survey, { gone, unrun: withoutNode }: BrokerOutage): ReadonlySet<string> => {
+const findPartitionsLostWith = (
+  now: SurveyWith<'partitions'>,
+  { gone, unrun: withoutNode }: BrokerOutage,
+): ReadonlySet<string> => {
   // Brokers without a node cannot come back in this run either.
   const lostBrokers = gone.length === 0 ? [] : [...gone, ...withoutNode]
   return new Set(
-    listPartitionRows(now).flatMap((row) =>
+    listAllPartitions(now).flatMap((row) =>
       row.leader < 0 && row.replicas.every((each) => lostBrokers.includes(each)) ? [formatPartition(row)] : [],
     ),
   )
@@ -181,11 +182,12 @@ export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { 
     id: 'elect-beside-lost',
     title: 'Elect preferred leaders now if a partition is lost',
     getBroker: () => null,
-    skipReason: async (world) =>
-      judged.value().stuck.length > 0 &&
-      findPartitionsLostWith(await world.survey(['partitions']), outage.value()).size > 0
-        ? null
-        : 'kdr elects them after the verification',
+    skipReason: async (world) => {
+      const later = 'kdr elects them after the verification'
+      if (judged.value().stuck.length === 0) return later
+      const now = await world.survey(['partitions'])
+      return hasFacts(now, 'partitions') && findPartitionsLostWith(now, outage.value()).size === 0 ? later : null
+    },
   })
 
 /** Returns the advice for the first of these brokers that exits at every start. */
@@ -215,7 +217,8 @@ export const requirePartitionLeaders = (
       if (judged.value().stuck.length === 0) return { nothing: 'every partition has a leader' }
       const now = await world.survey(LEADERLESS_ASPECTS)
       if (!now.partitions.known && isProjected(now)) return { nothing: 'kdr reads the leaders once the brokers answer' }
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      if (!hasFacts(now, 'partitions', 'members', 'brokers'))
+        return explainUnread(now, 'partitions', 'members', 'brokers')
 
       const lost = findPartitionsLostWith(now, inputs.outage.value())
       const verdicts = judgePartitions(now, inputs).filter(
@@ -245,11 +248,10 @@ export const requirePartitionLeaders = (
       }
     },
     preview: ({ stuck }) => `these need attention first: ${joinTruncated(stuck, 3)}`,
-    done: (now) => {
-      if (!now.partitions.known) return { state: 'under-way', detail: 'the partitions could not be read' }
-      const left = listPartitionRows(now).filter(({ leader }) => leader < 0).length
+    done: doneWith(['partitions'], (now) => {
+      const left = listAllPartitions(now).filter(({ leader }) => leader < 0).length
       return { state: left === 0 ? 'done' : 'under-way', detail: `${plural(left, 'partition')} without a leader` }
-    },
+    }),
   })
 
 /**
@@ -384,7 +386,8 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
     }),
     resolve: async (world) => {
       const now = await world.survey(LEADERLESS_ASPECTS)
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      if (!hasFacts(now, 'partitions', 'members', 'brokers'))
+        return explainUnread(now, 'partitions', 'members', 'brokers')
       await inputs.disks.refresh(world, now, [])
       const verdict = judgePartitions(now, inputs).find((each) => getVerdictName(each) === planned.name)
       if (verdict === undefined) return { nothing: `${planned.name} has a leader` }
@@ -478,7 +481,7 @@ export const checkHangingTransactions = (): Step => {
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
       const first = await surveyTransactions(world)
-      brokers = listSurveyedBrokerIds(first)
+      brokers = valueForDisplay(first.brokers, []).map(({ id }) => id)
       if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
 
       const suspects = listHanging(first)

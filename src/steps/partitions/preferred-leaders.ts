@@ -9,9 +9,10 @@ import { KdrError } from '../../errors.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { listNonPreferredLeaders, needsPreferredElection } from '../../judgement/plans/reassignment.ts'
-import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import type { Survey, SurveyedBroker } from '../../model/survey.ts'
+import type { SurveyedBroker } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -125,8 +126,8 @@ interface PreferredElectionTarget {
 /**
  * Returns the brokers that are not known to answer at their advertised address. Clients could not use them as leaders.
  */
-const listUnreachableBrokers = ({ brokers }: Survey): readonly SurveyedBroker[] =>
-  valueOr(brokers, []).filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised))
+const listUnreachableBrokers = ({ brokers }: SurveyWith<'brokers'>): readonly SurveyedBroker[] =>
+  brokers.value.filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised))
 
 const describePreferred = (broker: number | null): string =>
   broker === null ? 'the preferred replicas' : `broker ${broker}`
@@ -177,7 +178,7 @@ export const electPreferredLeaders = ({
       const broker = getBroker()
       // In a dry run without a live broker, the leaders are not known yet. Show the step, because it may be needed.
       if (!now.partitions.known && isProjected(now)) return { target: { broker, partitions: [] } }
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      if (!hasFacts(now, 'partitions', 'brokers')) return explainUnread(now, 'partitions', 'brokers')
 
       const table = now.partitions.value
       const unreachable = listUnreachableBrokers(now)

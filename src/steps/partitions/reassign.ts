@@ -17,6 +17,7 @@ import {
   waitFor,
 } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
+import { findMissedFact, findUnknownStatus } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -27,10 +28,10 @@ import {
   type ReplicaMove,
 } from '../../judgement/plans/reassignment.ts'
 import { createStallDetector, type ReplicaStall, reportStalls } from '../../judgement/plans/stalled-replicas.ts'
-import { adviseOnUnknown } from '../../model/advice.ts'
-import { mapKnown, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
-import { listIdlessStoppedNodes, listPartitionRows, type Survey } from '../../model/survey.ts'
+import { listIdlessStoppedNodes, type Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
@@ -51,9 +52,8 @@ export interface ReplicaMovePlan {
 const MOVE_ASPECTS = ['members', 'brokers', 'coordination', 'partitions', 'reassigning', 'throttles'] as const
 const RUNNING_MOVE_ASPECTS = MOVE_ASPECTS.filter((aspect) => aspect !== 'throttles')
 
-/** Returns the partitions that are being reassigned, or an empty set if that could not be read. */
-const listMovingPartitions = ({ reassigning }: Survey): ReadonlySet<string> =>
-  new Set(valueOr(reassigning, []).map(formatPartition))
+const listMovingPartitions = (running: readonly OngoingReassignment[]): ReadonlySet<string> =>
+  new Set(running.map(formatPartition))
 
 const toAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
 
@@ -67,8 +67,14 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
       const { gone } = outage.value()
       if (gone.length === 0) return { nothing: 'no broker is given up' }
       const now = await world.survey([...MOVE_ASPECTS, 'log-dirs'])
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
-      if (!now.throttles.known) return { unknown: `existing throttles could not be read: ${now.throttles.why}` }
+      const needed = ['partitions', 'throttles', 'members', 'brokers', 'reassigning'] as const
+      if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
+      // A live broker that the plan leaves out could cost a partition a replica.
+      const unread = findUnknownStatus(
+        now,
+        listAllBrokerIds(now).filter((id) => !gone.includes(id)),
+      )
+      if (unread !== null) return unread
 
       const { moves, stuck, lost } = planReassignment(now, gone)
       // Do not refuse in a dry run. It only guesses the future leaders, and an earlier step has already reported
@@ -101,9 +107,9 @@ const describeUnmovable = (lost: readonly string[]): readonly string[] =>
 
 /** Counts the moves by state. One is done when exactly the planned replicas are in sync and no reassignment runs. */
 const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
-  if (!now.partitions.known) return null
+  if (!hasFacts(now, 'partitions', 'reassigning')) return null
   const table = now.partitions.value
-  const running = listMovingPartitions(now)
+  const running = listMovingPartitions(now.reassigning.value)
   const idle = moves.filter((move) => !running.has(formatPartition(move)))
   const isAssigned = (move: ReplicaMove) => (table.find(move)?.replicas ?? []).join() === move.after.join()
 
@@ -126,7 +132,7 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
     appliesTo: (target) => getPartitionNames(target).length > 0,
     check: (now, target) => {
       const names = getPartitionNames(target)
-      const running = listMovingPartitions(now)
+      const running = listMovingPartitions(now.reassigning.value)
       const moving = names.filter((name) => running.has(name))
       if (moving.length === 0) return null
       const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
@@ -183,7 +189,7 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     expect: (now, { moves }) => projectReassigned(now, moves),
     done: (now, target) => {
       const progress = computeMoveProgress(now, target)
-      if (progress === null || !now.reassigning.known)
+      if (progress === null)
         return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
 
       const measure = { done: progress.done, total: target.moves.length, unit: 'partitions moved' }
@@ -217,7 +223,8 @@ export const excludeGoneBrokers =
   (now: Survey): Survey => {
     const gone = outage.valueOrNull()?.gone ?? []
     if (gone.length === 0) return now
-    const brokers = valueOr(now.brokers, [])
+    // Unread brokers stay unread in the result.
+    const brokers = valueOrSafeChoice(now.brokers, [])
     // Also remove the nodes whose broker id is unknown. Once their replicas have moved, kdr can no longer match them to
     // a broker.
     const idless = new Set(listIdlessStoppedNodes(now).map(({ name }) => name))
@@ -243,9 +250,9 @@ export const excludeGoneBrokers =
  * and fails the step.
  */
 const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): StepProgress => {
-  if (!now.reassigning.known || !now.partitions.known)
+  if (!hasFacts(now, 'partitions', 'reassigning'))
     return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
-  const running = listMovingPartitions(now)
+  const running = listMovingPartitions(now.reassigning.value)
   const names = new Set(moves.map(formatPartition))
   const left = moves.filter((move) => running.has(formatPartition(move))).length
   const measure = { done: moves.length - left, total: moves.length, unit: 'partitions moved' }
@@ -253,7 +260,7 @@ const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: reado
   if (left > 0)
     return { state: 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
 
-  const cancelled = listPartitionRows(now).filter(
+  const cancelled = listAllPartitions(now).filter(
     (row) => names.has(formatPartition(row)) && row.replicas.some((id) => gone.includes(id)),
   )
   if (cancelled.length === 0) return { state: 'done', detail, measure }
@@ -272,7 +279,10 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
     aspects: MOVE_WAIT_ASPECTS,
     budget: { expected: minutes(10), deadline: minutes(60) },
     resolve: async (world) => {
-      const moves = listRunningMovesAway(await world.survey(RUNNING_MOVE_ASPECTS), gone)
+      if (gone.length === 0) return { nothing: 'no broker is given up' }
+      const now = await world.survey(RUNNING_MOVE_ASPECTS)
+      if (!hasFacts(now, 'partitions', 'reassigning')) return explainUnread(now, 'partitions', 'reassigning')
+      const moves = listRunningMovesAway(now, gone)
       return moves.length === 0 ? { nothing: 'no other reassignment is under way' } : { target: { moves } }
     },
     preview: ({ moves }, commands) => ({
@@ -288,9 +298,12 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
  * Returns the running reassignments that include a lost broker and so can never end. Those that only move replicas off
  * that broker are left out.
  */
-const listStuckReassignments = (now: Survey, gone: readonly number[]): readonly OngoingReassignment[] => {
+const listStuckReassignments = (
+  now: SurveyWith<'partitions' | 'reassigning'>,
+  gone: readonly number[],
+): readonly OngoingReassignment[] => {
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
-  return valueOr(now.reassigning, []).filter(
+  return now.reassigning.value.filter(
     (each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)),
   )
 }
@@ -329,7 +342,7 @@ const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' 
     done: (now, { partitions }) => {
       if (!now.reassigning.known)
         return { state: 'unknown', detail: `running reassignments could not be read: ${now.reassigning.why}` }
-      const running = listMovingPartitions(now)
+      const running = listMovingPartitions(now.reassigning.value)
       const left = partitions.filter((each) => running.has(formatPartition(each))).length
       return left === 0
         ? { state: 'done', detail: `${partitions.length} cancelled` }
@@ -349,16 +362,7 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
       const now = await world.survey(RUNNING_MOVE_ASPECTS)
       if (!now.reassigning.known && isProjected(now))
         return { nothing: 'kdr reads the reassignments once a broker answers' }
-      if (!now.reassigning.known)
-        return {
-          unknown: `running reassignments could not be read: ${now.reassigning.why}`,
-          hint: adviseOnUnknown(now.reassigning),
-        }
-      if (!now.partitions.known)
-        return {
-          unknown: `the partitions could not be read: ${now.partitions.why}`,
-          hint: adviseOnUnknown(now.partitions),
-        }
+      if (!hasFacts(now, 'reassigning', 'partitions')) return explainUnread(now, 'reassigning', 'partitions')
 
       const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
       return partitions.length === 0
@@ -384,7 +388,10 @@ export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<re
     title: 'Cancel reassignments that prevent an election',
     why: 'Without a leader they never end, and Kafka would elect a replica that lacks records. Start them again later.',
     resolve: async (world) => {
-      const moves = valueOr((await world.survey(RUNNING_MOVE_ASPECTS)).reassigning, [])
+      const now = await world.survey(RUNNING_MOVE_ASPECTS)
+      if (!now.reassigning.known)
+        return findMissedFact(now, 'reassigning') ?? { nothing: 'kdr reads the reassignments once a broker answers' }
+      const moves = now.reassigning.value
       const elections = moves.length === 0 ? [] : await plan(world)
       const leaders = new Map(
         elections.filter(({ reordered }) => reordered !== null).map(({ name, leader }) => [name, leader]),

@@ -7,7 +7,7 @@
 // log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
 
 import { compact } from '../../collections.ts'
-import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
+import { act, type Decision, doneWith, type Guard, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -30,9 +30,9 @@ import {
 } from '../../judgement/plans/stalled-replicas.ts'
 import { kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { valueOr } from '../../model/known.ts'
 import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
 import { findBrokerNode, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -185,8 +185,10 @@ export const restartDeadCleaners = (): Step =>
     budget: { expected: seconds(5), deadline: minutes(2) },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
+      const now = await world.survey()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       // `instead` is the advice for a cleaner that a restart cannot repair. It is null if a restart may help.
-      const dead = listDeadCleaners(await world.survey()).filter(({ instead }) => instead === null)
+      const dead = listDeadCleaners(now).filter(({ instead }) => instead === null)
       if (dead.length === 0) return { nothing: 'no log shows a cleaner that a new start could help' }
       return { target: { brokers: dead.map(({ broker }) => broker), because: describeFindings(dead) } }
     },
@@ -209,7 +211,7 @@ export const restartDeadCleaners = (): Step =>
           projectNode(after, name, { replicaEvents: replicaEvents.filter(({ kind }) => kind !== 'cleaner-died') }),
         now,
       ),
-    done: (now, { brokers }) => {
+    done: doneWith(['brokers'], (now, { brokers }) => {
       const unread = brokers.filter((id) => findBrokerNode(now, id)?.replicaEvents === undefined)
       if (unread.length > 0) return { state: 'unknown', detail: `the log of ${nameBrokers(unread)} could not be read` }
       const dead = listDeadCleaners(now).filter(({ broker, instead }) => brokers.includes(broker) && instead === null)
@@ -217,7 +219,7 @@ export const restartDeadCleaners = (): Step =>
       return dead.length === 0
         ? { state: 'done', detail: `${nameBrokers(brokers, 'has', 'have')} started a new cleaner` }
         : { state: 'not-started', detail: describeFindings(dead) }
-    },
+    }),
   })
 
 interface PlannedRefetch extends ReplicaRefetch {
@@ -338,7 +340,8 @@ const findRecordsLeaderLacks = async (
 const waitUntilRemoved = async (world: WriteWorld, refetches: readonly PlannedRefetch[], signal: AbortSignal) => {
   const listNotRemoved = async () => {
     const now = await world.survey(['partitions', 'reassigning'])
-    const moving = new Set(valueOr(now.reassigning, []).map(formatPartition))
+    if (!hasFacts(now, 'partitions', 'reassigning')) return refetches.map(formatPartition)
+    const moving = new Set(now.reassigning.value.map(formatPartition))
     const notRemoved: string[] = []
     for (const broker of new Set(refetches.flatMap(({ brokers }) => brokers))) {
       const ofBroker = refetches.filter(({ brokers }) => brokers.includes(broker))
@@ -431,11 +434,12 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
     resolve: async (world) => {
       if (plan.value().refetches.length === 0) return { nothing: 'no replica has to be fetched again' }
       const now = await world.survey([...STANDARD_ASPECTS, 'lagging', 'stalls', 'all-signals'])
-      if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
+      if (!hasFacts(now, 'partitions', 'reassigning', 'members', 'brokers'))
+        return explainUnread(now, 'partitions', 'reassigning', 'members', 'brokers')
 
       // Leave out the refetches whose replicas a running reassignment is already adding back.
       const beingAdded = new Set(
-        valueOr(now.reassigning, []).flatMap((each) => each.adding.map((id) => `${formatPartition(each)} ${id}`)),
+        now.reassigning.value.flatMap((each) => each.adding.map((id) => `${formatPartition(each)} ${id}`)),
       )
       const planned = compact(plan.value().refetches.map((each) => toPlannedRefetch(now, each))).filter(
         (each) => !each.brokers.every((id) => beingAdded.has(`${formatPartition(each)} ${id}`)),
@@ -443,7 +447,7 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
       if (planned.length === 0) return { nothing: 'these replicas have caught up, or were reassigned' }
       // A dry run cannot predict logs and offsets.
       if (isProjected(now)) return { target: { refetches: planned } }
-      if (!now.lagging.known) return { unknown: `the replicas that lag could not be read: ${now.lagging.why}` }
+      if (!hasFacts(now, 'lagging')) return explainUnread(now, 'lagging')
 
       const checkDeletion = createDeletionCheck(now)
       const refetches = planned.filter((each) => checkDeletion(each).hasCause)

@@ -50,6 +50,7 @@ import type { RecordsOnNoDisk } from '../../judgement/loss/missing-records.ts'
 import { listLedEpochs, listOlderDisks } from '../../judgement/loss/older-disks.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
@@ -428,7 +429,7 @@ export const createReplicaDisks = (
    * finds one that was not known yet. The comparisons in `offline` relied on that disk, so the caller must repeat them.
    */
   const findOlderDisks = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
-    if (offline.length === 0 || isProjected(now)) return false
+    if (offline.length === 0 || isProjected(now) || !hasFacts(now, 'brokers', 'partitions')) return false
     // kdr asks the current leaders about the epochs that the stopped brokers have led, and compares with their disks.
     const ledEpochs = listLedEpochs(now, facts(), offline)
     const older = listOlderDisks(offline, ledEpochs, await readLeaderEpochEndOffsets(world, ledEpochs, 1))

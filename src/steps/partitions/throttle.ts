@@ -7,9 +7,10 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import type { ReplicaRepairPlan } from '../../judgement/plans/replica-repairs.ts'
 import { planThrottleRemoval, type ThrottleRemoval } from '../../judgement/plans/stalled-replicas.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { isKnownTrue, valueOr } from '../../model/known.ts'
-import type { ReplicationThrottle, Survey } from '../../model/survey.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import type { ReplicationThrottle } from '../../model/survey.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
 
@@ -64,11 +65,14 @@ const findAbandonedThrottles = (all: readonly ReplicationThrottle[]): readonly P
   )
 }
 
-/** Plans a throttle for every live broker and for these topics. The survey's `throttles` must be known. */
-export const planThrottles = (now: Survey, topics: readonly string[]): readonly PlannedThrottle[] => {
-  const all = valueOr(now.throttles, [])
+/** Plans a throttle for every live broker and for these topics. */
+export const planThrottles = (
+  now: SurveyWith<'throttles' | 'brokers'>,
+  topics: readonly string[],
+): readonly PlannedThrottle[] => {
+  const all = now.throttles.value
   const abandoned = findAbandonedThrottles(all)
-  const brokers = valueOr(now.brokers, []).filter(({ registered }) => isKnownTrue(registered))
+  const brokers = now.brokers.value.filter(({ registered }) => isKnownTrue(registered))
   const resources = [
     ...brokers.map(({ id }) => ({ type: 'broker' as const, name: String(id) })),
     ...topics.map((name) => ({ type: 'topic' as const, name })),
@@ -264,8 +268,7 @@ export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
       const { throttled } = plan.value()
       if (throttled.length === 0) return { nothing: 'no throttle holds a replica back' }
       const now = await world.survey(['brokers', 'partitions', 'reassigning', 'throttles'])
-      for (const part of [now.throttles, now.reassigning])
-        if (!part.known) return { unknown: `kdr cannot tell which throttles are needed: ${part.why}` }
+      if (!hasFacts(now, 'throttles', 'reassigning')) return explainUnread(now, 'throttles', 'reassigning')
       const removals = planThrottleRemoval(now, throttled)
       return removals.some(({ type }) => type === 'topic')
         ? { target: { removals } }

@@ -3,12 +3,13 @@
 //
 // A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { unique } from '../../collections.ts'
-import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
-import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { act, type Decision, decide, doneWith, inspect, type Step } from '../../engine/step.ts'
+import { findMissedFact, findUnknownStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
-import { listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
 import { isProjected, projectUncleanOff, projectUnknownUncleanOff } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 
@@ -17,7 +18,8 @@ const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 /** The reason to give in a dry run, when the brokers may not answer yet. */
 const CHECKED_LATER = 'kdr checks this once a broker answers'
 
-const isAnyBrokerUp = (now: Survey): boolean => listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
+const isAnyBrokerUp = (now: Survey): boolean =>
+  hasFacts(now, 'brokers') && listAllBrokerIds(now).some((id) => isBrokerUp(now, id))
 
 /** Whether the setting can be changed with no broker up. KRaft controllers accept the change themselves (KIP-919). */
 const canAlterWithoutBroker = ({ coordination }: Survey): boolean =>
@@ -33,8 +35,8 @@ export const canDisableUncleanElection = (now: Survey): boolean =>
   listUncleanElectionTopics(now).length > 0 && (isAnyBrokerUp(now) || canAlterWithoutBroker(now))
 
 /** Returns the topic's unclean election setting, or undefined if the survey lacks the topic. */
-const findUncleanSetting = ({ partitions }: Survey, topic: string): Known<boolean> | undefined =>
-  valueOr(partitions, null)?.topic(topic)?.uncleanElection
+const findUncleanSetting = ({ partitions }: SurveyWith<'partitions'>, topic: string): Known<boolean> | undefined =>
+  partitions.value.topic(topic)?.uncleanElection
 
 export interface UncleanElectionTopics {
   readonly on: readonly string[]
@@ -50,7 +52,10 @@ export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =
     title: 'Check whether unclean election is on',
     why: 'If it is on, a broker that started earlier may lead although it lacks records.',
     budget: { expected: seconds(2), deadline: minutes(1) },
-    resolve: async (world) => ({ target: { on: listUncleanElectionTopics(await world.survey()) } }),
+    resolve: async (world) => {
+      const now = await world.survey()
+      return findMissedFact(now, 'partitions') ?? { target: { on: listUncleanElectionTopics(now) } }
+    },
     preview: (_, commands) => ({
       sentence: 'check which topics have unclean election on',
       commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'topics'])],
@@ -78,7 +83,13 @@ export const disableUncleanElection = (): Step =>
     resolve: async (world) => {
       const now = await world.survey()
       if (canDisableUncleanElection(now)) return { target: { topics: listUncleanElectionTopics(now) } }
-      if (!isAnyBrokerUp(now)) return { nothing: 'no broker answers yet: kdr checks again before each start' }
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
+      if (!isAnyBrokerUp(now))
+        return (
+          findUnknownStatus(now, listAllBrokerIds(now)) ?? {
+            nothing: 'no broker answers yet: kdr checks again before each start',
+          }
+        )
       if (!now.partitions.known && isProjected(now)) return { nothing: CHECKED_LATER }
       if (!now.partitions.known)
         return { unknown: `kdr cannot tell whether unclean election is on: ${now.partitions.why}` }
@@ -113,9 +124,7 @@ export const disableUncleanElection = (): Step =>
         await world.change.kafka.alterConfigs({ type: 'topic', name }, { [UNCLEAN_ELECTION_KEY]: 'false' }, signal)
     },
     expect: projectUncleanOff,
-    done: (now, { topics }) => {
-      if (!now.partitions.known)
-        return { state: 'unknown', detail: `the topics could not be read: ${now.partitions.why}` }
+    done: doneWith(['partitions'], (now, { topics }) => {
       const left = topics.filter((name) => {
         const unclean = findUncleanSetting(now, name)
         return unclean !== undefined && !isKnownFalse(unclean)
@@ -127,7 +136,7 @@ export const disableUncleanElection = (): Step =>
         state: 'not-started',
         detail: `unclean election is still on, or could not be read, for ${joinTruncated(left)}`,
       }
-    },
+    }),
   })
 
 // The override that kdr has set stays on the topics. It is easily forgotten, so kdr lists it near the end of the run.
@@ -143,11 +152,13 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
       const now = await world.survey()
-      const isOff = (name: string) => {
+      // An override counts as still set unless kdr sees that it is gone.
+      const mayBeOff = (name: string) => {
+        if (!hasFacts(now, 'partitions')) return true
         const unclean = findUncleanSetting(now, name)
-        return unclean !== undefined && isKnownFalse(unclean)
+        return unclean !== undefined && !isKnownTrue(unclean)
       }
-      const topics = unique(switched()).filter(isOff)
+      const topics = unique(switched()).filter(mayBeOff)
       return topics.length === 0 ? { nothing: 'this run left no setting changed' } : { target: { topics } }
     },
     preview: ({ topics }, commands) => ({

@@ -24,6 +24,7 @@ import {
   findMissingMetadataReason,
   formatFailedLogDirs,
   getBrokerStatus,
+  isOutOfService,
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import {
@@ -46,9 +47,10 @@ import {
   waitsForOtherBrokers,
 } from '../../judgement/preexisting.ts'
 import { advise } from '../../model/advice.ts'
-import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse, isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, listElectableReplicas, PartitionMap, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerById, findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
@@ -97,8 +99,8 @@ interface ReplicaWaitResult {
 const MAX_REPAIR_ROUNDS = 20
 
 const projectAllInSync = (now: Survey): Survey =>
-  listSurveyedBrokerIds(now).reduce(
-    (after, broker) => (isBrokerRegistered(now, broker) ? projectBrokerBack(after, broker) : after),
+  valueOrSafeChoice(now.brokers, []).reduce(
+    (after, { id: broker }) => (isBrokerRegistered(now, broker) ? projectBrokerBack(after, broker) : after),
     now,
   )
 
@@ -120,6 +122,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
      * it compares each survey with the earlier ones that it was given.
      */
     const judge = (now: Survey, detectStalls = createDetector()): ReplicaWaitResult => {
+      if (!hasFacts(now, 'partitions', 'brokers')) return { progress: wait.check(now), repairs: null }
       const refetchingBrokers = new PartitionMap(refetched().map((each) => [each, each.brokers]))
       const isFetching = (row: PartitionRow, broker: number) => refetchingBrokers.get(row)?.includes(broker) === true
       const isAwaited = (stall: ReplicaStall) => wait.isAwaited(stall) || isFetching(stall.row, stall.broker)
@@ -231,15 +234,19 @@ const describeRepairPlan = ({ throttled, moves, refetches }: ReplicaRepairPlan):
   ]).join('; ')
 
 /** Keeps the wait going until the replicas that the run has refetched are in sync too, on whichever broker. */
-const includeRefetched = (now: Survey, progress: StepProgress, refetched: readonly ReplicaRefetch[]): StepProgress => {
+const includeRefetched = (
+  now: SurveyWith<'partitions'>,
+  progress: StepProgress,
+  refetched: readonly ReplicaRefetch[],
+): StepProgress => {
   const left = refetched.filter((each) => {
-    const row = valueOr(now.partitions, null)?.find(each)
+    const row = now.partitions.value.find(each)
     return each.brokers.some((id) => row?.replicas.includes(id) === true && !row.isr.includes(id))
   })
   if (progress.state !== 'done' || left.length === 0) return progress
   const names = new Set(left.map(formatPartition))
   const detail = `${joinTruncated([...names])} is being fetched again`
-  const down = left.flatMap(({ brokers }) => brokers).find((id) => !isBrokerRegistered(now, id))
+  const down = left.flatMap(({ brokers }) => brokers).find((id) => isOutOfService(now, id))
   if (down !== undefined) return { state: 'under-way', detail, fatalReason: `${detail}, but broker ${down} is down` }
   return { state: 'under-way', detail, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
 }
@@ -291,11 +298,15 @@ export const repairStuckReplicas = (priorProblems: Decision<PreexistingProblems>
   })
 
 const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): StepProgress => {
-  if (!now.partitions.known)
-    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  if (!hasFacts(now, 'partitions', 'brokers'))
+    return { state: 'unknown', detail: explainUnread(now, 'partitions', 'brokers').unknown }
+  const unread = now.brokers.value.find(({ id, registered }) => !registered.known && !isOutOfService(now, id))
+  if (unread !== undefined)
+    return { state: 'unknown', detail: `kdr cannot tell whether broker ${unread.id} is registered` }
+
   // Ignore the brokers that accept no new connections: no replica can copy from them, and a later step restarts them.
-  const unconnectable = listSurveyedBrokerIds(now).filter((id) => findConnectionFailure(now, id) !== null)
-  const silent = valueOr(now.brokers, []).filter(
+  const unconnectable = listAllBrokerIds(now).filter((id) => findConnectionFailure(now, id) !== null)
+  const silent = now.brokers.value.filter(
     ({ id, registered, reachable }) =>
       isKnownTrue(registered) && !isKnownTrue(reachable) && !unconnectable.includes(id),
   )
@@ -367,8 +378,8 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
       detail: `${member} is ${state}`,
       fatalReason: `broker ${broker} is down again: ${getBrokerStatus(now, broker).because}`,
     }
-  if (!now.partitions.known)
-    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  if (!hasFacts(now, 'partitions', 'brokers'))
+    return { state: 'unknown', detail: explainUnread(now, 'partitions', 'brokers').unknown }
 
   const assigned = Array.from(now.partitions.value.rows()).filter(({ replicas }) => replicas.includes(broker))
   // Leave out the leaderless partitions that this broker may not lead: no replica joins an ISR without a leader.

@@ -12,6 +12,7 @@ import {
   projectPreferredLeaders,
   projectQuorumNodeUp,
 } from '../../../src/survey/projection.ts'
+import { withFacts } from '../../helpers/facts.ts'
 import {
   asKnown,
   makeHealthySurvey,
@@ -63,10 +64,10 @@ describe('the cluster states that a dry run predicts', () => {
     const back = projectBrokerBack(projectNode(before, 'kafka2', { state: asKnown('running') }), 2)
     expect(rows(back).every((one) => one.isr.length === 3 && one.leader > 0)).toBe(true)
     expect(diagnoseCluster(back).verdict).toBe('healthy')
-    const skewed = listNonPreferredLeaders(back, 2)
+    const skewed = listNonPreferredLeaders(withFacts(back, 'partitions'), 2)
     expect(skewed).toHaveLength(3)
     const balanced = projectPreferredLeaders(back, skewed)
-    expect(listNonPreferredLeaders(balanced)).toEqual([])
+    expect(listNonPreferredLeaders(withFacts(balanced, 'partitions'))).toEqual([])
     expect(rows(balanced).filter((one) => one.leaderEpoch === 1)).toHaveLength(3)
   })
 

@@ -11,6 +11,7 @@ import { unfoldLogLine } from '../../../src/model/formats/log-lines.ts'
 import type { ReplicationThrottle } from '../../../src/model/survey.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'
 import { checkLeaderRecords, mergeCleanerLog, parseReplicaEvents } from '../../../src/survey/stalls.ts'
+import { withFacts } from '../../helpers/facts.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { asKnown, makeHealthySurvey } from '../../helpers/survey.ts'
 import { createTestFolder } from '../../helpers/temp-folder.ts'
@@ -156,7 +157,9 @@ describe('the removal of throttles', () => {
   const plan = (topics: readonly string[] | null, ...moving: readonly string[]) => {
     const reassigning = moving.map((topic) => ({ topic, partition: 1, replicas: [1, 3], adding: [3], removing: [] }))
     const survey = { ...makeHealthySurvey(), throttles: asKnown(throttles), reassigning: asKnown(reassigning) }
-    return planThrottleRemoval(survey, topics).map(({ name, changes }) => `${name} ${Object.values(changes)[0]}`)
+    return planThrottleRemoval(withFacts(survey, 'reassigning', 'throttles'), topics).map(
+      ({ name, changes }) => `${name} ${Object.values(changes)[0]}`,
+    )
   }
 
   it("removes the brokers' throttle rates only when the last topic's list of throttled replicas is removed", () => {

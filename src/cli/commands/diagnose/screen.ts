@@ -17,6 +17,7 @@ import {
   mergeProse,
   spellCommands,
 } from '../../../model/advice.ts'
+import { hasFacts } from '../../../model/facts.ts'
 import { spellCommand, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { formatDuration } from '../../../units.ts'
@@ -248,7 +249,7 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
  * `unknown`, whose advice already names them.
  */
 const formatUnknownRoles = ({ survey, diagnosis }: DiagnosisView, width: number): readonly string[] => {
-  const roles = diagnosis.verdict === 'unknown' ? null : findDoubtfulRoles(survey)
+  const roles = diagnosis.verdict === 'unknown' || !hasFacts(survey, 'members') ? null : findDoubtfulRoles(survey)
   return roles === null
     ? []
     : labelLines('Roles:', [...wrapText(`${roles.why}; ${roles.advice}:`, width), ...roles.lines])

@@ -13,6 +13,7 @@ import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { hours, minutes, seconds } from '../../../../src/units.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import { makeRemovedReplica, makeReplicaFacts, makeReplicaLog } from '../../../helpers/replicas.ts'
 import {
   asKnown,
@@ -42,7 +43,12 @@ const refusalOf = (now: Survey, facts: ReplicaFacts, broker: number) =>
 const refused = (now: Survey, disks: Disks): readonly number[] =>
   [1, 2, 3].filter((broker) => refusalOf(now, makeReplicaFacts(disks), broker) !== null)
 const planOf = (now: Survey, disks: Disks, blank: 'postpone' | 'too' = 'postpone') =>
-  planStartOrder(now, [1, 2, 3], blank, compareOfflinePartitions(now, makeReplicaFacts(disks), [1, 2, 3]))
+  planStartOrder(
+    withFacts(now, 'brokers'),
+    [1, 2, 3],
+    blank,
+    compareOfflinePartitions(now, makeReplicaFacts(disks), [1, 2, 3]),
+  )
 const orderOf = (now: Survey, disks: Disks): readonly number[] => planOf(now, disks).order.map(({ broker }) => broker)
 
 describe('the last in-sync broker of an offline partition', () => {
@@ -158,15 +164,17 @@ describe('the start of several stopped in-sync brokers of an offline partition',
       [],
     ]
     const compared = compareOfflinePartitions(crossed, makeReplicaFacts(disks), [])
-    expect(planCopiesForOrder(crossed, compared, orderOf(crossed, disks))).toMatchObject([
+    expect(planCopiesForOrder(withFacts(crossed, 'brokers'), compared, orderOf(crossed, disks))).toMatchObject([
       { name: 'orders-0', from: { broker: 2 }, to: { broker: 1 } },
     ])
     const failed = compared.map((each) => ({
       ...each,
       copyFailures: [1, 2].map((to) => ({ name: each.name, from: 3 - to, to, why: 'no space', diverged: false })),
     }))
-    expect(planStartOrder(crossed, [1, 2, 3], 'postpone', failed).held.map(({ broker }) => broker)).toEqual([1, 2])
-    expect(planStartOrder(crossed, [1, 2, 3], 'too', failed).atRisk).toEqual(['orders-0'])
+    expect(
+      planStartOrder(withFacts(crossed, 'brokers'), [1, 2, 3], 'postpone', failed).held.map(({ broker }) => broker),
+    ).toEqual([1, 2])
+    expect(planStartOrder(withFacts(crossed, 'brokers'), [1, 2, 3], 'too', failed).atRisk).toEqual(['orders-0'])
   })
 })
 

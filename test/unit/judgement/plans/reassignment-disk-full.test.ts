@@ -2,10 +2,11 @@
 import { describe, expect, it } from 'vitest'
 import { getDiskSpaceStatus } from '../../../../src/judgement/brokers/classify-failure.ts'
 import { planMovesOffFullDisk } from '../../../../src/judgement/plans/reassignment.ts'
-import { type Known, known, unknown } from '../../../../src/model/known.ts'
+import { type Known, known, mapKnown, unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import { projectBrokerDown, projectNode } from '../../../../src/survey/projection.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import {
   asKnown,
   makeHealthySurvey,
@@ -50,7 +51,9 @@ const SIZES = [
   { path: path(3), topic: 'large', partition: 0, bytes: 18 * GB },
 ]
 const moved = (now: Survey, sizes = SIZES) =>
-  planMovesOffFullDisk(now, 3, sizes, 0.8).map(({ topic: name, after }) => `${name} ${after.join()}`)
+  planMovesOffFullDisk(withFacts(now, 'brokers', 'partitions', 'reassigning'), 3, sizes, 0.8).map(
+    ({ topic: name, after }) => `${name} ${after.join()}`,
+  )
 
 describe('the plan that moves replicas off a nearly full disk', () => {
   it('takes the largest replicas that are in sync elsewhere, and no more than necessary', () => {
@@ -72,15 +75,10 @@ describe('the plan that moves replicas off a nearly full disk', () => {
     ])
   })
 
-  it.each([
-    [
-      'the free space on the disk',
-      (now: Survey) => ({ ...withFree(now, 3, unknown('no', 'test')), brokers: unknown<never>('no', 'test') }),
-    ],
-    ['the partitions', (now: Survey) => ({ ...now, partitions: unknown<never>('no', 'test') })],
-    ['the reassignments in progress', (now: Survey) => ({ ...now, reassigning: unknown<never>('no', 'test') })],
-  ])('moves nothing if kdr cannot read %s', (_, dimmed) => {
-    expect(moved(dimmed(tight()))).toEqual([])
+  it('moves nothing if kdr cannot read the free space on the disk', () => {
+    const now = withFree(tight(), 3, unknown('no', 'test'))
+    const brokers = mapKnown(now.brokers, (all) => all.map((each) => ({ ...each, logDirs: unknown('no', 'test') })))
+    expect(moved({ ...now, brokers })).toEqual([])
   })
 
   it('skips a partition that is already being reassigned', () => {

@@ -11,6 +11,7 @@ import {
 } from '../../../../src/judgement/plans/unclean-election.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
 import type { LogEndOffsets, Survey } from '../../../../src/model/survey.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import {
   asKnown,
   changeBroker,
@@ -42,7 +43,7 @@ describe('the start order of stopped brokers', () => {
       leaderless(1, [2, 1], [2]),
       leaderless(2, [3, 1], [3]),
     ])
-    const { order, held } = planStartOrder(survey, [2, 3], 'postpone')
+    const { order, held } = planStartOrder(withFacts(survey, 'brokers'), [2, 3], 'postpone')
     expect(order.map(({ broker }) => broker)).toEqual([3, 2])
     expect(order[0]?.because).toContain('it is the only broker in the last known ISR of orders-0, orders-2')
     expect(held).toEqual([])
@@ -54,8 +55,10 @@ describe('the start order of stopped brokers', () => {
       'kafka3',
       { state: asKnown('blank') },
     )
-    expect(planStartOrder(survey, [2, 3], 'postpone').order.map(({ broker }) => broker)).toEqual([2])
-    expect(planStartOrder(survey, [2, 3], 'too')).toMatchObject({
+    expect(planStartOrder(withFacts(survey, 'brokers'), [2, 3], 'postpone').order.map(({ broker }) => broker)).toEqual([
+      2,
+    ])
+    expect(planStartOrder(withFacts(survey, 'brokers'), [2, 3], 'too')).toMatchObject({
       order: [{ broker: 2 }],
       held: [{ broker: 3, because: expect.stringContaining('G2') }],
     })
@@ -69,7 +72,7 @@ describe('the start order of stopped brokers', () => {
           twoDead(),
           records.map((isr, partition) => leaderless(partition, [1, 2, 3], isr)),
         )
-        const { order } = planStartOrder(survey, [2, 3], 'postpone')
+        const { order } = planStartOrder(withFacts(survey, 'brokers'), [2, 3], 'postpone')
         const live = new Set([1, ...order.map(({ broker }) => broker)])
         expect(order.map(({ broker }) => broker).sort()).toEqual([2, 3])
         for (const isr of records) expect(isr.some((id) => live.has(id))).toBe(true)
@@ -225,7 +228,10 @@ describe('the reassignment away from a lost broker', () => {
             const isr = each.filter((id) => id !== 5)
             return makeRow('orders', partition, each, { isr, leader: isr[0] ?? -1 })
           })
-          const { moves, stuck, lost } = planReassignment(withRows(five(), rows, minIsr), [5])
+          const { moves, stuck, lost } = planReassignment(
+            withFacts(withRows(five(), rows, minIsr), 'brokers', 'partitions', 'reassigning'),
+            [5],
+          )
           for (const { after, before } of moves) {
             expect(after).not.toContain(5)
             expect(new Set(after).size).toBe(after.length)
@@ -254,14 +260,30 @@ describe('the reassignment away from a lost broker', () => {
         isCordoned,
       }))
       const survey = changeBroker(five(), 3, { logDirs: asKnown(dirs) })
-      const { moves } = planReassignment(withRows(survey, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]), [5])
+      const { moves } = planReassignment(
+        withFacts(
+          withRows(survey, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]),
+          'brokers',
+          'partitions',
+          'reassigning',
+        ),
+        [5],
+      )
       expect(moves).toMatchObject([{ after: [1, 2, taken] }])
     },
   )
 
   it('prefers a rack that the partition lacks', () => {
     const racked = [1, 2, 3, 4].reduce((survey, id) => changeBroker(survey, id, { rack: id < 4 ? 'a' : 'b' }), five())
-    const { moves } = planReassignment(withRows(racked, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]), [5])
+    const { moves } = planReassignment(
+      withFacts(
+        withRows(racked, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]),
+        'brokers',
+        'partitions',
+        'reassigning',
+      ),
+      [5],
+    )
     expect(moves).toMatchObject([{ after: [1, 2, 4] }])
   })
 })

@@ -11,6 +11,7 @@ import {
   type PartitionRow,
 } from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import {
   asKnown,
   changeVolume,
@@ -64,7 +65,7 @@ describe('the proof that the disk of a broker is permanently lost', () => {
   it('is needed before an unclean election, so kdr waits for the last in-sync broker if its disk cannot be read', () => {
     const alone = makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [3] })
     const unseen = changeVolume(with3(alone), 'kafka3', { state: UNKNOWN_VALUE })
-    expect(planStartOrder(unseen, [3], 'too').held).toMatchObject([{ broker: 3 }])
+    expect(planStartOrder(withFacts(unseen, 'brokers'), [3], 'too').held).toMatchObject([{ broker: 3 }])
     expect(assessLeaderless(unseen, () => undefined)).toMatchObject([
       { can: 'wait', because: expect.stringMatching(/only broker 3 .*its disk could not be read/) },
     ])
@@ -93,7 +94,7 @@ describe('the last known eligible leader replicas (LastKnownElr)', () => {
   })
 
   it('are named as the reason why kdr starts the broker that led last', () => {
-    const { order } = planStartOrder(with3(crashed(3)), [3], 'postpone')
+    const { order } = planStartOrder(withFacts(with3(crashed(3)), 'brokers'), [3], 'postpone')
     expect(order).toMatchObject([
       { broker: 3, because: expect.stringContaining('it was the last leader of orders-0 before all replicas crashed') },
     ])

@@ -18,6 +18,7 @@ import {
   setReplicationThrottle,
 } from '../../../../src/steps/partitions/throttle.ts'
 import { disableUncleanElection } from '../../../../src/steps/partitions/unclean-election.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import {
   asKnown,
@@ -76,7 +77,11 @@ describe('a replication throttle', () => {
     { type: 'topic', name: 'orders', values: listed },
   ]
   const planned = (survey: Survey): Decision<ReplicaMovePlan> => {
-    const moved: ReplicaMovePlan = { moves, throttled: planThrottles(survey, ['orders']), lost: [] }
+    const moved: ReplicaMovePlan = {
+      moves,
+      throttled: planThrottles(withFacts(survey, 'brokers', 'throttles'), ['orders']),
+      lost: [],
+    }
     return { step: {} as Step, value: () => moved, valueOrNull: () => moved }
   }
   const none: Decision<ReplicaMovePlan> = { step: {} as Step, value: () => value, valueOrNull: () => null }
@@ -105,7 +110,11 @@ describe('a replication throttle', () => {
       'broker 1',
       'broker 2',
     ])
-    expect(planThrottles(laid(...on), ['orders']).every(({ before }) => Object.keys(before).length === 0)).toBe(true)
+    expect(
+      planThrottles(withFacts(laid(...on), 'brokers', 'throttles'), ['orders']).every(
+        ({ before }) => Object.keys(before).length === 0,
+      ),
+    ).toBe(true)
     expect(
       await written(removeReplicationThrottle(none), laid(...theirs, { type: 'topic', name: 'all', values: LISTS })),
     ).toEqual({
@@ -205,7 +214,7 @@ describe('a reassignment that the operator started', () => {
       lagging: asKnown([{ partition: 'orders-0', broker: 4, behind: 70, end: 0 }]),
     }
     expect(await resolve(cancelStuckMoves(lost), now)).toHaveProperty('nothing')
-    expect(planReassignment(now, [3]).moves).toEqual([])
+    expect(planReassignment(withFacts(now, 'brokers', 'partitions', 'reassigning'), [3]).moves).toEqual([])
     expect(await resolve(waitForRunningMoves([3]), now)).toEqual({ target: { moves } })
     expect(waitForRunningMoves([3]).done(now, { moves })).toMatchObject({ state: 'under-way', left: 70 })
     expect(waitForRunningMoves([3]).done(at([1, 4], []), { moves })).toMatchObject({ state: 'done' })
@@ -234,8 +243,8 @@ describe('a reassignment that the operator started', () => {
       isr: [1, 4],
     })
     expect(after.reassigning).toMatchObject({ value: [] })
-    expect(planReassignment(now, [3]).moves).toHaveLength(1)
-    expect(planReassignment(after, [3]).moves).toEqual([])
+    expect(planReassignment(withFacts(now, 'brokers', 'partitions', 'reassigning'), [3]).moves).toHaveLength(1)
+    expect(planReassignment(withFacts(after, 'brokers', 'partitions', 'reassigning'), [3]).moves).toEqual([])
   })
 })
 

@@ -15,8 +15,9 @@ import { executeRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import { advise, kdr, kdrNext } from '../model/advice.ts'
+import { hasFacts, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, listSurveyedBrokerIds, nameVerdict, type Survey } from '../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, nameVerdict, type Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
@@ -34,7 +35,7 @@ export interface DrillRequest<Options> extends DrillSetup<Options> {
    * Creates test data, such as schemas, before the fault. Returns the recovery's dependencies with the options for that
    * data.
    */
-  readonly prepare?: (healthy: Survey) => Promise<PreparedDrill<Options>>
+  readonly prepare?: (healthy: SurveyWith<'brokers'>) => Promise<PreparedDrill<Options>>
   /** Makes backups while the ledger is being written, for a drill whose recovery needs them. */
   readonly save?: (ledger: DrillLedger, healthy: Survey) => Promise<BackedUpDrill<Options>>
   /** Reports the beginning of each phase. */
@@ -88,7 +89,7 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
   await removeOldLedgers(ports, signal, onPhase)
 
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
-  const ledger = await openLedger(ports, listSurveyedBrokerIds(healthy), signal)
+  const ledger = await openLedger(ports, listAllBrokerIds(healthy), signal)
   const settledSteps: RunEvent[] = []
   let backedUp: BackedUpDrill<Options> | null = null
   let recovered = false
@@ -259,9 +260,9 @@ const notHealthyError = (survey: Survey, diagnosis: Diagnosis, { ports }: Diagno
   })
 }
 
-const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<Survey> => {
+const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<SurveyWith<'brokers'>> => {
   const { survey, diagnosis } = await pollDiagnosis(deps, ({ verdict }) => verdict === 'healthy')
-  if (diagnosis.verdict === 'healthy') return survey
+  if (diagnosis.verdict === 'healthy' && hasFacts(survey, 'brokers')) return survey
   throw notHealthyError(survey, diagnosis, deps)
 }
 

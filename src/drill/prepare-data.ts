@@ -5,7 +5,7 @@
 // middle, and both are backed up. After the fault, one more backup is made, as a schedule would do in a real incident.
 // So the recovery must not simply take the newest backup.
 import type { RunDeps } from '../engine/interaction.ts'
-import { valueOr } from '../model/known.ts'
+import { KdrError } from '../errors.ts'
 import { formatPartition, PartitionMap } from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
 import type { RecoveryOptions } from '../scenarios/scenario.ts'
@@ -40,13 +40,14 @@ export const prepareDataDrill =
     await ledger.settle(clock.deadline(DRILL_SURVEY_TIMEOUT_MS, signal))
 
     const ends = await kafka.offsets({ kind: 'high-watermark' }, await listPartitions(), signal)
-    const offsets = ends.map(({ partition, offset }) => ({
-      topic,
-      partition,
-      offset: valueOr(offset, 0n) / 2n,
-      leaderEpoch: -1,
-      metadata: '',
-    }))
+    const offsets = ends.map(({ partition, offset }) => {
+      if (!offset.known)
+        throw new KdrError(`the end of ${topic}-${partition} could not be read: ${offset.why}`, {
+          code: 'not-seen',
+          exit: 'unknown',
+        })
+      return { topic, partition, offset: offset.value / 2n, leaderEpoch: -1, metadata: '' }
+    })
     await deps.write.restore.commitOffsets(DRILL_GROUP, offsets, signal)
     await backUp('auto')
 

@@ -11,7 +11,8 @@ import { writeSavedSurvey } from '../backup/saved-surveys.ts'
 import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
 import { joinTruncated } from '../judgement/findings.ts'
-import { isKnownTrue, valueOr } from '../model/known.ts'
+import { explainUnread, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
+import { isKnownTrue, valueOrSafeChoice } from '../model/known.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import {
   isCanarySubject,
@@ -19,7 +20,7 @@ import {
   type SchemaManifest,
   type SchemaVersion,
 } from '../model/schema-registry.ts'
-import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
+import type { Survey } from '../model/survey.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
 import type { FaultVictim } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
@@ -114,10 +115,10 @@ const registerDrillSchemas = async (
 /** Creates a topic with two records that use the drill's schemas, unless it already exists. */
 const sendRecords = async (
   { ports, write: { probe } }: RunDeps<RecoveryOptions>,
-  healthy: Survey,
+  healthy: SurveyWith<'brokers'>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const brokers = listSurveyedBrokerIds(healthy)
+  const brokers = listAllBrokerIds(healthy)
   const { partitions } = await ports.kafka.metadata(signal)
   if (partitions.topic(DRILL_TOPIC) !== undefined) return
 
@@ -143,10 +144,10 @@ const sendRecords = async (
 const exportWhenComplete = async (
   { ports }: RunDeps<RecoveryOptions>,
   view: RegistryView,
-  healthy: Survey,
+  healthy: SurveyWith<'brokers'>,
   signal: AbortSignal,
 ): Promise<SchemaManifest> => {
-  const read = () => exportSchemas(ports, view, valueOr(healthy.clusterId, null), signal)
+  const read = () => exportSchemas(ports, view, valueOrSafeChoice(healthy.clusterId, null), signal)
   const manifest = await poll(ports.clock, read, {
     until: ({ missing }) => missing.length === 0,
     every: seconds(0.5),
@@ -172,9 +173,11 @@ export interface PreparedDrill<O> {
  */
 export const prepareDrillSchemas =
   (deps: RunDeps<RecoveryOptions>, saveFile: (name: string, text: string) => string) =>
-  async (healthy: Survey): Promise<PreparedDrill<RecoveryOptions>> => {
+  async (healthy: SurveyWith<'brokers'>): Promise<PreparedDrill<RecoveryOptions>> => {
     const { signal } = deps.interrupt
-    const view = valueOr(healthy.registry, null)
+    if (!healthy.registry.known)
+      throw new KdrError(explainUnread(healthy, 'registry').unknown, { code: 'not-seen', exit: 'unknown' })
+    const view = healthy.registry.value
     const url = view?.instances.find(({ reads }) => isKnownTrue(reads))?.url
     if (view === null || url === undefined)
       throw new KdrError('the cluster has no Schema Registry, so the drill cannot lose schemas', {

@@ -10,7 +10,7 @@
 // - To "seed" a mirror is to set the offsets from which it starts to copy. These offsets are its "seeds".
 // - "Replayed" records are those that the mirror had not copied before a failover, and that a failback appends to the
 //   standby.
-import { type Known, valueOr } from '../model/known.ts'
+import { type Known, valueOrSafeChoice } from '../model/known.ts'
 import { type MirrorSettings, PRODUCER_SERVERS_KEY, REPLAYED_HEADER } from '../model/pair/mirror.ts'
 import type { MirrorControl, WriteBlock } from '../model/pair/pair.ts'
 import { joinTruncated } from './findings.ts'
@@ -58,7 +58,7 @@ const copiesWriteBlock: SetupRule = ({ writeBlock, settings }) =>
  */
 const blocksTransactionMarkers: SetupRule = ({ writeBlock, transactional }) =>
   writeBlock === 'size' &&
-  valueOr(transactional, null)?.length !== 0 && {
+  valueOrSafeChoice(transactional, null)?.length !== 0 && {
     because: transactional.known
       ? `the fence size would leave the transactions in ${joinTruncated(transactional.value)} hanging`
       : `the fence size leaves transactions hanging, and kdr cannot read the producers: ${transactional.why}`,

@@ -11,7 +11,7 @@
 // - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
 import { unique } from '../collections.ts'
 import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
-import { valueOr } from '../model/known.ts'
+import { valueOrSafeChoice } from '../model/known.ts'
 import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mirror.ts'
 import type { PairRecord, WriteBlock } from '../model/pair/pair.ts'
 import type { PairView, Survey } from '../model/survey.ts'
@@ -60,7 +60,7 @@ export const getPairRecord = (now: Survey): PairRecord => {
   const lists = { copiedBack: [], fencedTopics: [] }
 
   return (
-    valueOr(record, null) ?? {
+    valueOrSafeChoice(record, null) ?? {
       ...emptyFields,
       ...flags,
       ...lists,
@@ -77,9 +77,12 @@ export const hasSwitched = (now: Survey): boolean => getPairRecord(now).active =
 export const isCancelling = (now: Survey): boolean =>
   hasSwitched(now) && getPairRecord(now).movingTo === getPair(now).from.alias
 
-/** Returns the topics of one side. The map is also empty if they could not be read. */
+/**
+ * Returns the topics that kdr sees on one side, which are none on a lost source. A step that needs all of them must
+ * first ask `explainUnreadSide`. The target's topics are read whenever the pair's record is.
+ */
 export const listTopicsOf = ({ contents }: Survey): ReadonlyMap<string, TopicContents> =>
-  valueOr(contents, null)?.topics ?? new Map()
+  valueOrSafeChoice(contents, null)?.topics ?? new Map()
 
 /**
  * Whether the mirror copies this topic. A mirror that has never run is assumed to copy what the other direction does.
@@ -141,17 +144,17 @@ export const listWriteBlockAcls = (writeBlock: WriteBlock, topics: readonly stri
     })),
   )
 
-/** Lists the topics that have the whole write block (`every`), or any part of it (`some`). */
+/** Lists the topics on which kdr sees the whole write block (`every`), or any part of it (`some`). */
 export const listWriteBlockedTopics = (
   side: Survey,
   writeBlock: WriteBlock,
   topics: readonly string[],
   extent: 'every' | 'some',
 ): readonly string[] => {
-  const acls = side.rights.known ? valueOr(side.rights.value.acls, null) : null
+  const acls = side.rights.known ? side.rights.value.acls : side.rights
   return topics.filter((topic) => {
     if (writeBlock.kind === 'acl')
-      return listWriteBlockAcls(writeBlock, [topic])[extent]((acl) => acls?.has(toAclKey(acl)) === true)
+      return listWriteBlockAcls(writeBlock, [topic])[extent]((acl) => acls.known && acls.value.has(toAclKey(acl)))
     const overrides = listTopicsOf(side).get(topic)?.overrides
     return (
       writeBlock.kind === 'size' &&
@@ -193,6 +196,28 @@ export const listLockedOutWriters = (now: Survey, acls: readonly AclBinding[]): 
   return writers.some((name) => name !== mirrorPrincipal) ? [] : ['the applications']
 }
 
+/** Says which topic's settings kdr could not read, or returns null if it has read those of all that exist. */
+export const explainUnreadSettings = (side: Survey, topics: readonly string[]): string | null => {
+  if (!side.contents.known) return side.contents.why
+  for (const topic of topics) {
+    const overrides = side.contents.value.topics.get(topic)?.overrides
+    if (overrides?.known === false) return `the settings of ${topic} could not be read: ${overrides.why}`
+  }
+  return null
+}
+
+/** Says why kdr could not read the topics or the consumer groups of one side, or returns null if it has read them. */
+export const explainUnreadSide = (
+  now: Survey,
+  which: 'source' | 'target',
+  what: 'topics' | 'groups',
+): string | null => {
+  const { source, from, to } = getPair(now)
+  const [{ contents, rights }, { cluster }] = which === 'source' ? [source, from] : [now, to]
+  const observed = { topics: contents, groups: rights.known ? rights.value.groups : rights }[what]
+  return observed.known ? null : `the ${what} of ${cluster} could not be read: ${observed.why}`
+}
+
 /** Returns why kdr cannot tell which topics have the write block, or null if it can. */
 export const explainUnseenWriteBlock = ({ contents, rights }: Survey, { kind }: WriteBlock): string | null => {
   if (!contents.known) return contents.why
@@ -223,9 +248,9 @@ export const listGrowingTopics = (now: Survey, which: 'source' | 'target', topic
 
 /** Returns the id that the cluster reports, or else the one on its brokers' disks. Null if neither is known. */
 export const findClusterId = ({ clusterId, members }: Survey): string | null =>
-  valueOr(clusterId, null) ??
-  valueOr(members, []).flatMap(({ volumes }) =>
-    volumes.flatMap((volume) => valueOr(volume.clusterId, null) ?? []),
+  valueOrSafeChoice(clusterId, null) ??
+  valueOrSafeChoice(members, []).flatMap(({ volumes }) =>
+    volumes.flatMap((volume) => valueOrSafeChoice(volume.clusterId, null) ?? []),
   )[0] ??
   null
 

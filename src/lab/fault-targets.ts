@@ -7,7 +7,7 @@ import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
 import { KdrError, usageError } from '../errors.ts'
 import { advise, kdr } from '../model/advice.ts'
-import { valueOr } from '../model/known.ts'
+import { valueOrSafeChoice } from '../model/known.ts'
 import type { ClusterNode, NodeRole, NodeState } from '../model/node.ts'
 import { ALL_FAULTS, type Fault, impossibleFaultError, type NodeFaultAction } from '../ports/faults.ts'
 import type { PlatformReader } from '../ports/platform.ts'
@@ -87,7 +87,12 @@ export const applyFaultAction = <Target>(
 export const toFaultCandidate = <Target>(node: ClusterNode, target: Target): FaultCandidate<Target> => {
   if (!node.id.known)
     throw new KdrError(`cannot find out the id of ${node.name}: ${node.id.why}`, { code: 'member-unknown' })
-  return { id: node.id.value, state: valueOr(node.state, 'unknown' as const), address: node.addresses[0] ?? '', target }
+  return {
+    id: node.id.value,
+    state: valueOrSafeChoice(node.state, 'unknown' as const),
+    address: node.addresses[0] ?? '',
+    target,
+  }
 }
 
 export const nothingToBreakError = (message: string): KdrError => impossibleFaultError(message, 'nothing-to-break')

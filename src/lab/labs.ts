@@ -8,7 +8,7 @@ import { listRoleAddresses, type ProcessState, readProcessState } from '../adapt
 import { pick } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { advise, kdr } from '../model/advice.ts'
-import { valueOr } from '../model/known.ts'
+import { valueForDisplay } from '../model/known.ts'
 import type { LabPair, LabStatus } from '../model/lab.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { PairSettings } from '../model/pair/pair.ts'
@@ -167,7 +167,7 @@ const toLabNode = (
 ): LabStatus['members'][number] => ({
   name,
   role: roles[0] ?? 'broker',
-  id: valueOr(id, null),
+  id: valueForDisplay(id, null),
   // The uid of a process is `PID@START`.
   pid: platform === 'process' && uid.known && uid.value !== null ? Number.parseInt(uid.value, 10) : null,
   state: state.known && state.value !== 'pending' ? state.value : 'unknown',

@@ -356,3 +356,9 @@ export interface AccessForecast {
 
 /** Topics that Kafka, kdr or the Schema Registry creates, not an application. */
 export const isInfrastructureTopic = (topic: string): boolean => topic.startsWith('__') || topic === '_schemas'
+
+/** Returns the brokers' default settings, or null if they are unknown. Managed services never show them. */
+export const getBrokerDefaults = ({ defaults }: ClusterContents) => (defaults.known ? defaults.value : null)
+
+export const findBrokerDefaults = (contents: Known<ClusterContents>) =>
+  contents.known ? getBrokerDefaults(contents.value) : null

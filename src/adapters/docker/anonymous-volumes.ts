@@ -12,10 +12,10 @@ import { posix } from 'node:path'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
+import { isKnownAs, known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, DetachedVolumes, NodeVolume } from '../../model/node.ts'
 import { keepsClusterData } from '../system/platforms.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeService, listVisibleServices } from './compose.ts'
 import { getEngineStatus } from './engine.ts'
 import { describeVolumeData, findVolumeData, readZooKeeperClusterId, type VolumeData } from './volume-contents.ts'
 import { type ComposeSnapshot, isAnonymousVolume, openVolumeReader } from './volumes.ts'
@@ -95,7 +95,7 @@ const getFolderInVolume = ({ path, anonymousMount }: NodeVolume): string => posi
  * was mounted: null if the path is not known, and undefined if there was no such volume.
  */
 const mayBeDetached = ({ anonymousMount, state }: NodeVolume): boolean =>
-  anonymousMount !== undefined && valueOr(state, null) !== 'intact'
+  anonymousMount !== undefined && !isKnownAs(state, 'intact')
 
 /**
  * Returns whether the node may have written this data, by the ids that are known. `clusterIds` are the cluster ids on
@@ -177,13 +177,15 @@ const matchDisks = async (
   nodes: readonly ClusterNode[],
   found: readonly CandidateVolume[],
 ): Promise<readonly DiskMatch[]> => {
-  const clusterIds = nodes.flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []))
+  const clusterIds = nodes.flatMap(({ volumes }) =>
+    volumes.flatMap(({ clusterId }) => valueOrSafeChoice(clusterId, null) ?? []),
+  )
   const needsBackups = clusterIds.length === 0 && found.some(({ clusterId }) => clusterId !== null)
   const addresses = nodes.flatMap((node) => (node.roles.includes('broker') ? node.addresses : []))
   const backupIds = (needsBackups && (await listBackedUpIds?.(addresses))) || []
 
   return nodes.flatMap((node) => {
-    const service = valueOr(services, []).find(({ name }) => name === node.name)
+    const service = listVisibleServices(services).find(({ name }) => name === node.name)
     const definition = service?.definition ?? ''
     const ofThisNode = found.filter((data) => mayBelongTo(data, node, clusterIds))
     const possible = omitOtherClusters(ofThisNode, backupIds, definition)

@@ -3,7 +3,7 @@
 // rebuild-markers.ts) records how many of them were running.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
@@ -13,7 +13,7 @@ import {
   type SurveyedApplication,
   toApplicationRole,
 } from '../system/platforms.ts'
-import { type ComposeClient, mustComplete } from './compose.ts'
+import { type ComposeClient, listVisibleServices, mustComplete } from './compose.ts'
 import { type DockerContainer, getStopTimeoutSeconds, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, stopContainer } from './control.ts'
 import type { DockerEngine } from './engine.ts'
@@ -147,7 +147,7 @@ const findBrokerDependency = (
   projectServices: readonly ProjectService[],
   { services }: ComposeSnapshot,
 ): string | null => {
-  const declared = valueOr(services, []).find((each) => each.service === service)
+  const declared = listVisibleServices(services).find((each) => each.service === service)
   const names =
     declared?.dependsOn.map((each) => each.service) ??
     (containers[0]?.labels[DEPENDS_ON_LABEL] ?? '').split(',').map((entry) => entry.split(':')[0])
@@ -277,7 +277,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
  * another project, the lists are empty, because kdr does not read its files.
  */
 const listPrerequisites = (snapshot: ComposeSnapshot, project: string, application: string) => {
-  const [all, dormant] = [valueOr(snapshot.services, []), snapshot.dormant ?? []]
+  const [all, dormant] = [listVisibleServices(snapshot.services), snapshot.dormant ?? []]
   const roots = all.filter(({ service }) => service === application)
   const services = listServices(snapshot, project)
 

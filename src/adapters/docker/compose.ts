@@ -424,3 +424,11 @@ const lastStderrLine = (error: unknown): string => getStderr(error).trim().split
  */
 const listUnsetVariables = (error: unknown): readonly string[] =>
   unique(getStderr(error).match(/\w+(?=\\?" variable is not set)/g) ?? [])
+
+/**
+ * Returns the services that the Compose files add to what the containers show. kdr also works where these files are not,
+ * and then knows only the containers. So this list never proves that a service does not exist, and a rebuild refuses
+ * to begin without the files.
+ */
+export const listVisibleServices = <Service>(services: Known<readonly Service[]>): readonly Service[] =>
+  services.known ? services.value : []

@@ -2,7 +2,7 @@
 // can differ from what runs now, because a rebuild knows only the Compose files and the backup.
 
 import { advise, kdr } from '../../model/advice.ts'
-import { mapKnown, valueOr } from '../../model/known.ts'
+import { mapKnown } from '../../model/known.ts'
 import type { ApplicationForecast, RebuildObstacle, RebuildQuery } from '../../model/rebuild.ts'
 import {
   type DockerRebuild,
@@ -11,7 +11,7 @@ import {
   listBrokerAddresses,
   listServices,
 } from './applications.ts'
-import { type ComposeService, resolveComposeFiles } from './compose.ts'
+import { type ComposeService, listVisibleServices, resolveComposeFiles } from './compose.ts'
 import { isContainerUp } from './containers.ts'
 import { type IdentitySettings, ProjectIdentifier } from './identity/identifier.ts'
 import { listRunningServices } from './other-services.ts'
@@ -59,10 +59,10 @@ export const forecastComposeApplications = async (
 
   const isStarted = (name: string) =>
     names.includes(name) ||
-    (running?.includes(name) && valueOr(afterLoss.services, []).some(({ service }) => service === name))
+    (running?.includes(name) && listVisibleServices(afterLoss.services).some(({ service }) => service === name))
 
   const missed = (await findClientServices(snapshot, project, named, signal)).filter(
     ({ name, containers }) => containers.some(isContainerUp) && !isStarted(name),
   )
-  return { names, obstacles: missed.map(({ name }) => explainNotStarted(name, valueOr(defined, []))) }
+  return { names, obstacles: missed.map(({ name }) => explainNotStarted(name, listVisibleServices(defined))) }
 }

@@ -1,12 +1,12 @@
 // Finds volumes of a compose project that hold a node's data although no container uses them and no service
 // names them. They remain when containers were removed, or when a service or the project was renamed.
 import { shellQuote } from '../../model/escaping.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
+import { known, unknown } from '../../model/known.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
 import { findConfiguredNodeId, listNodeDataPaths } from '../nodes/environment.ts'
 import { isInsideFolder } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeService, listVisibleServices } from './compose.ts'
 import { COMPOSE_PROJECT_LABEL } from './containers.ts'
 import { isMarkerVolume } from './rebuild-markers.ts'
 import { findVolumeData } from './volume-contents.ts'
@@ -17,7 +17,7 @@ const findServiceByNodeId = (
   { services }: ComposeSnapshot,
   id: number | null,
 ): { readonly service: ComposeService; readonly volume: string } | null => {
-  for (const service of id === null ? [] : valueOr(services, [])) {
+  for (const service of id === null ? [] : listVisibleServices(services)) {
     const roles = service.roles
     const { configured, defaults } = listNodeDataPaths(service.env, roles)
     const mounted = service.volumes.find(({ path }) =>

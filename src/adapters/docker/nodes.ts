@@ -2,7 +2,7 @@
 // the settings that Docker runs them with.
 
 import { shellQuote } from '../../model/escaping.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
 import {
   type ClusterNode,
   collectVariableSettings,
@@ -28,7 +28,7 @@ import { toIdentification } from '../nodes/identify.ts'
 import { compareNodeNames, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
 import { readAbsentVolumes } from './absent-volumes.ts'
 import { matchAnonymousVolumes } from './anonymous-volumes.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeService, listVisibleServices } from './compose.ts'
 import {
   type DockerContainer,
   getContainerUid,
@@ -99,7 +99,7 @@ export const findAbsentServices = (
   services: Known<readonly ComposeService[]>,
   all: readonly DockerContainer[],
 ): readonly ComposeService[] =>
-  valueOr(services, []).filter(({ service }) => !all.some((container) => container.service === service))
+  listVisibleServices(services).filter(({ service }) => !all.some((container) => container.service === service))
 
 const readAbsentNode = async (
   snapshot: ComposeSnapshot,

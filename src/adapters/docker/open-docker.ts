@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
-import { mapKnown, valueOr } from '../../model/known.ts'
+import { mapKnown } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
@@ -28,7 +28,7 @@ import {
   releaseDockerApplication,
 } from './applications.ts'
 import { findForeignServices, isBrokerService } from './clusters.ts'
-import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
+import { type ComposeClient, type ComposeService, listVisibleServices, openCompose } from './compose.ts'
 import {
   COMPOSE_PROJECT_LABEL,
   type DockerContainer,
@@ -431,7 +431,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     reconnect: async (ref, signal) => {
       const { container, all } = await find(ref.name, signal)
-      const definition = valueOr(await compose.readServices(all, signal), []).find(
+      const definition = listVisibleServices(await compose.readServices(all, signal)).find(
         ({ service }) => service === container?.service,
       )
       const current = await recheckContainer(engine, ref, container, signal)

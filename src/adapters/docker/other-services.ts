@@ -1,11 +1,11 @@
 // Handles the services of a Compose project other than the cluster's nodes. It finds out which of them run now, which a
 // rebuild starts, and which it only mentions to the operator.
 import { compact, unique } from '../../collections.ts'
-import { valueOr } from '../../model/known.ts'
+import { KdrError } from '../../errors.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { type DockerRebuild, hasFinished, prepareDockerApplication, wasIdleAtBackup } from './applications.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeService, listVisibleServices } from './compose.ts'
 import { isContainerUp, listProjectContainers } from './containers.ts'
 import { readRebuildMarkers } from './rebuild-markers.ts'
 import type { ComposeSnapshot } from './volumes.ts'
@@ -29,7 +29,8 @@ export const listRunningServices = async (
 export const startComposeService = async (context: DockerRebuild, name: string, signal: AbortSignal): Promise<void> => {
   await prepareDockerApplication(context, name, signal)
   const { services, containers } = await context.readSnapshot(signal)
-  const scale = valueOr(services, []).find(({ service }) => service === name)?.scale
+  if (!services.known) throw new KdrError(`cannot start ${name}: ${services.why}`, { code: 'start-failed' })
+  const scale = services.value.find(({ service }) => service === name)?.scale
   await context.getCompose(context.project, []).up(name, containers, signal, scale)
 }
 
@@ -52,7 +53,7 @@ export const planOtherServices = (
   paths: readonly string[],
 ): OtherServices => {
   const getContainers = ({ service }: ComposeService) => containers.filter((each) => each.service === service)
-  const down = valueOr(services, []).filter(
+  const down = listVisibleServices(services).filter(
     (each) =>
       !keepsClusterData(each) &&
       !held.includes(each.service) &&
@@ -78,7 +79,7 @@ export const planOtherServices = (
   const notStarted = [...idle, ...dormant].map(describeWithProfiles)
   const backupHasList = Boolean(rebuild?.running)
 
-  const defined = [...valueOr(services, []), ...dormant, ...containers]
+  const defined = [...listVisibleServices(services), ...dormant, ...containers]
     .map(({ service }) => service)
     .concat([...(foreign ?? [])])
   // A name with a slash is a service of another project, which these files cannot define.

@@ -11,12 +11,12 @@
 // All other services are dormant: kdr names them after a rebuild, and starts one only as a required dependency.
 import { unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
-import { type Known, mapKnown, valueOr } from '../../model/known.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
 import type { RebuildServices } from '../../ports/platform.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { listBrokerAddresses, listServices } from './applications.ts'
 import { isBrokerService } from './clusters.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeService, listVisibleServices } from './compose.ts'
 import type { DockerContainer } from './containers.ts'
 import type { ProjectIdentifier } from './identity/identifier.ts'
 import type { ComposeSnapshot } from './volumes.ts'
@@ -88,7 +88,7 @@ export const createServiceSelector = (project: string, identifier: ProjectIdenti
     defined: Known<readonly ComposeService[]>,
     signal: AbortSignal,
   ): Promise<SelectedServices> => {
-    const all = valueOr(defined, [])
+    const all = listVisibleServices(defined)
     const wanted = [...chosenNodes, ...(rebuild?.running ?? []), ...(rebuild?.named ?? [])]
     const active = selectActiveServices(all, containers, wanted)
     const identified = await identifier.identify(
@@ -106,7 +106,7 @@ export const createServiceSelector = (project: string, identifier: ProjectIdenti
 
     // Rule 5. No active service is a broker, so the dormant ones are identified too.
     const withAllProfiles = await identifier.identify(containers, signal, defined)
-    const nodes = valueOr(withAllProfiles.services, []).filter(
+    const nodes = listVisibleServices(withAllProfiles.services).filter(
       (each) => keepsClusterData(each) && dormant.some(({ service }) => service === each.service),
     )
     if (nodes.some(({ roles }) => roles.includes('broker'))) {

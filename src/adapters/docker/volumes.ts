@@ -5,7 +5,7 @@ import { readdir, readFile, statfs } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type Docker from 'dockerode'
 import { KdrError, onCode, unlessAborted } from '../../errors.ts'
-import { type Known, known, valueOr } from '../../model/known.ts'
+import { type Known, known } from '../../model/known.ts'
 import type { NodeExitStatus, NodeVolume, VolumeBacking } from '../../model/node.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { RebuildServices } from '../../ports/platform.ts'
@@ -25,7 +25,7 @@ import type { ListenerChoice } from '../nodes/listeners.ts'
 import { systemClock } from '../system/clock.ts'
 import { isInsideFolder, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { createChunkCollector, readTarEntries, type TarEntry, type TarReadOptions } from '../system/tar.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeService, listVisibleServices } from './compose.ts'
 import { type DockerContainer, execInContainer } from './containers.ts'
 import { type DockerEngine, type DockerEngineInfo, onEngineStatus } from './engine.ts'
 
@@ -303,7 +303,7 @@ export interface ComposeSnapshot {
 }
 
 export const listServiceVolumes = (services: ComposeSnapshot['services']): readonly string[] =>
-  valueOr(services, []).flatMap(({ volumes }) => volumes.map(({ volume }) => volume))
+  listVisibleServices(services).flatMap(({ volumes }) => volumes.map(({ volume }) => volume))
 
 /**
  * Returns a function that reads a container's disks. It caches what cannot change during one start of the container.

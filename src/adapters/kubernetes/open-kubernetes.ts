@@ -2,7 +2,7 @@
 // namespace. The "roster" in this file is the list of pods that the cluster should have, including missing ones.
 
 import { KdrError } from '../../errors.ts'
-import { valueOr } from '../../model/known.ts'
+import { isKnownAs } from '../../model/known.ts'
 import type { NodeOperator } from '../../model/node.ts'
 import { type ClusterNode, extendOrdinalRange, type PodSelectors } from '../../model/node.ts'
 import { meansPreviousStart, type NodeRef, type PlatformReader, type PlatformWriter } from '../../ports/platform.ts'
@@ -287,7 +287,7 @@ const createKubeWriter = (
       // kdr may mount the disks beside a pod that has ended. It must not while the pod is about to start, because that
       // pod decides where the disks are attached.
       const ended =
-        entry.pod === null || valueOr(getPodState(entry.pod, null), null) === 'stopped' || isStuckOnOldRevision(entry)
+        entry.pod === null || isKnownAs(getPodState(entry.pod, null), 'stopped') || isStuckOnOldRevision(entry)
       if (!ended || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
       if (claims === null)
         throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, {

@@ -8,7 +8,7 @@ import type {
 } from '@kubernetes/client-node'
 import { omitUndefined } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import { type Known, valueOr } from '../../model/known.ts'
+import type { Known } from '../../model/known.ts'
 import type { KubeClient } from './client.ts'
 
 type KubeApiCall<Params, Result> = (
@@ -125,11 +125,18 @@ export const requestPodDeletion = (
     core.deleteNamespacedPod({ name, namespace, body }, options),
   )
 
+/**
+ * Returns the objects that kdr can see, which are none if it may not list their kind. Check `known` before you conclude
+ * that an object does not exist.
+ */
+export const listVisibleObjects = <T>(objects: Known<readonly T[]>): readonly T[] =>
+  objects.known ? objects.value : []
+
 /** Finds an object by name. Returns undefined if there is none, and also if the list is unknown. */
 export const findByName = <T extends { readonly metadata?: V1ObjectMeta }>(
   objects: Known<readonly T[]>,
   name: string | undefined,
-): T | undefined => valueOr(objects, []).find(({ metadata }) => metadata?.name === name)
+): T | undefined => listVisibleObjects(objects).find(({ metadata }) => metadata?.name === name)
 
 export const getControllerRef = (metadata: V1ObjectMeta | undefined) =>
   metadata?.ownerReferences?.find(({ controller }) => controller === true)

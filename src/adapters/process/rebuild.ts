@@ -16,7 +16,7 @@ import { unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { advise, formatGoneCommand, kdrNext, type Message } from '../../model/advice.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
@@ -66,7 +66,7 @@ const readDisks = async (state: ProcessState): Promise<readonly ProcessDisk[]> =
   return (await Promise.all(all)).flat()
 }
 
-const getDiskClusterId = ({ volume }: ProcessDisk): string | null => valueOr(volume.clusterId, null)
+const getDiskClusterId = ({ volume }: ProcessDisk): string | null => valueOrSafeChoice(volume.clusterId, null)
 
 const isProvenEmpty = ({ volume }: ProcessDisk): boolean => isVolumeProvenEmpty(volume)
 

@@ -6,7 +6,7 @@
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, mapKnown, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type {
   EpochEndResult,
@@ -161,7 +161,7 @@ const readOffsetByTime = async (
   const lookup = await readFromSimLeader(cluster, at, signal, (partition) =>
     known(findRecordByTime(cluster, since, partition), `ListOffsets from broker ${partition.leader}`),
   )
-  const record = valueOr(lookup, null)
+  const record = lookup.known ? lookup.value : null
   const offset = mapKnown(lookup, () => BigInt(record?.offset ?? -1))
   return { ...at, offset, leaderEpoch: record?.epoch ?? null, ...omitUndefined({ timestamp: record?.timestamp }) }
 }
@@ -204,7 +204,7 @@ export const handleOffsetForEpoch = async (
     topic: at.topic,
     partition: at.partition,
     endOffset: mapKnown(found, ({ end }) => BigInt(end)),
-    epoch: valueOr(found, null)?.epoch ?? null,
+    epoch: found.known ? found.value.epoch : null,
   }
 }
 

@@ -5,7 +5,7 @@ import { inChunks, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
-import { type Known, unknown, valueOr } from '../../model/known.ts'
+import { type Known, unknown } from '../../model/known.ts'
 import type { ConfigValues } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
@@ -148,8 +148,9 @@ export const captureClusterMetadata = async (
     ])
 
   const valuesOrReport = <T>(what: string, read: Known<readonly T[]>, problems = incomplete): readonly T[] => {
-    if (!read.known) problems.push(`kdr could not read ${what}: ${read.why}`)
-    return valueOr(read, [])
+    if (read.known) return read.value
+    problems.push(`kdr could not read ${what}: ${read.why}`)
+    return []
   }
 
   const describe = (topic: TopicMetadata) => toTopicBackup(topic, overrides.get(topic.name), incomplete)

@@ -2,7 +2,7 @@
 // while kdr processes the last one. Retries for a while if the partition has no leader.
 import { inChunks } from '../../collections.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -132,7 +132,7 @@ export const createFetchSizeEstimator = async (
       .configs('topic', names, [MAX_MESSAGE_BYTES_KEY], signal)
       .catch(onKdrError(signal, () => []))
     for (const [topic, configs] of answers) {
-      const bytes = Number(valueOr(configs, null)?.get(MAX_MESSAGE_BYTES_KEY))
+      const bytes = Number(valueOrSafeChoice(configs, null)?.get(MAX_MESSAGE_BYTES_KEY))
       if (bytes > 0) allowed.set(topic, bytes)
     }
   }

@@ -9,7 +9,6 @@
 // offsets.
 import { inChunks } from '../../collections.ts'
 import { hasLoadMarker } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
 import { LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'
 import { parseInstant } from '../../units.ts'
 import type { ArchiveManifest, InconsistentApplication, TopicBackup } from '../format/manifest.ts'
@@ -67,6 +66,6 @@ export const findTopicsToSkip = async (
   // Kafka answers -1 if the partition has no record since that time.
   for (const rows of inChunks(partitions, LIST_OFFSETS_CHUNK_SIZE))
     for (const { topic, offset } of await kafka.offsets(query, rows, signal))
-      if (valueOr(offset, -1n) >= 0n) skipped.delete(topic)
+      if (offset.known && offset.value >= 0n) skipped.delete(topic)
   return skipped
 }

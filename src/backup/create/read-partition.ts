@@ -11,7 +11,7 @@
 import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
 import { selectCommittedBatches } from '../../model/batches/read-committed.ts'
-import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
@@ -269,8 +269,11 @@ export class PartitionBackupReader {
 
   /** Handles an offset that retention has deleted, or that a truncation has removed. */
   async #handleOutOfRange(): Promise<void> {
-    const start = valueOr(await this.#log.logStart(), null)
-    if (start === null || start <= this.#state.position)
+    const logStart = await this.#log.logStart()
+    if (!logStart.known)
+      return this.#retryOrGiveUp(`offset out of range, and kdr could not read the log start offset: ${logStart.why}`)
+    const start = logStart.value
+    if (start <= this.#state.position)
       return this.#retryOrGiveUp('offset out of range: the log was truncated while kdr read it')
     this.#state.logStart = start
     this.#noteDeletedBefore(start)

@@ -4,8 +4,7 @@
 
 import { compact, sumBy } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
+import { isKnownAs, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import type { LogDir, Survey } from '../../model/survey.ts'
 import { formatBytes, MIB, plural } from '../../units.ts'
 
@@ -42,7 +41,7 @@ export const computeLogDirFreeBytes = (
 
 /** Returns the space that the brokers would have after a complete loss, on disks like the present ones. */
 export const predictEmptyDisks = ({ brokers, members }: Survey): readonly BrokerFreeSpace[] => {
-  const reportedByKafka = valueOr(brokers, []).map(({ id, logDirs }) => ({
+  const reportedByKafka = valueOrSafeChoice(brokers, []).map(({ id, logDirs }) => ({
     broker: id,
     freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value, 'totalBytes') : null,
   }))
@@ -50,18 +49,20 @@ export const predictEmptyDisks = ({ brokers, members }: Survey): readonly Broker
 
   // Kafka does not report the size of every disk, so use the volumes that the platform shows for each broker. The free
   // space of a blank volume, which has no Kafka data, is all that the broker can use.
-  return filterNodesByRole(members, 'broker').map(({ id, volumes }, at) => {
-    const dirs = volumes.map(({ path, state, usableBytes, totalBytes }) => ({
-      path,
-      error: null,
-      usableBytes: valueOr(usableBytes, null),
-      totalBytes: valueOr(isKnownAs(state, 'blank') ? usableBytes : totalBytes, null),
-    }))
-    return {
-      broker: valueOr(id, at + 1),
-      freeBytes: dirs.length === 0 ? null : computeLogDirFreeBytes(dirs, 'totalBytes'),
-    }
-  })
+  return valueOrSafeChoice(members, [])
+    .filter(({ roles }) => roles.includes('broker'))
+    .map(({ id, volumes }, at) => {
+      const dirs = volumes.map(({ path, state, usableBytes, totalBytes }) => ({
+        path,
+        error: null,
+        usableBytes: valueOrSafeChoice(usableBytes, null),
+        totalBytes: valueOrSafeChoice(isKnownAs(state, 'blank') ? usableBytes : totalBytes, null),
+      }))
+      return {
+        broker: valueForDisplay(id, at + 1),
+        freeBytes: dirs.length === 0 ? null : computeLogDirFreeBytes(dirs, 'totalBytes'),
+      }
+    })
 }
 
 export interface PartitionSpaceNeed {

@@ -10,8 +10,12 @@
 // up to its first offset, and deletes them again.
 import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
-import { type ClusterContents, hasLoadModeConfigs, type TopicContents } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import {
+  type ClusterContents,
+  getBrokerDefaults,
+  hasLoadModeConfigs,
+  type TopicContents,
+} from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { ProducerKind } from '../../ports/kafka-backup.ts'
 import { type Instant, plural } from '../../units.ts'
@@ -220,7 +224,8 @@ const markClientTopic = (input: RestorePlanInput, comparison: TopicComparison): 
   // A topic that a client has auto-created has the brokers' defaults. Even if it is empty, kdr recreates it when it has
   // fewer replicas than it should.
   const isAutoCreated =
-    valueOr(existing.overrides, null)?.size === 0 &&
+    existing.overrides.known &&
+    existing.overrides.value.size === 0 &&
     input.isDeclared?.(name) !== true &&
     existing.partitions.every((extent) => extent.known && extent.value.end === 0n)
   const replicas = Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers)
@@ -342,7 +347,7 @@ const planTopic = (
 ): TopicRestorePlan => {
   const { selected, existing, was } = comparison
   const { source, name } = selected
-  const defaults = valueOr(input.contents.defaults, null)
+  const defaults = getBrokerDefaults(input.contents)
   const replicationFactor = chooseReplicationFactor(input, comparison, notRestored)
   const largestBatch = (input.partitions.get(source.name) ?? []).reduce(
     (max, { stored }) => Math.max(max, stored.largestBatch),
@@ -435,7 +440,7 @@ const findExpiringByTopic = (
 ): RestorePlan['beyond'] =>
   topics.flatMap(({ topic, target, final }) => {
     const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
-    const found = findExpiringRecords(final, valueOr(contents.defaults, null), stored, now)
+    const found = findExpiringRecords(final, getBrokerDefaults(contents), stored, now)
     return found.records === 0 ? [] : [{ topic: target, ...found }]
   })
 
@@ -446,7 +451,7 @@ const formatExpiryNotes = (
   expiring: RestorePlan['beyond'],
 ): readonly string[] => {
   const settings = new Map(topics.map(({ target, final }) => [target, final]))
-  const defaults = valueOr(contents.defaults, null)
+  const defaults = getBrokerDefaults(contents)
   return expiring.map(({ topic, records }) => {
     const limits = describeRetention(settings.get(topic) ?? {}, defaults)
     const limitSuffix = limits === '' ? '' : ` of ${limits}`

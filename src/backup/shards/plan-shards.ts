@@ -13,7 +13,7 @@
 // 5. Clean up. The seal removes the files of the shards, and `NAME.shards.json` last.
 import { omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
-import { unknown, valueOr } from '../../model/known.ts'
+import { unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type DeploymentSummary, type SavedDeployment, summarizeDeployment } from '../../model/rebuild.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
@@ -57,7 +57,9 @@ const findRackAwareBrokers = async (
   const names = brokers.map(({ id }) => String(id))
   const configs = await kafka.configs('broker', names, [REPLICA_SELECTOR_KEY], signal)
   const selectorOf = (broker: string): string =>
-    valueOr(configs.get(broker) ?? unknown('no answer', 'DescribeConfigs'), null)?.get(REPLICA_SELECTOR_KEY) ?? ''
+    valueOrSafeChoice(configs.get(broker) ?? unknown('no answer', 'DescribeConfigs'), null)?.get(
+      REPLICA_SELECTOR_KEY,
+    ) ?? ''
   return new Set(names.filter((broker) => RACK_AWARE_SELECTOR_PATTERN.test(selectorOf(broker))).map(Number))
 }
 

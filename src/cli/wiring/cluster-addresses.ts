@@ -6,7 +6,7 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { findUnknownNodeRoles, formatRolesHint } from '../../judgement/unknown-roles.ts'
 import { advise, kdr } from '../../model/advice.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
@@ -182,7 +182,8 @@ export const servesMetadata = async (
  */
 const findOtherDiskId = (nodes: readonly ClusterNode[], id: string): string | undefined => {
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
-  const listIds = ({ volumes }: ClusterNode) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? [])
+  const listIds = ({ volumes }: ClusterNode) =>
+    volumes.flatMap(({ clusterId }) => valueOrSafeChoice(clusterId, null) ?? [])
   const ids = brokers.flatMap(listIds)
   return ids.includes(id) || brokers.some((node) => !isNodeDown(node) && listIds(node).length === 0)
     ? undefined

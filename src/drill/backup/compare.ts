@@ -22,7 +22,7 @@ import { KdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -177,7 +177,8 @@ const comparePartition = async (
 const readGroupOffsets = async (kafka: RestoredClusterReader, hasShareGroups: boolean, signal: AbortSignal) => {
   const consumers = (await kafka.groupOffsets(null, signal)).map(({ group, offsets }) => [group, offsets] as const)
   const shareGroups = hasShareGroups ? [...(await kafka.shareGroupOffsets(signal))] : []
-  const all = [...consumers, ...shareGroups.map(([group, offsets]) => [group, valueOr(offsets, [])] as const)]
+  // The drill fails for a share group whose offsets are unread, as for one without offsets.
+  const all = [...consumers, ...shareGroups.map(([group, offsets]) => [group, valueOrSafeChoice(offsets, [])] as const)]
   return new Map(all.map(([group, offsets]) => [group, new PartitionMap(offsets.map((row) => [row, row]))]))
 }
 

@@ -14,7 +14,7 @@ import type { EventSink } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { listKnownValues } from '../../model/known.ts'
 import type { PairRunKind } from '../../model/pair/pair.ts'
 import { createSharedSignal, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { DrillClients } from '../../ports/drill-clients.ts'
@@ -282,14 +282,17 @@ class PairDrill {
         partitions.map(({ partition }) => ({ topic, partition })),
       )
       const ends = await cluster.side.ports.kafka.offsets({ kind: 'high-watermark' }, rows, this.#request.signal)
-      return ends.map(({ offset }) => valueOr(offset, null))
+      return ends.map(({ offset }) => offset)
     }
 
-    const readProgress = async () => `${await readEnds(active)} ${await readEnds(other)}`
+    const readProgress = async () => {
+      const ends = [...(await readEnds(active)), ...(await readEnds(other))]
+      return ends.every(({ known }) => known) ? listKnownValues(ends).join() : null
+    }
     const isQuiet = async () => {
       const before = await readProgress()
       await this.#sleep(QUIET_MS)
-      return before === (await readProgress())
+      return before !== null && before === (await readProgress())
     }
 
     try {

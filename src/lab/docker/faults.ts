@@ -16,7 +16,7 @@ import { listContainerDataPaths } from '../../adapters/docker/volumes.ts'
 import type { ShellPathResolver } from '../../adapters/log-dir/data-files.ts'
 import type { DiskShell } from '../../adapters/log-dir/shell.ts'
 import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
-import { valueOr } from '../../model/known.ts'
+import { isKnownAs } from '../../model/known.ts'
 import type { LabPair } from '../../model/lab.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
@@ -93,7 +93,7 @@ const createDockerPlatform = (
     // The container may answer until every thread has stopped. On a remote engine, kdr cannot see when that is.
     const isFrozen = async () =>
       (await listDockerLabNodes(stateFile, signal)).some(
-        ({ name, state }) => name === container.name && valueOr(state, null) === 'paused',
+        ({ name, state }) => name === container.name && isKnownAs(state, 'paused'),
       )
     if (engine.endpoint.kind === 'socket')
       await pollUntilTrue(isFrozen, { every: 100, attempts: MAX_FREEZE_POLLS, signal })

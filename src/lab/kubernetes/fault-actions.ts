@@ -9,7 +9,7 @@ import { getWorkloadResource, scaleKubeWorkload } from '../../adapters/kubernete
 import { pollUntilTrue } from '../../adapters/system/clock.ts'
 import { compact, unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import { valueOr } from '../../model/known.ts'
+import { listKnownValues } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload, VolumeBacking } from '../../model/node.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import { damageLabFiles } from '../disk-faults.ts'
@@ -196,7 +196,7 @@ export const destroyKubeCluster = async (cluster: KubeFaultContext): Promise<rea
   cluster.scaled.clear()
   const all = await cluster.listNodes()
   const nodesWithDisks = all.filter(({ volumes }) => volumes.length > 0)
-  const workloads = compact(nodesWithDisks.map(({ workload }) => valueOr(workload, null)))
+  const workloads = compact(listKnownValues(nodesWithDisks.map(({ workload }) => workload)))
   const statefulSets = new Map(workloads.filter(({ kind }) => kind === 'StatefulSet').map((each) => [each.name, each]))
   if (statefulSets.size === 0) throw nothingToBreakError('no StatefulSet runs this cluster')
   for (const statefulSet of statefulSets.values())

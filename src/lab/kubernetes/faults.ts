@@ -3,7 +3,7 @@
 import { openKubeClient } from '../../adapters/kubernetes/client.ts'
 import { type KubernetesSettings, openKubernetes } from '../../adapters/kubernetes/open-kubernetes.ts'
 import { scaleKubeWorkload } from '../../adapters/kubernetes/workload-writes.ts'
-import { valueOr } from '../../model/known.ts'
+import { isKnownAs } from '../../model/known.ts'
 import type { ClusterNode, NodeRole, NodeWorkload } from '../../model/node.ts'
 import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
 import {
@@ -91,7 +91,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
     listRunning: async (role) =>
       role === 'schema-registry'
         ? listRegistries()
-        : filterByOnlyRole(await cluster.listNodes(), role).filter(({ state }) => valueOr(state, null) === 'running'),
+        : filterByOnlyRole(await cluster.listNodes(), role).filter(({ state }) => isKnownAs(state, 'running')),
     // Scales to 0, so that Kubernetes recreates no node.
     killQuorum: async (role) => {
       const all = await cluster.listNodes()
@@ -102,9 +102,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
         await scaleKubeWorkload(client, statefulSet, 0, signal)
       }
       await Promise.all(
-        nodes
-          .filter(({ state }) => valueOr(state, null) !== 'stopped')
-          .map(({ name }) => waitForPodGone(cluster, name)),
+        nodes.filter(({ state }) => !isKnownAs(state, 'stopped')).map(({ name }) => waitForPodGone(cluster, name)),
       )
       return nodes
     },

@@ -4,9 +4,9 @@
 import { compact } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { isKnownAs, valueForDisplay } from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 
 interface PageBroker {
@@ -130,7 +130,7 @@ const toPageBroker = (now: Survey, id: number): PageBroker => {
 
 /** Returns the address of a ZooKeeper server's client port, for a command that runs on that node. */
 const findZooKeeperAddress = ({ target }: Survey, { addresses, configured }: ClusterNode): string => {
-  const inside = `localhost:${(configured && valueOr(configured, null))?.['clientPort'] ?? 2181}`
+  const inside = `localhost:${(configured && valueForDisplay(configured, null))?.['clientPort'] ?? 2181}`
   return target.platform === 'kubernetes' || target.platform === 'docker' ? inside : (addresses[0] ?? inside)
 }
 
@@ -140,11 +140,12 @@ const findZooKeeperAddress = ({ target }: Survey, { addresses, configured }: Clu
  */
 export const describeSite = (now: Survey, commands: PlatformCommands, failed: readonly number[]): PageSite => {
   const { platform } = now.target
-  const mode = valueOr(now.coordination, null)?.kind
-  const zooKeepers = filterNodesByRole(now.members, 'zookeeper')
-  const voters = [...zooKeepers, ...filterNodesByRole(now.members, 'controller')]
+  const mode = valueForDisplay(now.coordination, null)?.kind
+  const nodes = valueForDisplay(now.members, [])
+  const zooKeepers = nodes.filter(({ roles }) => roles.includes('zookeeper'))
+  const voters = [...zooKeepers, ...nodes.filter(({ roles }) => roles.includes('controller'))]
   const downVoters = voters.filter(({ state }) => !isKnownAs(state, 'running'))
-  const registry = valueOr(now.registry, null)
+  const registry = valueForDisplay(now.registry, null)
 
   return {
     mayHaveZooKeeper: mode !== 'kraft',
@@ -154,7 +155,10 @@ export const describeSite = (now: Survey, commands: PlatformCommands, failed: re
       failed.map((id) => toPageBroker(now, id)),
       ANY_SITE.failedBrokers,
     ),
-    brokerIds: orElse(listSurveyedBrokerIds(now).map(String), ['BROKER_ID']),
+    brokerIds: orElse(
+      valueForDisplay(now.brokers, []).map(({ id }) => String(id)),
+      ['BROKER_ID'],
+    ),
     zooKeepers:
       zooKeepers.length === 0
         ? ANY_SITE.zooKeepers

@@ -19,8 +19,8 @@ import { KEEP_BACKUPS, KEEP_VOLUMES, NO_NEW_TOPICS } from '../../judgement/diagn
 import { evidenceFor, joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, listDataNodes, toLossResolution } from '../../judgement/loss/complete-loss.ts'
 import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { isKnownAs } from '../../model/known.ts'
+import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours, plural } from '../../units.ts'
@@ -54,7 +54,7 @@ const allDisksLostRule: DiagnosisRule = {
   doNot: [KEEP_BACKUPS, NO_NEW_TOPICS],
   evaluate: ({ survey, status }) => {
     if (!survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.why}`)
-    const nodes = filterNodesByRole(survey.members, 'broker')
+    const nodes = survey.members.value.filter(({ roles }) => roles.includes('broker'))
     const serving = [...status].filter(([, broker]) => broker.status === 'up').map(([id]) => id)
     if (serving.length > 0)
       return ruleExcluded(
@@ -97,7 +97,9 @@ const keptVolumesRule: DiagnosisRule = {
   blocksAllBrokers: true,
   doNot: [KEEP_VOLUMES],
   evaluate: ({ survey }) => {
-    const kept = valueOr(survey.volumes, []).filter(({ outlivedCluster }) => outlivedCluster)
+    // Without this list, the rule for lost disks decides, and a rebuild refuses to begin.
+    if (!survey.volumes.known) return RULE_NOT_APPLICABLE
+    const kept = survey.volumes.value.filter(({ outlivedCluster }) => outlivedCluster)
     if (kept.length === 0 || doesBrokerAnswer(survey)) return RULE_NOT_APPLICABLE
     const names = kept.map(({ name }) => name).join(', ')
     const because = `the cluster is gone, but ${plural(kept.length, 'volume')} of it may have every record (the recovery starts it on them): ${names}`
@@ -114,7 +116,7 @@ const keptVolumesRule: DiagnosisRule = {
  * loss.
  */
 const decideOnRebuild: ScenarioDecision = (now) =>
-  valueOr(now.volumes, []).some(({ outlivedCluster }) => outlivedCluster)
+  now.volumes.known && now.volumes.value.some(({ outlivedCluster }) => outlivedCluster)
     ? { target: 'kept' }
     : toLossResolution(classifyCompleteLoss(now, { gone: [], goneNodes: [] }, false))
 

@@ -19,6 +19,7 @@ import type { RunbookPart, Step } from '../../engine/step.ts'
 import { stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'
 import {
   type ApplicationProblems,
@@ -339,7 +340,14 @@ const wireRestore = (
       checkStability({ ...criteria, interval: stability }),
     ],
     verifyApplications: [
-      checkApplicationHealth((now) => listExpectedApplications(applications.value(), now), health, problems),
+      checkApplicationHealth(
+        (now) =>
+          hasFacts(now, 'applications')
+            ? listExpectedApplications(applications.value(), now)
+            : explainUnread(now, 'applications'),
+        health,
+        problems,
+      ),
       showClientNeeds('at-end', stages, fenceInputs),
       requireGroupsOpen(stages),
       requireApplicationsBack(applications, problems),

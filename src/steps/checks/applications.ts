@@ -1,10 +1,10 @@
 // The steps that check whether every application works again after a rebuild, and say what to do if one does not.
 import { compact } from '../../collections.ts'
 import { inspect, perform, type Step } from '../../engine/step.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { errorMessage, KdrError, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import type { Message } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
@@ -12,12 +12,14 @@ import { mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { MIB, minutes, plural, seconds } from '../../units.ts'
+import { surveyUntilRead } from '../polling.ts'
 import {
   type ApplicationHealthUrls,
   type ApplicationsDecision,
   type ExpectedApplication,
   type FoundApplications,
   findApplicationProblem,
+  surveyApplications,
 } from '../rebuild/applications.ts'
 
 /** The problems found so far, by the name of the application, or under `TEST_EVENT_KEY` for the test event. */
@@ -39,9 +41,9 @@ interface ApplicationNamesTarget {
  */
 export const listExpectedApplications = (
   { applications, missing: notFoundEarlier }: FoundApplications,
-  now: Survey,
+  now: SurveyWith<'applications'>,
 ): readonly ExpectedApplication[] => {
-  const surveyed = valueOr(now.applications, [])
+  const surveyed = now.applications.value
   const stillNotFound = notFoundEarlier.filter((entry) =>
     surveyed.every(({ selectedBy }) => selectedBy?.pattern !== entry),
   )
@@ -56,7 +58,7 @@ export const listExpectedApplications = (
 
 /** Builds the step that checks the health of each application, and records the failures in `problems`. */
 export const checkApplicationHealth = (
-  listApplications: (now: Survey) => readonly ExpectedApplication[],
+  listApplications: (now: Survey) => readonly ExpectedApplication[] | UnreadFact,
   healthUrls: ApplicationHealthUrls,
   problems: ApplicationProblems,
 ): Step =>
@@ -68,12 +70,16 @@ export const checkApplicationHealth = (
     guards: [],
     budget: { expected: seconds(10), deadline: minutes(10) },
     resolve: async (world) => {
-      const names = listApplications(await world.survey(['applications'])).map(({ name }) => name)
+      const expected = listApplications(await surveyApplications(world))
+      if ('unknown' in expected) return expected
+      const names = expected.map(({ name }) => name)
       return names.length === 0 ? { nothing: 'no application is known' } : { target: { names } }
     },
     preview: ({ names }) => `ask ${joinTruncated(names, 10)}`,
     act: async (world, { names }, signal) => {
-      const selected = listApplications(await world.survey(['applications'])).filter(({ name }) => names.includes(name))
+      const expected = listApplications(await surveyApplications(world))
+      if ('unknown' in expected) throw new KdrError(expected.unknown, { code: 'not-seen', exit: 'unknown' })
+      const selected = expected.filter(({ name }) => names.includes(name))
       for (const each of selected)
         recordProblem(problems, each.name, await findApplicationProblem(world, each, healthUrls, signal))
       return names.filter((name) => !problems.has(name)).length
@@ -93,7 +99,9 @@ const describeStoppedServices = ({ deployment }: Survey, problems: ApplicationPr
 }
 
 const adviseOnStoppedServices = ({ deployment }: Survey): readonly FollowUp[] => {
-  const { names = [], advice } = valueOr(deployment, null)?.stoppedServices ?? {}
+  if (!deployment.known)
+    return [{ text: `check that the other services run; kdr could not read them: ${deployment.why}`, command: null }]
+  const { names = [], advice } = deployment.value.stoppedServices ?? {}
   const text = `start the services that are still down: ${names.join(', ')}; ${advice}`
   return names.length === 0 ? [] : [{ text, command: null }]
 }
@@ -107,7 +115,10 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
     why: 'This step lists each application that is not back, with the reason. The others do not wait for it.',
     budget: { expected: seconds(1), deadline: minutes(5) },
     resolve: async (world) => {
-      const now = await world.survey(['applications', 'deployment'])
+      const now = await surveyUntilRead(world, (each) => [each.applications, each.deployment], {
+        aspects: ['applications', 'deployment'],
+      })
+      if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications')
       const others = describeStoppedServices(now, problems)
       const names = listExpectedApplications(found.value(), now).map(({ name }) => name)
       if (problems.size === 0)

@@ -6,7 +6,7 @@
 // A survey is one reading of the cluster's state, and an aspect is one part of it.
 
 import { compact, sumBy } from '../../collections.ts'
-import { type ActWorld, act, type Step } from '../../engine/step.ts'
+import { type ActWorld, act, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, isAuthorizationError } from '../../errors.ts'
 import type { HealthThresholds } from '../../judgement/findings.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -18,6 +18,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { formatDuration, hours, MIB, type Millis, minutes, seconds } from '../../units.ts'
+import { retryWhileUnknown } from '../polling.ts'
 
 export interface CanaryTarget {
   readonly topic: string
@@ -345,6 +346,41 @@ const describeCanaryResult = (result: CanaryResult, topic: string, p99Limit: Mil
 const isFlawless = ({ p99, waited, left }: CanaryResult, p99Limit: Millis): boolean =>
   p99 < p99Limit && waited !== true && left !== true
 
+const planCanary = (
+  now: Survey,
+  clock: Clock,
+  required: readonly number[],
+  concurrent: boolean,
+): StepResolution<CanaryTarget> => {
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
+  const unreachable = now.brokers.value.find(
+    ({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised),
+  )
+  if (unreachable !== undefined)
+    return {
+      blocked: `broker ${unreachable.id} advertises ${unreachable.endpoint}, where it does not answer`,
+      hint: ADVERTISED_HINT,
+    }
+
+  // Without access to ZooKeeper, registrations are unknown. `kdr verify` then tries the broker anyway: creating the
+  // topic shows whether it is alive.
+  const isLive = ({ registered }: SurveyedBroker) => isKnownTrue(registered) || (concurrent && !registered.known)
+  const live = now.brokers.value
+    .filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker)))
+    .map(({ id }) => id)
+  const missing = required.filter((id) => !live.includes(id))
+  for (const { id, registered } of now.brokers.value)
+    if (!registered.known && (missing.includes(id) || live.length === 0))
+      return { unknown: `kdr could not read whether broker ${id} is registered: ${registered.why}` }
+  if (missing.length > 0) return { unknown: `${nameBrokers(missing, 'is', 'are')} not registered` }
+  if (live.length === 0)
+    return { unknown: now.brokers.value.some(isLive) ? 'no registered broker answers' : 'no broker is registered' }
+
+  return {
+    target: { topic: generateCanaryTopicName(clock, concurrent), assignments: assignCanaryReplicas(live) },
+  }
+}
+
 interface CanaryStepOptions {
   /** Returns the brokers that the canary must test. The step does not pass unless they are all registered. */
   readonly through: () => readonly number[]
@@ -371,33 +407,11 @@ export const sendCanaryRecords = ({
     waitsFor: 'canary',
     budget: { expected: seconds(5), deadline: minutes(4), scalesWithCluster: true },
     guards: [],
-    resolve: async (world) => {
-      const now = await world.survey()
-      if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
-      const required = through()
-      const unreachable = now.brokers.value.find(
-        ({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised),
-      )
-      if (unreachable !== undefined)
-        return {
-          blocked: `broker ${unreachable.id} advertises ${unreachable.endpoint}, where it does not answer`,
-          hint: ADVERTISED_HINT,
-        }
-
-      // Without access to ZooKeeper, registrations are unknown. `kdr verify` then tries the broker anyway: creating the
-      // topic shows whether it is alive.
-      const isLive = ({ registered }: SurveyedBroker) => isKnownTrue(registered) || (concurrent && !registered.known)
-      const live = now.brokers.value
-        .filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker)))
-        .map(({ id }) => id)
-      const missing = required.filter((id) => !live.includes(id))
-      if (missing.length > 0) return { unknown: `${nameBrokers(missing, 'is', 'are')} not registered` }
-      if (live.length === 0) return { unknown: 'no broker is registered' }
-
-      return {
-        target: { topic: generateCanaryTopicName(world.clock, concurrent), assignments: assignCanaryReplicas(live) },
-      }
-    },
+    resolve: (world) =>
+      retryWhileUnknown(world, (now) => planCanary(now, world.clock, through(), concurrent), {
+        attempts: concurrent ? 1 : 10,
+        timeout: minutes(1),
+      }),
     preview: ({ topic, assignments }) => ({
       sentence:
         `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, ` +

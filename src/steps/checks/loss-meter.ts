@@ -19,9 +19,10 @@ import {
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { addDoubt, buildLossFinding, type LossFinding, type LostRecords, sumLostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { Coverage } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
@@ -104,7 +105,10 @@ export const createLossMeter = (
       if (baselines.length === 0) return
 
       const now = await surveyWithPartitions(world)
-      const withLeader = isProjected(now) ? [] : listPartitionRows(now).filter(({ leader }) => leader >= 0)
+      // Without the answers of the leaders, `judge` reports a doubt for each log that it has to compare.
+      epochEndsNow = new Map()
+      if (isProjected(now) || !hasFacts(now, 'partitions')) return
+      const withLeader = listAllPartitions(now).filter(({ leader }) => leader >= 0)
       const recorded = withLeader.flatMap(({ topic, partition }) =>
         baselines
           .flatMap(({ ends }) => ends[formatPartition({ topic, partition })] ?? [])
@@ -145,8 +149,8 @@ export const createUnknownLossMeter = (why: string, by: string): LossMeter => ({
 // The checks below run after a majority of the brokers was lost. No log may end before its earlier high watermark, and
 // no more records may be lost than the operator has accepted.
 
-const hasTopicOfPartition = ({ partitions }: Survey, name: string): boolean =>
-  partitions.known && partitions.value.topic(name.slice(0, name.lastIndexOf('-'))) !== undefined
+const hasTopicOfPartition = ({ partitions }: SurveyWith<'partitions'>, name: string): boolean =>
+  partitions.value.topic(name.slice(0, name.lastIndexOf('-'))) !== undefined
 
 /**
  * Returns the health check that compares the high watermarks with those in the snapshot from the start of the run. A
@@ -158,6 +162,11 @@ export const checkNoLogTruncated =
     const check = { id: 'log-ends', title: 'No log end offset is below the committed offset' }
     if (!now.logs.known)
       return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${now.logs.why}`, source: now.logs.by }]
+
+    if (!hasFacts(now, 'partitions'))
+      return [
+        { ...check, result: 'UNKNOWN', detail: explainUnread(now, 'partitions').unknown, source: now.partitions.by },
+      ]
 
     const accepted = new Map((judged.valueOrNull()?.elections ?? []).map((election) => [election.name, election]))
     const truncated: string[] = []

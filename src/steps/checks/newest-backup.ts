@@ -19,7 +19,7 @@ import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import { listAllBaselines } from '../../judgement/loss/measure.ts'
 import { spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { addDoubt, type LossFinding } from '../../model/loss.ts'
 import { formatPartition, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -28,6 +28,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
 import { listEarlierBaselines, type ReplicaDisks, surveyWithPartitions } from '../partitions/replica-disks.ts'
+import { surveyUntilRead } from '../polling.ts'
 import { type LossMeter, markAsLossy } from './loss-meter.ts'
 
 /** The timeout for the store. A store that does not answer must not delay the recovery of brokers. */
@@ -134,12 +135,12 @@ export const withStoredWitnesses = (
 
   const compareWithStore = (now: Survey): LossFinding => {
     let loss = addDoubt(meter.judge(now), describeUnchecked() && 'kdr could not compare the disks with the store')
-    const [table, backupLogs, surveyLogs] = [
-      valueOr(now.partitions, null),
-      valueOr(backup, null),
-      valueOr(savedSurvey, null),
-    ]
-    if (table !== null && backupLogs !== null) {
+    if (!now.partitions.known) return addDoubt(loss, `the partitions could not be read: ${now.partitions.why}`)
+
+    const table = now.partitions.value
+    // An unread witness is already a doubt.
+    const [backupLogs, surveyLogs] = [valueOrSafeChoice(backup, null), valueOrSafeChoice(savedSurvey, null)]
+    if (backupLogs !== null) {
       const lacking = findLackingRecords(backupLogs, table, baselines)
       loss = addLackingRecords(
         loss,
@@ -148,7 +149,7 @@ export const withStoredWitnesses = (
           `${describeLackingRecords(backupLogs.name, lacking)}; ${spellCommands(adviseRestoringRest(backupLogs.name, lacking), selection)}`,
       )
     }
-    if (table === null || surveyLogs === null) return loss
+    if (surveyLogs === null) return loss
 
     const lacking = findLackingRecords(surveyLogs, table, baselines).filter(({ isAbsent }) => !isAbsent)
     return addLackingRecords(loss, lacking, () => describeLackingRecords(surveyLogs.name, lacking))
@@ -160,7 +161,9 @@ export const withStoredWitnesses = (
       selection = world.selection
       baselines = listAllBaselines({ earlier: listEarlierBaselines(world), baselines: disks.baselines() })
       if (!restsOnDisks(baselines)) return
-      const now = await surveyWithPartitions(world)
+      const now = await surveyUntilRead(world, ({ clusterId }) => [clusterId], {
+        survey: () => surveyWithPartitions(world),
+      })
       // A dry run has only predicted ("projected") the cluster's state, and measures no loss.
       if (isProjected(now)) return
       const read = async (find: NewestBackupFinder) =>

@@ -8,6 +8,7 @@
 import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepProgress, verify } from '../../engine/step.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
+import { doesBrokerAnswer } from '../../judgement/diagnosis/rules.ts'
 import { type HealthCheck, type HealthThresholds, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth } from '../../judgement/health.ts'
 import {
@@ -16,21 +17,20 @@ import {
   NO_PREEXISTING_PROBLEMS,
   type PreexistingProblems,
 } from '../../judgement/preexisting.ts'
-
 import { advise, joinAdvice, kdr, type Message, uniqueMessages } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { isKnownAs, isUnknownBecause, valueOrSafeChoice } from '../../model/known.ts'
 import { decideLoss, formatLostRecords } from '../../model/loss.ts'
-import { filterNodesByRole, type NodeRole } from '../../model/node.ts'
+import type { NodeRole } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { FLAP_WINDOW_MS } from '../../survey/flapping.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { type NodeTarget, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
-import { surveyUntil } from '../polling.ts'
+import { surveyUntil, surveyUntilRead } from '../polling.ts'
 import { didCanaryPassBroker } from './canary.ts'
 import type { LossMeter } from './loss-meter.ts'
 
@@ -199,11 +199,11 @@ interface StabilityCriteria extends Omit<RecoveryCriteria, 'loss'> {
   readonly roles?: readonly NodeRole[]
 }
 
-const listRunningNodes = (now: Survey, roles: readonly NodeRole[]): readonly NodeTarget[] =>
+const listRunningNodes = (now: SurveyWith<'members'>, roles: readonly NodeRole[]): readonly NodeTarget[] =>
   roles
-    .flatMap((role) => filterNodesByRole(now.members, role))
+    .flatMap((role) => listNodesWithRole(now, role))
     .flatMap(({ name, state, uid, waiting }) =>
-      isKnownAs(state, 'running') && uid.known && valueOr(waiting, null)?.reason !== 'Terminating'
+      isKnownAs(state, 'running') && uid.known && valueOrSafeChoice(waiting, null)?.reason !== 'Terminating'
         ? [{ member: name, uid: uid.value }]
         : [],
     )
@@ -254,7 +254,11 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
       const listUnreadable = (now: Survey) =>
         isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null)
       // One slow answer must not decide whether a broker was restarted.
-      const now = await surveyUntil(world, (each) => listUnreadable(each).length === 0, { attempts: 10 })
+      const lacksNodes = (now: Survey) => roles.length > 0 && isUnknownBecause(now.members, 'timeout')
+      const now = await surveyUntil(world, (each) => listUnreadable(each).length === 0 && !lacksNodes(each), {
+        attempts: 10,
+      })
+      if (lacksNodes(now)) return explainUnread(now, 'members')
       const unreadable = listUnreadable(now)
       if (unreadable.length > 0)
         return { unknown: `kdr cannot tell when ${nameBrokers(unreadable)} started`, hint: kdr('doctor') }
@@ -264,7 +268,7 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
           since: null,
           interruptions: 0,
           brokers: through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) })),
-          nodes: listRunningNodes(now, roles),
+          nodes: hasFacts(now, 'members') ? listRunningNodes(now, roles) : [],
           isFlapping: describeFlapping(now, through()) !== undefined,
         },
       }
@@ -314,6 +318,9 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
           fatalReason: `${joinTruncated(unique(failed))} stopped, hung or restarted during the check`,
         }
 
+      if (nodes.length > 0 && !now.members.known)
+        return { state: 'under-way', detail: explainUnread(now, 'members').unknown }
+
       const flapping = describeFlapping(now, through())
       if (flapping !== undefined)
         return { state: 'under-way', detail: `waiting to see whether it stays up: ${flapping}` }
@@ -352,9 +359,13 @@ export const recordPriorProblems = ({
     title: 'Record what was wrong before',
     why: 'Problems that existed before the run do not make the verification fail.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    resolve: async (world) => ({
-      target: findPreexistingProblems(before() ?? (await world.survey()), through(), restarted()),
-    }),
+    resolve: async (world) => {
+      const first = before() ?? (await world.survey())
+      // A problem that kdr misses here fails the verification. The run has changed nothing yet, so it can look again.
+      const isRead = first.partitions.known || !doesBrokerAnswer(first)
+      const now = isRead ? first : await surveyUntilRead(world, ({ partitions }) => [partitions], { attempts: 3 })
+      return { target: findPreexistingProblems(now, through(), restarted()) }
+    },
     isRoutine: (found) => describePreexisting(found) === null,
     summary: (found) => describePreexisting(found) ?? 'no other problem',
   })

@@ -13,10 +13,11 @@
 
 import { omitUndefined } from '../../collections.ts'
 import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
-import { unlessAborted } from '../../errors.ts'
+import { KdrError, unlessAborted } from '../../errors.ts'
 import { rightPairGuard } from '../../judgement/guards/pair.ts'
 import {
   BLOCKING_SIZE_LIMIT,
+  explainUnreadSide,
   findClusterId,
   getPair,
   getPairRecord,
@@ -24,7 +25,7 @@ import {
   listTopicsOf,
   SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
-import { valueOr } from '../../model/known.ts'
+import type { Known } from '../../model/known.ts'
 import { PAIR_RECORD_TOPIC, type PairRecord, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
 import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
 import { callWithin, createSharedSignal } from '../../ports/async.ts'
@@ -36,7 +37,7 @@ import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
-import { retryWhileUnknown } from '../polling.ts'
+import { retryWhileUnknown, surveyUntilRead } from '../polling.ts'
 import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
 
 /** What the configuration says about one cluster. */
@@ -84,11 +85,30 @@ const REUSE_SURVEY_MS = 500
  * Surveys both clusters, or reuses a survey that has just ended. Reusing one is safe: a new survey follows every
  * change, and the safety checks before a change always take their own.
  */
-export const surveyPair = async (world: ReadWorld): Promise<Survey> => {
+const reuseOrSurveyPair = async (world: ReadWorld): Promise<Survey> => {
   // With an empty list of parts, `survey` reads nothing and returns the last survey.
   const last = await world.survey([])
   const isFresh = last.pair?.record.known === true && world.clock.monotonic() - last.pair.endedAt < REUSE_SURVEY_MS
   return isFresh ? last : world.survey(PAIR_ASPECTS)
+}
+
+/** Takes a new survey in which the pair's record and the selected values are known. Throws `not-seen`. */
+export const requirePairFacts = async (
+  world: ReadWorld,
+  selectMore: (now: Survey) => readonly Known<unknown>[] = () => [],
+): Promise<Survey> => {
+  const select = (now: Survey) => [getPair(now).record, ...selectMore(now)]
+  const now = await surveyUntilRead(world, select, { aspects: PAIR_ASPECTS })
+  for (const value of select(now))
+    if (!value.known)
+      throw new KdrError(`kdr cannot read the state of the pair: ${value.why}`, { code: 'not-seen', exit: 'unknown' })
+  return now
+}
+
+/** Returns a recent survey in which the pair's record is known. Throws `not-seen`. */
+export const surveyPair = async (world: ReadWorld): Promise<Survey> => {
+  const now = await reuseOrSurveyPair(world)
+  return getPair(now).record.known ? now : requirePairFacts(world)
 }
 
 /** Wraps a step's `resolve`, so that it gets a survey in which the pair's record is known. */
@@ -101,7 +121,7 @@ export const resolveOnPair =
         const { record } = getPair(now)
         return record.known ? resolve(now, world) : { unknown: `kdr cannot read which side is active: ${record.why}` }
       },
-      { survey: () => surveyPair(world) },
+      { survey: () => reuseOrSurveyPair(world) },
     )
 
 /** Wraps a step that prepares the switch, so that it has nothing to do after the switch, even in a resumed run. */
@@ -111,9 +131,13 @@ export const beforeSwitch = (step: Step): Step =>
     ...(isWriteStep(step) && { guards: [rightPairGuard, ...step.guards] }),
     aspects: [...new Set([...PAIR_ASPECTS, ...step.aspects])],
     resolve: async (world) => {
-      const switchCheck = await resolveOnPair((now) =>
-        hasSwitched(now) ? { nothing: `${getPair(now).to.cluster} is the active side already` } : { target: null },
-      )(world)
+      const switchCheck = await resolveOnPair((now) => {
+        const { to, isPlanned } = getPair(now)
+        if (hasSwitched(now)) return { nothing: `${to.cluster} is the active side already` }
+        // Without the source's topics, the steps of a planned move would find nothing to block, copy or replay.
+        const unread = isPlanned ? explainUnreadSide(now, 'source', 'topics') : null
+        return unread === null ? { target: null } : { unknown: unread }
+      })(world)
       // A `target` in the answer means that the switch is still to come. Any other answer says why the step does not
       // run.
       return 'target' in switchCheck ? step.resolve(world) : switchCheck
@@ -170,9 +194,8 @@ export const updatePairRecord = async (
   change: (now: Survey) => Partial<PairRecord> | null,
   signal: AbortSignal,
 ): Promise<void> => {
-  const now = await world.survey(PAIR_ASPECTS)
+  const now = await requirePairFacts(world)
   const pair = getPair(now)
-  if (!pair.record.known) throw new Error(`kdr cannot read which side is active: ${pair.record.why}`)
 
   const changedFields = change(now)
   if (changedFields === null) return
@@ -197,6 +220,20 @@ export const updatePairRecord = async (
   await callWithin(world.clock, seconds(2), append, { parent: signal }).catch(unlessAborted(signal, () => {}))
 }
 
+/** Returns each source topic's own max.message.bytes. A topic whose settings are unread keeps its saved value. */
+export const collectSizeLimits = (now: Survey): PairRecord['sizeLimits'] => {
+  const limits = new Map(Object.entries(getPairRecord(now).sizeLimits))
+  for (const [topic, { overrides }] of listTopicsOf(getPair(now).source)) {
+    if (!overrides.known) continue
+    const limit = overrides.value.get(SIZE_LIMIT_KEY) ?? null
+    if (limit === null) limits.delete(topic)
+    // A limit of 0 is a write block from an earlier run, and must not replace the topic's saved value.
+    else if (limit !== BLOCKING_SIZE_LIMIT) limits.set(topic, limit)
+  }
+
+  return Object.fromEntries(limits)
+}
+
 /**
  * Returns the change to the record that marks the move as begun, or null if it is already marked.
  *
@@ -204,20 +241,12 @@ export const updatePairRecord = async (
  * max.message.bytes to 0, so the change then also saves each topic's own value.
  */
 const beginMove = (now: Survey): Partial<PairRecord> | null => {
-  const { to, source } = getPair(now)
-  const { movingTo, sizeLimits } = getPairRecord(now)
+  const { to } = getPair(now)
+  const { movingTo } = getPairRecord(now)
   if (movingTo === to.alias || hasSwitched(now)) return null
 
-  const limits = new Map(Object.entries(sizeLimits))
-  for (const [topic, { overrides }] of listTopicsOf(source)) {
-    const limit = valueOr(overrides, null)?.get(SIZE_LIMIT_KEY) ?? null
-    if (limit === null) limits.delete(topic)
-    // A limit of 0 is a write block from an earlier run, and must not replace the topic's saved value.
-    else if (limit !== BLOCKING_SIZE_LIMIT) limits.set(topic, limit)
-  }
-
   const blocksBySize = getPair(now).settings.writeBlock.kind === 'size'
-  return { movingTo: to.alias, isSourceClosed: false, sizeLimits: blocksBySize ? Object.fromEntries(limits) : {} }
+  return { movingTo: to.alias, isSourceClosed: false, sizeLimits: blocksBySize ? collectSizeLimits(now) : {} }
 }
 
 /** Wraps a step, so that the record marks the move as begun before the step changes anything. */

@@ -26,7 +26,7 @@ import {
 } from '../../judgement/pair.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { isGroupRunning } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { isMirrorOwnTopic, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
 import { PartitionMap } from '../../model/partitions.ts'
@@ -63,7 +63,7 @@ const checkMirrorProgress = (now: Survey, problems: readonly string[], detail: s
   if (obstacles.length === 0) return { state: 'done', detail } as const
   // Report the sum of the target's end offsets as a sign of progress: while it grows, the mirror is working.
   const extents = listMovedCopies(now).flatMap((topic) => listTopicsOf(now).get(topic)?.partitions ?? [])
-  const activity = String(extents.reduce((sum, extent) => sum + (valueOr(extent, null)?.end ?? 0n), 0n))
+  const activity = String(extents.reduce((sum, extent) => sum + (valueOrSafeChoice(extent, null)?.end ?? 0n), 0n))
   return { state: 'under-way', detail: joinTruncated(obstacles, 3), activity } as const
 }
 
@@ -221,7 +221,9 @@ export const recordCut = (move: PairMove, getEarlierComparison: () => readonly U
       const signal = startReadDeadline(world)
       // The mirror stores how far it has copied each source partition. A planned move does not need these offsets,
       // because it can read the source's own end offsets.
-      const mirrorOffsets = isPlanned ? [] : valueOr(await readSourceOffsets(world, incoming.route, signal), [])
+      const mirrorOffsets = isPlanned
+        ? []
+        : valueOrSafeChoice(await readSourceOffsets(world, incoming.route, signal), [])
       const watched = listWatchedTopics(move, initial, mirrorOffsets)
 
       // Wait until the copies no longer grow. If kdr can neither see nor pause the mirror, watch the mirror's

@@ -15,7 +15,15 @@ import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasMirrorWorkers, idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, hasSwitched, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import {
+  explainUnreadSide,
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  listMovedTopics,
+  listTopicsOf,
+  listUnservedPartitions,
+} from '../../judgement/pair.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import { toSourceTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
@@ -142,9 +150,13 @@ export const findPositions = (
       // offsets.
       if (hasSwitched(now)) return { target: { positions: [], notes: [] } }
       if (isPlanned && isMoveProjected(now)) return { target: { positions: listPlaceholders(now), notes: [] } }
-      // A survey reads the consumer groups together with the ACLs, in the part that it calls `rights`.
-      if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
-        return { unknown: 'the groups could not be read' }
+      // The target's groups matter if the mirror renames topics: a group without an offset there starts at the beginning.
+      const unread =
+        (isPlanned && explainUnreadSide(now, 'source', 'groups')) ||
+        (incoming.route.policy !== 'identity' && explainUnreadSide(now, 'target', 'groups'))
+      if (unread) return { unknown: unread }
+      const [unserved] = incoming.route.policy === 'identity' ? [] : listUnservedPartitions(now, listMovedTopics(now))
+      if (unserved !== undefined) return { unknown: `the offsets of ${unserved} could not be read` }
 
       const [link, signal] = [toMirrorLink(move.incoming, incoming), startReadDeadline(world)]
       const ends = cut.value().partitions.map(({ topic, partition, end }) => ({ topic, partition, offset: end }))

@@ -27,7 +27,6 @@ import {
 } from '../../judgement/pair.ts'
 import { advise, kdrNext, type Message, spellCommands } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { valueOr } from '../../model/known.ts'
 import { isMirrorOwnTopic, SOURCE_CONNECTOR, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord } from '../../model/pair/pair.ts'
 import { PartitionMap } from '../../model/partitions.ts'
@@ -154,7 +153,9 @@ const setMirrorRunning = async (
 
   // On plain hosts, it is one or more services. A service without a `uid` has no process.
   for (const { name, uid } of service.nodes) {
-    const node = { name, uid: valueOr(uid, null) }
+    // The step's `done` waits for a service whose host does not answer.
+    if (!uid.known) continue
+    const node = { name, uid: uid.value }
     if (run && node.uid === null) await platform.start(node, signal)
     if (!run && node.uid !== null)
       await platform.stop(node, { grace: grace ?? seconds(30), skipMinGrace: true }, signal)

@@ -26,7 +26,7 @@ import {
 } from '../../judgement/pair.ts'
 import { advise, kdr, kdrOn, type Message } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
+import { known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -206,13 +206,13 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
 
       const signal = startReadDeadline(world)
       const by = incoming.heartbeat.known ? 'heartbeat' : 'record'
-      const copiedAt = valueOr(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal))
+      const copiedAt = valueOrSafeChoice(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal))
 
       // A primary that kdr cannot reach may still work for its clients and for the mirror. To find that out, this step
       // notes where the mirrored topics end, and then sleeps, so that a working mirror has time to copy something.
       // `acceptFailoverLoss` refuses if one of these topics has grown.
       const isPrimaryUnreachable = judgeWriteAccess(now, 'source') === 'unknown'
-      const mirrorOffsets = valueOr(await readSourceOffsets(world, incoming.route, signal), [])
+      const mirrorOffsets = valueOrSafeChoice(await readSourceOffsets(world, incoming.route, signal), [])
       const watchedTopics = [
         ...listWatchedTopics(move, now, mirrorOffsets),
         toTargetTopic(incoming.route, 'heartbeats'),

@@ -19,7 +19,7 @@ import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
 import { findEndOffset, replayFilterGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, listTopicsOf, SIZE_LIMIT_KEY } from '../../judgement/pair.ts'
 import { type DecodedRecord, encodeBatches } from '../../model/batches/records.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { REPLAYED_HEADER } from '../../model/pair/mirror.ts'
 import type { ReplayedPartition, ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
@@ -29,7 +29,7 @@ import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { describeMirrorLogs, readCommitted, requireMirrorLog } from '../../survey/mirror/records.ts'
 import { KIB, minutes, plural, seconds } from '../../units.ts'
-import { getWriter, PAIR_ASPECTS, type PairMove, resolveOnPair, SHORT_BUDGET, updatePairRecord } from './context.ts'
+import { getWriter, type PairMove, requirePairFacts, resolveOnPair, SHORT_BUDGET, updatePairRecord } from './context.ts'
 import { countStranded, listStrandedPartitions } from './stranded.ts'
 
 /**
@@ -174,7 +174,7 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
   }
 
   await updatePairRecord(world, move, noteReplayStart, signal)
-  const now = await world.survey(PAIR_ASPECTS)
+  const now = await requirePairFacts(world, (each) => [getPair(each).source.contents])
   const { cut, replay } = getPairRecord(now)
   const [cutEnds, replayStarts] = [
     new PartitionMap(cut.map((row) => [row, row.end])),
@@ -191,7 +191,7 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
   const replayed = await mapConcurrently(listReplayable(move, now, findings), 4, (row) => {
     // A batch must not exceed the topic's max.message.bytes.
     const overrides = listTopicsOf(getPair(now).source).get(row.topic)?.overrides
-    const limit = Number(overrides && valueOr(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
+    const limit = Number(overrides && valueOrSafeChoice(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
     const bounds = {
       cut: cutEnds.get(row) ?? 0n,
       from: replayStarts.get(row) ?? 0n,

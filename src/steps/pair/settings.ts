@@ -18,6 +18,7 @@ import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
   BLOCKING_SIZE_LIMIT,
+  explainUnreadSettings,
   findClusterId,
   getPair,
   getPairRecord,
@@ -28,7 +29,7 @@ import {
 } from '../../judgement/pair.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'
 import { type AccessForecast, type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import type { SchemaRecord } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -287,13 +288,16 @@ const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']):
     if (currentOverrides !== undefined)
       return [
         {
-          changes: unmirroredSettings.filter(({ key, value }) => valueOr(currentOverrides, null)?.get(key) !== value),
+          changes: unmirroredSettings.filter(
+            ({ key, value }) => valueOrSafeChoice(currentOverrides, null)?.get(key) !== value,
+          ),
           created: [],
         },
       ]
 
     // The target has only the renamed copy. Create the topic with the original name, with the copy's settings.
-    const copied = [...valueOr(overrides, [])].flatMap(([key, value]) => (value === null ? [] : [[key, value]]))
+    if (!overrides.known) return []
+    const copied = [...overrides.value].flatMap(([key, value]) => (value === null ? [] : [[key, value]]))
     const configs = Object.fromEntries([...copied, ...unmirroredSettings.map(({ key, value }) => [key, value])])
     return [{ changes: [], created: [{ name: topic, partitions: partitions.length, replicationFactor, configs }] }]
   })
@@ -319,6 +323,14 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
     budget: SHORT_BUDGET,
     resolve: resolveOnPair<TopicSettingsPlan>(async (now, world) => {
       const { metadata, origin } = await read(world)
+      // A topic that kdr creates gets the settings of its renamed copy, such as its retention.
+      const toCreate = listMovedTopics(now).filter((topic) => !listTopicsOf(now).has(topic))
+      const unread = explainUnreadSettings(
+        now,
+        toCreate.map((topic) => toTargetTopic(getPair(now).incoming.route, topic)),
+      )
+      if (unread !== null) return { unknown: unread }
+
       const plan = planTopicSettings(now, metadata?.topics ?? [])
       if (plan.changes.length + plan.created.length > 0) return { target: plan }
       if (metadata === null) return { nothing: origin }

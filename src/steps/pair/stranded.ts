@@ -19,9 +19,16 @@ import { onCode } from '../../errors.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { findEndOffset, listGroupsOf } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, hasSwitched, listGrowingTopics, listPairTopics } from '../../judgement/pair.ts'
+import {
+  explainUnreadSide,
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  listGrowingTopics,
+  listPairTopics,
+} from '../../judgement/pair.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { isUnknownBecause, valueOrSafeChoice } from '../../model/known.ts'
 import type { ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -66,7 +73,7 @@ const findCopyBackStart = async (
   if ((newest?.timestamp ?? 0) <= 0) return 0n
   const [first] = await standby.ports.kafka.offsets({ kind: 'since', time: newest?.timestamp ?? 0 }, [row], signal)
   // Kafka answers -1 if no record is that new.
-  return maxOffset(first === undefined ? 0n : valueOr(first.offset, 0n), 0n)
+  return maxOffset(first === undefined ? 0n : valueOrSafeChoice(first.offset, 0n), 0n)
 }
 
 /**
@@ -103,11 +110,13 @@ const listCopiedAfterCut = async (
   rows: readonly StrandedRecords[],
   signal: AbortSignal,
 ) => {
-  const mirrorOffsets = valueOr(
-    await readSourceOffsets(forwardMirror.target.ports, getPair(now).outgoing.route, signal),
-    [],
-  )
-  const copiedByNow = new PartitionMap(mirrorOffsets.map((row) => [row, row.offset]))
+  const mirrorOffsets = await readSourceOffsets(forwardMirror.target.ports, getPair(now).outgoing.route, signal)
+  // Some set-ups never show these offsets. But a missed answer must not hide records that a replay would double.
+  if (!mirrorOffsets.known)
+    return isUnknownBecause(mirrorOffsets, 'timeout')
+      ? { unknown: `the mirror's offsets could not be read: ${mirrorOffsets.why}` }
+      : []
+  const copiedByNow = new PartitionMap(mirrorOffsets.value.map((row) => [row, row.offset]))
   const copiedAtCut = new PartitionMap(getPairRecord(now).cut.map((row) => [row, row.copied]))
   const hasCopiedStranded = (row: StrandedRecords) => {
     const offset = copiedByNow.get(row) ?? -1n
@@ -159,6 +168,8 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
 
       const now = await surveyUntil(world, isQuiet, { aspects: PAIR_ASPECTS, timeout: TRANSACTION_TIMEOUT_MS })
       if (!now.contents.known) return { unknown: now.contents.why }
+      const unread = explainUnreadSide(now, 'source', 'topics') ?? explainUnreadSide(now, 'target', 'groups')
+      if (unread !== null) return { unknown: unread }
       const [unstable] = await listUnstablePartitions(world, now)
       if (unstable !== undefined) return { unknown: unstable.text }
 
@@ -180,6 +191,7 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
         lacksFrom: row.sourceLostRecords ? await findCopyBackStart(move, row, signal) : null,
       }))
       const copiedAfterCut = await listCopiedAfterCut(move, now, mirroredRows, signal)
+      if ('unknown' in copiedAfterCut) return copiedAfterCut
 
       return {
         target: {
@@ -223,7 +235,7 @@ const nameChain = (now: Survey, findings: UnmirroredRecords): string => {
     (row) => `${formatPartition(row)} ${row.ranges[0]?.from} ${row.end}`,
   )
   return createHash('sha256')
-    .update([valueOr(now.clusterId, ''), ...rows].join())
+    .update([valueOrSafeChoice(now.clusterId, ''), ...rows].join())
     .digest('hex')
     .slice(0, 16)
 }

@@ -9,7 +9,7 @@ import { groupBy, unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { advise } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { RereadForecast } from '../../survey/mirror/positions.ts'
 import { listOpenState } from '../restore/consistency.ts'
@@ -40,7 +40,7 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
 
   // Also consider the groups that exist on the target, which the survey has in its part `rights`. `groups` lacks those
   // whose offsets kdr could not translate, but such a group may have run on the target before.
-  const targetGroups = now.rights.known ? (valueOr(now.rights.value.groups, null)?.keys() ?? []) : []
+  const targetGroups = now.rights.known ? (valueForDisplay(now.rights.value.groups, null)?.keys() ?? []) : []
   const candidates = [...groups, ...Array.from(targetGroups, (group) => ({ group, reread: 0 }))]
   // One group's name may be a prefix of another's, so a topic belongs to the longest name that matches.
   const longestNameFirst = candidates.toSorted((a, b) => b.group.length - a.group.length)

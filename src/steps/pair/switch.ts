@@ -26,6 +26,8 @@ import {
 } from '../../judgement/guards/pair.ts'
 import { describeRestartedApplications, stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import {
+  explainUnreadSettings,
+  explainUnreadSide,
   explainUnseenWriteBlock,
   getPair,
   getPairRecord,
@@ -35,6 +37,7 @@ import {
   listLockedOutWriters,
   listMovedCopies,
   listMovedTopics,
+  listPairTopics,
   listTopicsOf,
   listTopicsToOpen,
   listUnblockedWriters,
@@ -42,10 +45,10 @@ import {
 } from '../../judgement/pair.ts'
 import { advise, kdr, kdrOn, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import { isKnownAs, mapKnown, valueOr } from '../../model/known.ts'
+import { isKnownAs, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import { buildLossFinding } from '../../model/loss.ts'
-import { filterNodesByRole } from '../../model/node.ts'
 import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -86,6 +89,7 @@ const explainClosedTarget = (now: Survey): string | null => {
   const blockedTopics = listTopicsToOpen(now, now)
   return (
     explainUnseenWriteBlock(now, settings.writeBlock) ??
+    (settings.writeBlock.kind === 'size' ? explainUnreadSettings(now, listPairTopics(now)) : null) ??
     (blockedTopics.length === 0 ? null : `${joinTruncated(blockedTopics)} is fenced`)
   )
 }
@@ -194,8 +198,11 @@ const isSourceBack = (now: Survey): boolean => {
   if (sourceAccess !== 'unknown' || getPairRecord(now).isSourceClosed) return sourceAccess === 'open'
   // kdr cannot read the source, and has set no write block there (`isSourceClosed`). It has only kept the brokers
   // stopped, so the source is back as soon as one of them starts.
-  return filterNodesByRole(getPair(now).source.members, 'broker').some(
-    ({ state }) => isKnownAs(state, 'running') || isKnownAs(state, 'pending'),
+  // A lost site may not answer at all, and that must not fail the failover.
+  const { source } = getPair(now)
+  return (
+    hasFacts(source, 'members') &&
+    listNodesWithRole(source, 'broker').some(({ state }) => isKnownAs(state, 'running') || isKnownAs(state, 'pending'))
   )
 }
 
@@ -210,20 +217,24 @@ const explainSecondWriter = (now: Survey): Message | null => {
     : null
 }
 
+const explainUnreadyApplications = (target: PairMove['target'], now: Survey): string | null => {
+  if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications').unknown
+  const unready = target.applications
+    .flatMap(({ name }) => now.applications.value.filter((each) => isNamedBy(name, each)))
+    .filter(({ ready, replicas }) => valueOrSafeChoice(ready, 0) < Math.max(1, replicas))
+  return unready.length === 0 ? null : `${joinTruncatedNames(unready)} is not ready`
+}
+
 /** Lists the reasons why the target does not serve yet. A canary record is a test record that kdr has sent. */
 const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] => {
   const { incoming } = getPair(now)
   const unserved = listUnservedPartitions(now, listMovedCopies(now))
-  const unready = target.applications
-    .flatMap(({ name }) => valueOr(now.applications, []).filter((each) => isNamedBy(name, each)))
-    .filter(({ ready, replicas }) => valueOr(ready, 0) < Math.max(1, replicas))
-
   return compact([
     explainClosedTarget(now),
     unserved.length > 0 && `${joinTruncated(unserved)} has no leader that answers`,
     incoming.state === 'running' && `the mirror runs again: ${incoming.detail}`,
     !(now.canary.known && now.canary.value.received > 0) && 'no canary record has come back',
-    unready.length > 0 && `${joinTruncatedNames(unready)} is not ready`,
+    target.applications.length > 0 && explainUnreadyApplications(target, now),
   ])
 }
 
@@ -247,6 +258,9 @@ const judgeComparison = (now: Survey, { compared }: MoveCut, { leftOut }: MovePl
   const unchecked = compact([
     compared.length === 0 && `${subject}, because an earlier run has made the cut`,
     unmirrored.length > 0 && `${joinTruncated(unmirrored)}, which groups read and the mirror leaves out`,
+    leftOut.length > 0 &&
+      explainUnreadSide(now, 'source', 'groups') !== null &&
+      `${joinTruncated(leftOut)}, which the mirror leaves out and groups may read`,
     ambiguous.length > 0 &&
       `records with equal key and value in ${joinTruncated(ambiguous)}, whose copies have other timestamps`,
   ]).join('; ')

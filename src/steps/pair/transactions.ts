@@ -6,7 +6,7 @@ import { inspect, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getPair, listPairTopics } from '../../judgement/pair.ts'
 import { advise, asNext, kdr, kdrOn } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -30,7 +30,7 @@ export const listUnstablePartitions = async (world: ReadWorld, now: Survey) => {
     .map(([at, log]) => {
       const name = formatPartition(at)
       const text = log.known ? `a transaction is open in ${name}` : `kdr cannot read ${name}: ${log.why}`
-      const { end = null, highWatermark = null } = valueOr(log, null) ?? {}
+      const { end = null, highWatermark = null } = valueOrSafeChoice(log, null) ?? {}
       return { name, text, end, highWatermark }
     })
 }
@@ -55,7 +55,7 @@ export const verifyStableOffsets = (): Step =>
         open = (await listUnstablePartitions(world, initial))
           .map((row) => ({ ...row, highWatermark: firstWatermarks.get(row.name) ?? row.highWatermark }))
           .filter(({ name, end, highWatermark }) => firstWatermarks.has(name) && (end ?? -1n) < (highWatermark ?? 0n))
-        const hanging = valueOr(transactions, []).filter(({ hangs }) => hangs === true)
+        const hanging = valueOrSafeChoice(transactions, []).filter(({ hangs }) => hangs === true)
         return open.every(({ name }) => hanging.some(({ partition }) => partition === name))
       }
 

@@ -14,7 +14,7 @@ import { onKdrError } from '../../errors.ts'
 import { buildRefusal, forceAsLoss, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { listGroupsOf } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
+import { explainUnreadSide, getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -151,6 +151,9 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
     resolve: resolveOnPair<EarlyComparison>(async (now, world) => {
       // There is nothing to compare if the target is already active. In a dry run, the mirror has not caught up.
       if (hasSwitched(now) || isMoveProjected(now)) return { target: { partitions: [] } }
+      const unread = explainUnreadSide(now, 'source', 'groups')
+      if (unread !== null) return { unknown: unread }
+
       let rows = await compareUnread(move, now, world, [])
       // Producers are still writing, so wait only for the records that each log had in the first round. A partition
       // that could not be read counts as one record left.

@@ -11,7 +11,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, hasMirrorWorkers, refuseMirrorSettings } from '../../judgement/guards/pair.ts'
 import { getMirrorSides, getPair, type MirrorSideName } from '../../judgement/pair.ts'
 import { advise, type Message } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -108,6 +108,7 @@ export const watchMirror = async (
   signal: AbortSignal,
 ): Promise<{ readonly hasCopied: boolean } | { readonly problem: Message }> => {
   const { source, target } = move[which]
+  const startedAt = world.clock.now()
   const atStart = getMirrorSides(start, which)
   for (let lastChange = { activity: '', since: 0 }; ; await world.clock.sleep(seconds(1), signal)) {
     const now = await world.survey(PAIR_ASPECTS)
@@ -141,8 +142,10 @@ export const watchMirror = async (
       behind.length > 0 && `${target.cluster} lacks new records of ${joinTruncated(behind.map(({ name }) => name))}`,
     ])
 
+    // A mirror that has never run has no first heartbeat. An old one that kdr reads only now proves nothing.
+    const lastHeartbeat = valueOrSafeChoice(atStart.mirror.heartbeat, startedAt)
     const hasCopied =
-      measured.some(({ got }) => got > 0) || valueOr(mirror.heartbeat, 0) > valueOr(atStart.mirror.heartbeat, 0)
+      measured.some(({ got }) => got > 0) || (mirror.heartbeat.known && mirror.heartbeat.value > lastHeartbeat)
     const runs = mirror.control === 'connect' || (mirror.settings !== null && hasMirrorWorkers(now, which))
     const evidence = (hasCopied && 'copies') || (runs ? 'runs' : 'none')
 

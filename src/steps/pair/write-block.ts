@@ -12,10 +12,11 @@
 // `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
 import { pick, unique } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
-import { onCode } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
   BLOCKING_SIZE_LIMIT,
+  explainUnreadSettings,
   explainUnseenWriteBlock,
   getPair,
   getPairRecord,
@@ -32,8 +33,9 @@ import {
 import { advise, kdr } from '../../model/advice.ts'
 import { toAclKey } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import { mapKnown, valueOr } from '../../model/known.ts'
+import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import type { WriteBlock } from '../../model/pair/pair.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -44,11 +46,12 @@ import { minutes, plural, seconds } from '../../units.ts'
 import { getNodeState, getNodeStatefulSet, withNodeStopped } from '../nodes.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from '../quorum/stop-cluster.ts'
 import {
+  collectSizeLimits,
   getWriter,
-  PAIR_ASPECTS,
   type PairMove,
   projectPair,
   projectRecord,
+  requirePairFacts,
   resolveOnPair,
   SHORT_BUDGET,
   updatePairRecord,
@@ -98,7 +101,7 @@ export const liftWriteBlock = async (
   which: 'source' | 'target',
   signal: AbortSignal,
 ) => {
-  const now = await world.survey(PAIR_ASPECTS)
+  const now = await requirePairFacts(world)
   const { writeBlock } = move.settings
   const topics = listTopicsToOpen(now, which === 'source' ? getPair(now).source : now)
   if (topics.length === 0) return
@@ -186,6 +189,14 @@ export const blockTargetWrites = (move: PairMove): Step => {
   })
 }
 
+/** Returns the change to the record that saves the limits which the write block overwrites, or null if it has them. */
+const saveSizeLimits = (now: Survey, topics: readonly string[]) => {
+  const unread = explainUnreadSettings(getPair(now).source, topics)
+  if (unread !== null) throw new KdrError(unread, { code: 'not-seen', exit: 'unknown' })
+  const sizeLimits = collectSizeLimits(now)
+  return topics.every((topic) => sizeLimits[topic] === getPairRecord(now).sizeLimits[topic]) ? null : { sizeLimits }
+}
+
 /** Builds the step that blocks writes to the source, and stores that as `isSourceClosed` in the state of the move. */
 export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown>[]): Step => {
   const {
@@ -205,7 +216,8 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
     resolve: resolveOnPair<TopicsToBlock>((now) => {
       // A size limit of 0 also rejects the marker that ends a transaction, which would then hang. If kdr cannot tell
       // which topics have transactional producers, it assumes that some do.
-      const hangsTransactions = writeBlock.kind === 'size' && valueOr(getPair(now).transactional, null)?.length !== 0
+      const hangsTransactions =
+        writeBlock.kind === 'size' && valueOrSafeChoice(getPair(now).transactional, null)?.length !== 0
       // An unplanned failover skips a write block that it cannot set safely. Later steps then stop the brokers, or have
       // the operator accept the risk.
       if (kind === 'failover' && (writeBlock.kind === 'stop' || hangsTransactions || !isSourceServing(now)))
@@ -217,7 +229,9 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
       const blockable = listMovedTopics(now).filter(
         (topic) => writeBlock.kind === 'acl' || listTopicsOf(getPair(now).source).has(topic),
       )
-      return { target: { topics: blockable } }
+      const unread = writeBlock.kind === 'size' ? explainUnreadSettings(getPair(now).source, blockable) : null
+      if (unread === null) return { target: { topics: blockable } }
+      return kind === 'failover' ? { nothing: `kdr cannot fence ${source.cluster}: ${unread}` } : { unknown: unread }
     }),
     preview: (toBlock) => ({
       ...(writeBlock.kind === 'stop'
@@ -229,6 +243,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
       ],
     }),
     act: async (world, { topics }, signal) => {
+      if (writeBlock.kind === 'size') await updatePairRecord(world, move, (now) => saveSizeLimits(now, topics), signal)
       if (writeBlock.kind !== 'stop') await blockWrites(world, move, 'source', topics, signal)
       await updatePairRecord(world, move, () => ({ isSourceClosed: true }), signal)
     },
@@ -256,9 +271,6 @@ interface BrokersToHold {
   readonly running: readonly { readonly name: string; readonly uid: string | null }[]
 }
 
-const listBrokers = ({ members }: Survey): readonly ClusterNode[] =>
-  valueOr(members, []).filter(({ roles }) => roles.includes('broker'))
-
 /**
  * Whether kdr can keep the node stopped. It cannot if scaling down would delete volume claims, or if the platform or a
  * tool that manages the node would start it again.
@@ -266,10 +278,9 @@ const listBrokers = ({ members }: Survey): readonly ClusterNode[] =>
 const canHold = (node: ClusterNode): boolean => {
   const statefulSet = getNodeStatefulSet(node)
   if (statefulSet === null) return node.restartPolicy !== 'always'
-  const tool = valueOr(node.owner, null)
-  return (
-    !statefulSet.deletesClaims.whenScaled && node.owner.known && tool?.reconciles !== 'restart' && tool?.pause == null
-  )
+  if (!node.owner.known) return false
+  const tool = node.owner.value
+  return !statefulSet.deletesClaims.whenScaled && tool?.reconciles !== 'restart' && tool?.pause == null
 }
 
 /**
@@ -288,8 +299,8 @@ export const holdBrokersDown = (cluster: string): Step =>
     challenge: () => cluster,
     resolve: async (world) => {
       const now = await world.survey()
-      if (!now.members.known) return { nothing: `its platform does not answer: ${now.members.why}` }
-      const brokers = listBrokers(now).filter(canHold)
+      if (!hasFacts(now, 'members')) return { nothing: explainUnread(now, 'members').unknown }
+      const brokers = listNodesWithRole(now, 'broker').filter(canHold)
       const statefulSetOfEachBroker = brokers
         .flatMap((node) => getNodeStatefulSet(node) ?? [])
         .filter(({ replicas }) => replicas > 0)
@@ -301,7 +312,7 @@ export const holdBrokersDown = (cluster: string): Step =>
       ]
       const running = brokers
         .filter((node) => ![null, 'stopped'].includes(getNodeState(node)))
-        .map(({ name, uid }) => ({ name, uid: valueOr(uid, null) }))
+        .map(({ name, uid }) => ({ name, uid: valueOrSafeChoice(uid, null) }))
       return sets.length + running.length === 0
         ? { nothing: 'kdr sees no broker that it can stop' }
         : { target: { sets, running } }
@@ -326,18 +337,25 @@ export const holdBrokersDown = (cluster: string): Step =>
       )
     },
     expect: (now) =>
-      listBrokers(now)
-        .filter((node) => canHold(node) && node.state.known)
-        .reduce((after, { name }) => projectNode(withNodeStopped(after, name), name, { restartPolicy: 'never' }), now),
+      !hasFacts(now, 'members')
+        ? now
+        : listNodesWithRole(now, 'broker')
+            .filter((node) => canHold(node) && node.state.known)
+            .reduce(
+              (after, { name }) => projectNode(withNodeStopped(after, name), name, { restartPolicy: 'never' }),
+              now as Survey,
+            ),
     // A broker whose state cannot be read counts as done here. The next step then asks the operator to accept that the
     // source may take writes.
     done: (now, { sets, running }) => {
+      if (!hasFacts(now, 'members'))
+        return { state: 'done', detail: `not confirmed: ${explainUnread(now, 'members').unknown}` }
       // A broker is not held yet if its StatefulSet still has replicas, or if it is seen to run.
       const isStillUp = (node: ClusterNode) =>
         (sets.some(({ name }) => name === getNodeStatefulSet(node)?.name) &&
           getNodeStatefulSet(node)?.replicas !== 0) ||
         (running.some(({ name }) => name === node.name) && ![null, 'stopped'].includes(getNodeState(node)))
-      const stillUp = listBrokers(now).filter(isStillUp)
+      const stillUp = listNodesWithRole(now, 'broker').filter(isStillUp)
       return stillUp.length === 0
         ? { state: 'done', detail: 'no broker is seen to run' }
         : { state: 'not-started', detail: `${joinTruncatedNames(stillUp)} is not held down` }

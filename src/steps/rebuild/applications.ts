@@ -8,7 +8,7 @@
 //
 // A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { groupBy, pick, unique } from '../../collections.ts'
-import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Decision, decide, doneWith, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
@@ -16,7 +16,8 @@ import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } from '../../judgement/guards/platform.ts'
 import { advise, adviseDoctor, type Message, spellCommands } from '../../model/advice.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { known, valueForDisplay } from '../../model/known.ts'
 import { adviseToolPause } from '../../model/node.ts'
 import {
   type ApplicationRole,
@@ -30,7 +31,7 @@ import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
-import { surveyUntil } from '../polling.ts'
+import { surveyUntil, surveyUntilRead } from '../polling.ts'
 import { checkRegistryServing, withAllInstancesServing } from '../registry/restart.ts'
 
 interface CountedApplication extends Pick<KafkaApplication, 'name' | 'role'> {
@@ -49,16 +50,25 @@ export interface ApplicationsDecision extends Decision<FoundApplications> {
   readonly startErrors: Map<string, string>
 }
 
-const findSurveyedApplication = ({ applications }: Survey, name: string): KafkaApplication | undefined =>
-  valueOr(applications, []).find((each) => each.name === name)
+type ApplicationSurvey = SurveyWith<'applications'>
+
+/** Surveys the applications, and asks again if a platform that lists them does not answer. */
+export const surveyApplications = (world: ReadWorld, more: readonly SurveyAspect[] = []): Promise<Survey> =>
+  surveyUntilRead(world, ({ applications }) => (world.platform.rebuild === null ? [] : [applications]), {
+    aspects: ['applications', ...more],
+  })
+
+const findSurveyedApplication = ({ applications }: ApplicationSurvey, name: string): KafkaApplication | undefined =>
+  applications.value.find((each) => each.name === name)
 
 /**
  * Whether kdr can scale the application. If it cannot, and the operator forces the run to go on, the application keeps
  * running.
  */
-const isScalable = (now: Survey, name: string): boolean => findSurveyedApplication(now, name)?.isUnscalable !== true
+const isScalable = (now: ApplicationSurvey, name: string): boolean =>
+  findSurveyedApplication(now, name)?.isUnscalable !== true
 
-const isScaledUp = (now: Survey, name: string): boolean =>
+const isScaledUp = (now: ApplicationSurvey, name: string): boolean =>
   isScalable(now, name) && (findSurveyedApplication(now, name)?.replicas ?? 0) > 0
 
 /** Returns the number of instances to start again: the one stored when kdr stopped it, or else the current one. */
@@ -117,19 +127,19 @@ export const discoverApplications = (order: readonly string[]): ApplicationsDeci
  * Replaces each pattern in the list by the applications that it selects. The list has patterns in a failover, which
  * takes it directly from the configuration.
  */
-const expandPatterns = ({ applications }: FoundApplications, now: Survey): readonly CountedApplication[] =>
+const expandPatterns = ({ applications }: FoundApplications, now: ApplicationSurvey): readonly CountedApplication[] =>
   applications.flatMap((entry) => {
-    const selected = valueOr(now.applications, []).filter(({ selectedBy }) => selectedBy?.pattern === entry.name)
+    const selected = now.applications.value.filter(({ selectedBy }) => selectedBy?.pattern === entry.name)
     return selected.length === 0 ? [entry] : selected.map(({ name }) => ({ ...entry, name }))
   })
 
 /** Returns the found applications, plus those that the deployment has created since and keeps scaled to 0. */
 const includeNewApplications = (
   found: FoundApplications,
-  now: Survey,
+  now: ApplicationSurvey,
 ): readonly Pick<CountedApplication, 'name' | 'role'>[] => {
   const applications = expandPatterns(found, now)
-  const created = valueOr(now.applications, []).filter(
+  const created = now.applications.value.filter(
     ({ name, savedReplicas }) => savedReplicas !== null && applications.every((each) => each.name !== name),
   )
   return [...applications, ...created]
@@ -140,9 +150,10 @@ export const hasApplicationRole = (found: Decision<FoundApplications>, role: App
 
 /**
  * Returns why the restored records can no longer be compared with the backup: an application has started and may have
- * written new ones. Returns null if none has started.
+ * written new ones. Returns null unless kdr sees that one has started, so that the comparison is made.
  */
 export const findApplicationSkipReason = (now: Survey, found: Decision<FoundApplications>): string | null => {
+  if (!hasFacts(now, 'applications')) return null
   const startedApplication = found
     .value()
     .applications.find(
@@ -208,9 +219,7 @@ const applicationClaimsGuard: Guard<StopApplicationsTarget> = defineGuard({
     applications.flatMap(({ name }) => findSurveyedApplication(now, name) ?? []).map(checkApplicationClaims),
 })
 
-const checkApplicationsStopped = (now: Survey, { applications }: StopApplicationsTarget): StepProgress => {
-  if (!now.applications.known)
-    return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
+const checkApplicationsStopped = (now: ApplicationSurvey, { applications }: StopApplicationsTarget): StepProgress => {
   const notScaled = applications.filter(({ name }) => isScaledUp(now, name)).map(({ name }) => name)
   if (notScaled.length > 0)
     return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
@@ -260,8 +269,8 @@ export const stopApplications = (
     resolve: async (world) => {
       if (rebuild?.isRestored()) return { nothing: 'every record is already restored' }
       const now = await world.survey()
+      if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications')
       const { applications } = now
-      if (!applications.known) return { unknown: `the applications could not be read: ${applications.why}` }
 
       const names = new Set(expandPatterns(found.value(), now).map(({ name }) => name))
       // The applications stop in the reverse of the order in which the platform lists them.
@@ -298,7 +307,7 @@ export const stopApplications = (
           projectApplication(survey, name, { replicas: 0, savedReplicas: replicas, ready: known(0, 'projected') }),
         now,
       ),
-    done: checkApplicationsStopped,
+    done: doneWith(['applications'], checkApplicationsStopped),
   })
 
 const isApplicationReady = ({ replicas, ready }: KafkaApplication): boolean =>
@@ -376,23 +385,24 @@ export const findApplicationProblem = async (
   healthUrls: ApplicationHealthUrls,
   signal: AbortSignal,
 ): Promise<Message | null> => {
-  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects])
-  const application = findSurveyedApplication(now, name)
-  const urls = healthUrls.get(name) ?? healthUrls.get(application?.selectedBy?.pattern ?? name) ?? []
-  if (application === undefined) {
-    if (now.applications.known) return 'the platform does not have it'
-    // The applications could not be read, as on platforms that do not list them. Go by the health URLs, if there are
-    // any.
-    return urls.length === 0 ? `it could not be read: ${now.applications.why}` : checkHealthUrls(world, urls, signal)
+  const now = await surveyApplications(world, ROLE_SPECS[role].aspects)
+  if (!hasFacts(now, 'applications')) {
+    // Some platforms do not list applications. Go by the health URLs, if there are any.
+    const ownUrls = healthUrls.get(name) ?? []
+    return ownUrls.length === 0 ? explainUnread(now, 'applications').unknown : checkHealthUrls(world, ownUrls, signal)
   }
+  const application = findSurveyedApplication(now, name)
+  if (application === undefined) return 'the platform does not have it'
+
+  const urls = healthUrls.get(name) ?? healthUrls.get(application.selectedBy?.pattern ?? name) ?? []
   if (application.finished) return count ? checkHealthUrls(world, urls, signal) : 'it has ended'
   if (application.replicas === 0)
     return application.savedReplicas === null ? 'the number of instances it had is not known' : 'it is still stopped'
   if (!isApplicationReady(application))
-    return `${valueOr(application.ready, 'an unknown number')} of ${application.replicas} ready`
+    return `${valueForDisplay(application.ready, 'an unknown number')} of ${application.replicas} ready`
 
   // If each instance is listed separately (as processes are), check the service only after the last one has started.
-  const hasStoppedPeers = valueOr(now.applications, []).some(
+  const hasStoppedPeers = now.applications.value.some(
     (each) => each.role === role && each.replicas === 0 && each.savedReplicas !== null,
   )
   return (hasStoppedPeers ? null : ROLE_SPECS[role].findProblem?.(now)) ?? (await checkHealthUrls(world, urls, signal))
@@ -410,7 +420,7 @@ const withNamedApplication = (world: WriteWorld, name: string, signal: AbortSign
   ...world,
   survey: async (...aspects) => {
     const now = await world.survey(...aspects)
-    if (!now.applications.known || findSurveyedApplication(now, name) !== undefined) return now
+    if (!hasFacts(now, 'applications') || findSurveyedApplication(now, name) !== undefined) return now
     return {
       ...now,
       applications: known((await world.platform.rebuild?.applications([name], signal)) ?? [], now.applications.by),
@@ -427,7 +437,10 @@ interface StartApplicationsTarget {
 }
 
 /** Returns the names of the applications that each pattern selects. Those of one pattern start together. */
-const groupByPattern = (applications: ScaledApplications, now: Survey): StartApplicationsTarget['groups'] => {
+const groupByPattern = (
+  applications: ScaledApplications,
+  now: ApplicationSurvey,
+): StartApplicationsTarget['groups'] => {
   const getPattern = (name: string) => findSurveyedApplication(now, name)?.selectedBy?.pattern
   return [...groupBy(applications.map(({ name }) => name).filter(getPattern), getPattern).values()]
 }
@@ -453,19 +466,19 @@ export const startApplications = (
   { mustRun = false, early }: { readonly mustRun?: boolean; readonly early?: EarlyStart } = {},
 ): Step => {
   const spec = ROLE_SPECS[role]
-  const isStopped = (now: Survey, name: string): boolean => {
+  const isStopped = (now: ApplicationSurvey, name: string): boolean => {
     const application = findSurveyedApplication(now, name)
     return application?.replicas === 0 && (mustRun || !application.finished)
   }
 
   /** The applications that this process has given up on, each with the reason. The others do not wait for them. */
   const givenUp = new Map<string, string>()
-  const getReplicas = (now: Survey, name: string): number | null =>
+  const getReplicas = (now: ApplicationSurvey, name: string): number | null =>
     findSurveyedApplication(now, name)?.savedReplicas ??
     expandPatterns(found.value(), now).find((each) => each.name === name)?.count ??
     null
 
-  const listStopped = (now: Survey) =>
+  const listStopped = (now: ApplicationSurvey) =>
     includeNewApplications(found.value(), now).flatMap(({ name, role: ownRole }) => {
       const replicas = getReplicas(now, name)
       return ownRole === role && isStopped(now, name) && replicas !== null && replicas > 0 ? [{ name, replicas }] : []
@@ -479,7 +492,7 @@ export const startApplications = (
       timeout: minutes(2),
       signal,
     })
-    if (!now.applications.known) throw new Error(`it could not be read: ${now.applications.why}`)
+    if (!hasFacts(now, 'applications')) throw new Error(explainUnread(now, 'applications').unknown)
 
     const application = findSurveyedApplication(now, name)
     if (application === undefined || !isStopped(now, name)) return
@@ -531,8 +544,8 @@ export const startApplications = (
     resolve: async (world) => {
       const obstacle = await early?.findObstacle(world)
       if (obstacle) return { nothing: obstacle }
-      const now = await world.survey()
-      if (!now.applications.known) return { unknown: `the applications could not be read: ${now.applications.why}` }
+      const now = await surveyUntilRead(world, ({ applications }) => [applications])
+      if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications')
 
       const applications = listStopped(now)
       if (applications.length === 0) return { nothing: 'no such application is stopped' }
@@ -580,13 +593,11 @@ export const startApplications = (
       const scaled = applications.reduce(withApplicationStarted, now)
       return spec.expect?.(scaled) ?? scaled
     },
-    done: (now, { applications }) => {
-      if (!now.applications.known)
-        return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
+    done: doneWith(['applications'], (now, { applications }) => {
       const left = applications.filter(({ name }) => !givenUp.has(name) && isStopped(now, name)).map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
       const notBack = Array.from(givenUp, ([name, why]) => `; NOT BACK: ${name}: ${why}`).join('')
       return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${notBack}` }
-    },
+    }),
   })
 }

@@ -22,7 +22,7 @@ import {
 import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import type { ClusterContents } from '../../model/contents.ts'
 import { isInfrastructureTopic } from '../../model/contents.ts'
-import { isKnownAs, isKnownTrue, known, unknown, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
 import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
@@ -144,7 +144,8 @@ const resolveCompleteLoss = async (
     resolution,
   )
   if (!('target' in oldDisksResult)) return oldDisksResult
-  if (valueOr(now.deployment, null)?.changes.length !== 0) return requireFiles('old', oldDisksResult.target)
+  if (!now.deployment.known || now.deployment.value.changes.length > 0)
+    return requireFiles('old', oldDisksResult.target)
 
   const hint = 'set replicas in the manifests of the StatefulSets, then run the same command again'
   return { blocked: `${oldDisksResult.target}, but the deployment would start no node`, hint }
@@ -281,9 +282,12 @@ const EMPTY_CONTENTS: ClusterContents = {
   defaults: unknown('no broker answers yet', 'projected'),
 }
 
-/** Returns the cluster's topics. A cluster that is not built yet counts as empty. */
+/**
+ * Returns the cluster's topics for the forecast. A cluster in which no broker answers counts as empty: an earlier step has
+ * proved the loss, and the restore is planned again on the running brokers.
+ */
 const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
-  contents.known || valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
+  contents.known || (brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable)))
     ? contents
     : known(EMPTY_CONTENTS, 'projected')
 

@@ -5,7 +5,7 @@
 // A survey is one reading of the cluster's state. In a dry run, parts of it are "projected": predicted instead of read.
 import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
-import { joinTruncated } from '../../collections.ts'
+import { compact, joinTruncated } from '../../collections.ts'
 import { act, type Guard, inspect, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildRefusal, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
@@ -26,9 +26,10 @@ import {
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { buildOwnKeptDir } from '../../model/damaged-files/formats.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
-import { isKnownAs, type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { hasFacts, listAllPartitions } from '../../model/facts.ts'
+import { isKnownAs, type Known, known, listKnownValues, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeVolume } from '../../model/node.ts'
-import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -66,7 +67,7 @@ const listUnstoppedNodes = (now: Survey): readonly string[] => listNodesToStop(n
 const listDiskClusterIds = (now: Survey): readonly string[] =>
   listDataNodes(now)
     .flatMap(({ volumes }) => volumes.filter(hasData))
-    .flatMap(({ clusterId }) => valueOr(clusterId, null) ?? [])
+    .flatMap(({ clusterId }) => compact(listKnownValues([clusterId])))
 
 /** Returns the survey as it would be once the data of every disk is moved aside. */
 const projectDataSetAside = (now: Survey): Survey =>
@@ -174,11 +175,11 @@ export const resolveOldDisks = async (
  */
 export const resolveServingCluster: typeof resolveOldDisks = async (world, now, inputs, refusal) => {
   const backup = await readBackup(world, inputs)
-  if (valueOr(now.clusterId, undefined) !== backup.clusterId) return refusal
-  const logs = listPartitionRows(now).map(({ topic, partition }) => ({
+  if (!hasFacts(now, 'clusterId', 'partitions') || now.clusterId.value !== backup.clusterId) return refusal
+  const logs = listAllPartitions(now).map(({ topic, partition }) => ({
     topic,
     partition,
-    topicId: valueOr(now.partitions, null)?.topic(topic)?.id ?? null,
+    topicId: now.partitions.value.topic(topic)?.id ?? null,
     end: Number(findTargetExtent(now, { target: topic, partition })?.end ?? 0n),
   }))
   const lacking = listLackingRecords(compareWithBackup(backup, logs))
@@ -210,8 +211,8 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
       const leaveToVerification = { nothing: 'the verification compares them' }
       if (clusterId === undefined || !seesAllDisks || listUnstoppedNodes(now).length > 0) return leaveToVerification
 
-      const backup = valueOr(await readNewestBackup(world, find, clusterId, WARNING_TIMEOUT_MS), null)
-      const compared = backup && valueOr(await compareDisks(world, now, backup), null)
+      const backup = valueOrSafeChoice(await readNewestBackup(world, find, clusterId, WARNING_TIMEOUT_MS), null)
+      const compared = backup && valueOrSafeChoice(await compareDisks(world, now, backup), null)
       if (backup === null || compared === null) return leaveToVerification
 
       const lacking = listLackingRecords(compared)

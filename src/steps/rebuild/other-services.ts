@@ -1,21 +1,22 @@
 // The step of a rebuild that starts the platform's other services: those that were running at the time of the backup
 // and are not among the Kafka applications, such as a web front end.
-import { act, type Step } from '../../engine/step.ts'
+import { act, doneWith, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
-import { valueOr } from '../../model/known.ts'
-import type { Survey } from '../../model/survey.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { projectPart } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
+import { surveyUntilRead } from '../polling.ts'
 
 interface OtherServicesTarget {
   readonly names: readonly string[]
 }
 
 /** Returns the services to start, without the applications, which have their own step and order. */
-const listServicesToStart = ({ deployment, applications }: Survey): readonly string[] =>
-  (valueOr(deployment, null)?.servicesToStart ?? []).filter((name) =>
-    valueOr(applications, []).every((each) => each.name !== name),
-  )
+const listServicesToStart = ({
+  deployment,
+  applications,
+}: SurveyWith<'applications' | 'deployment'>): readonly string[] =>
+  (deployment.value.servicesToStart ?? []).filter((name) => applications.value.every((each) => each.name !== name))
 
 /** Builds the step that starts the services. Kafka works without them, so a failure is only reported at the end. */
 export const startOtherServices = (): Step => {
@@ -32,7 +33,13 @@ export const startOtherServices = (): Step => {
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
-      const names = listServicesToStart(await world.survey(['applications', 'deployment']))
+      const now = await surveyUntilRead(world, (each) => [each.applications, each.deployment], {
+        aspects: ['applications', 'deployment'],
+      })
+      // The applications must not wait for these services. The last step asks the operator to check them.
+      if (!hasFacts(now, 'applications', 'deployment'))
+        return { nothing: `NOT STARTED: ${explainUnread(now, 'applications', 'deployment').unknown}` }
+      const names = listServicesToStart(now)
       return names.length === 0 ? { nothing: 'no other service of the backup is missing' } : { target: { names } }
     },
     preview: ({ names }) => ({
@@ -49,15 +56,12 @@ export const startOtherServices = (): Step => {
       }
     },
     expect: (now) => projectPart(now, 'deployment', ({ servicesToStart: _, ...plan }) => plan),
-    done: (now, { names }) => {
-      if (!now.deployment.known)
-        return { state: 'unknown', detail: `the services could not be read: ${now.deployment.why}` }
-
+    done: doneWith(['applications', 'deployment'], (now, { names }) => {
       const left = listServicesToStart(now).filter((name) => names.includes(name) && !errors.has(name))
       if (left.length > 0) return { state: 'not-started', detail: `${left.join(', ')} has no container yet` }
 
       const failures = Array.from(errors, ([name, why]) => `; NOT STARTED: ${name}: ${why}`).join('')
       return { state: 'done', detail: `${plural(names.length - errors.size, 'service')} started${failures}` }
-    },
+    }),
   })
 }

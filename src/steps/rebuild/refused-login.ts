@@ -4,7 +4,7 @@
 import type { StepProgress } from '../../engine/step.ts'
 import { findOperator } from '../../judgement/operator.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { formatDuration, type Instant, minutes } from '../../units.ts'
 
@@ -27,7 +27,7 @@ const adviseOnRefusal = (): Message =>
  * Adds a refused login to the progress of a wait, and makes it fatal after the timeout. `since` is from `trackRefusal`.
  */
 export const applyRefusal = (progress: StepProgress, now: Survey, since: Instant | null): StepProgress => {
-  const why = now.refusal === undefined ? null : valueOr(now.refusal, null)
+  const why = now.refusal === undefined ? null : valueOrSafeChoice(now.refusal, null)
   if (why === null) return progress
 
   const waiting = { ...progress, state: 'under-way' as const }

@@ -9,12 +9,12 @@ import type { Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { toBrokerSettingKey, toScramUserKey } from '../../model/contents.ts'
-import { type Known, valueOr } from '../../model/known.ts'
+import { type Known, valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewScramCredential } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { plural } from '../../units.ts'
-import { getAccessPart, type RestoreContext, readChosenMetadata } from '../restore/context.ts'
+import { getAccessPart, type RestoreContext, readChosenMetadata, surveyAccess } from '../restore/context.ts'
 import { buildCreateMissingStep, type MissingNamesTarget } from '../restore/permissions.ts'
 
 /**
@@ -60,7 +60,7 @@ export const createMissingUsers = (
       'Applications cannot log in without them. ' +
       'Their passwords come from the configuration, because Kafka does not reveal them.',
     resolve: async (world) => {
-      const existing = getAccessPart(await world.survey(), 'users')
+      const existing = getAccessPart(await surveyAccess(world, 'users'), 'users')
       if (!existing.known) return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}` }
       const missing = listMissingLogins(await read(world), existing.value)
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
@@ -114,8 +114,11 @@ export const listUnrestoredUsers = (
   saved: Pick<BackupMetadata, 'scramUsers'>,
   now: Survey,
 ): readonly NotRestoredItem[] => {
-  const missing = listMissingLogins(saved, valueOr(getAccessPart(now, 'users'), new Set<string>()))
-  const why = 'it could not be created: set its password under scramUsers in the configuration, or with kafka-configs'
+  const existing = getAccessPart(now, 'users')
+  const missing = listMissingLogins(saved, valueOrSafeChoice(existing, new Set<string>()))
+  const why = !existing.known
+    ? `kdr could not read whether it exists: ${existing.why}`
+    : 'it could not be created: set its password under scramUsers in the configuration, or with kafka-configs'
   return unique(missing.map(({ user }) => user)).map((user) => ({ what: `user ${user}`, why }))
 }
 
@@ -161,7 +164,7 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       const metadata = await readChosenMetadata(restore, world)
       if (metadata.brokerSettings === null)
         return { nothing: 'the backup has no broker settings: an older kdr made it' }
-      const existing = getAccessPart(await world.survey(), 'settings')
+      const existing = getAccessPart(await surveyAccess(world, 'settings'), 'settings')
       if (!existing.known)
         return { nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}` }
       const names = listBackedUpSettings(metadata).flatMap(({ name, value }) =>
@@ -203,12 +206,14 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
 
 /** Returns a report item for each setting that is still missing: secrets, and those that Kafka has refused. */
 export const listUnrestoredSettings = (saved: BackupMetadata, now: Survey): readonly NotRestoredItem[] => {
-  const existing = valueOr(getAccessPart(now, 'settings'), new Set<string>())
+  const existing = getAccessPart(now, 'settings')
+  const whyMissing = existing.known
+    ? 'it could not be set: the run shows why'
+    : `kdr could not read whether it is set: ${existing.why}`
   return listBackedUpSettings(saved)
-    .filter(({ name }) => !existing.has(name))
+    .filter(({ name }) => !existing.known || !existing.value.has(name))
     .map(({ key, broker, value }) => ({
       what: describeSetting(key, broker),
-      why:
-        value === null ? 'Kafka does not reveal secrets: set this one again' : 'it could not be set: the run shows why',
+      why: value === null ? 'Kafka does not reveal secrets: set this one again' : whyMissing,
     }))
 }

@@ -9,11 +9,12 @@ import { listStatefulGroups } from '../../backup/restore/find-applications.ts'
 import { compact, unique } from '../../collections.ts'
 import { inspect, type Step } from '../../engine/step.ts'
 import { isGroupRunning } from '../../model/contents.ts'
+import { isKnownTrue } from '../../model/known.ts'
 import { type FollowUp, formatFollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatDuration, minutes, parseInstant, plural, seconds } from '../../units.ts'
-import { isRunningIn } from './consumer-groups.ts'
-import { readChosenMetadata } from './context.ts'
+import { hasConsumers } from './consumer-groups.ts'
+import { readChosenMetadata, surveyAccess } from './context.ts'
 import type { FenceTimes } from './fence.ts'
 import type { LiveClients } from './order.ts'
 import type { ProgressTracker } from './stages.ts'
@@ -147,8 +148,8 @@ const listClientNeeds = (facts: ClientFacts): readonly FollowUp[] => [
 const listIdleGroups = async (metadata: BackupMetadata, world: ReadWorld): Promise<readonly string[]> => {
   const activeAtBackup = listGroupsWithOffsets(metadata).filter(isGroupRunning)
   if (activeAtBackup.length === 0) return []
-  const now = await world.survey(['rights'])
-  return activeAtBackup.flatMap(({ group }) => (isRunningIn(now, group) ? [] : [group]))
+  const now = await surveyAccess(world, 'groups')
+  return activeAtBackup.flatMap(({ group }) => (isKnownTrue(hasConsumers(now, group)) ? [] : [group]))
 }
 
 /** The points of a run at which it shows the list. Each list replaces the earlier one in the final summary. */

@@ -11,7 +11,7 @@ import { perform, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { unknown, valueOr } from '../../model/known.ts'
+import { unknown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClientSettings } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -60,7 +60,7 @@ const compareClientSettings = async (
   const answer = await backup
     .clientSettings(groups, clock.deadline(READ_TIMEOUT_MS))
     .catch((error: unknown) => unknown(errorMessage(error), 'DescribeConfigs'))
-  const existing = new Map(valueOr(answer, []).map((each) => [describeResource(each), each.configs]))
+  const existing = new Map(valueOrSafeChoice(answer, []).map((each) => [describeResource(each), each.configs]))
 
   const selectSettings = (matches: (found: string | undefined, value: string) => boolean) =>
     wanted.flatMap((each) => {
@@ -144,12 +144,14 @@ const listLostTokens = async (world: ReadWorld, { delegationTokens = [] }: Backu
   const valid = delegationTokens.filter(({ validUntil }) => validUntil > world.clock.now())
   if (valid.length === 0) return []
   const answer = await world.backup.delegationTokens(world.clock.deadline(READ_TIMEOUT_MS))
-  const existing = new Set(valueOr(answer, []).map(({ id }) => id))
+  const existing = new Set(valueOrSafeChoice(answer, []).map(({ id }) => id))
   return valid
     .filter(({ id }) => !existing.has(id))
     .map(({ id, owner }) => ({
       what: `delegation token ${id} of ${owner}`,
-      why: 'Kafka cannot import tokens: create a new one for its application',
+      why: answer.known
+        ? 'Kafka cannot import tokens: create a new one for its application'
+        : `Kafka cannot import tokens, and kdr could not read whether this one still exists: ${answer.why}`,
     }))
 }
 

@@ -19,11 +19,13 @@ import {
   listRunningReaders,
   runningClientsGuard,
 } from '../../judgement/guards/clients.ts'
-import { hasLoadModeConfigs, type RunningGroup } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import { type GroupContents, hasLoadModeConfigs, type RunningGroup } from '../../model/contents.ts'
+import { explainUnread } from '../../model/facts.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { surveyUntilRead } from '../polling.ts'
 import {
   findTargetExtent,
   findTopicOverrides,
@@ -71,8 +73,8 @@ const buildScope = (topics: readonly string[], readers: ClientBaseline['readers'
   return { topics, groups: groups.map(({ group }) => group) }
 }
 
-const listCommittedOffsets = (now: Survey, topics: ReadonlySet<string>) =>
-  [...valueOr(getAccessPart(now, 'groups'), [])].flatMap(([group, { offsets }]) =>
+const listCommittedOffsets = (groups: ReadonlyMap<string, GroupContents>, topics: ReadonlySet<string>) =>
+  [...groups].flatMap(([group, { offsets }]) =>
     [...offsets]
       .filter(([{ topic }]) => topics.has(topic))
       .map(([at, { offset }]) => ({ ...at, group, offset, key: `${at.topic} ${at.partition} ${offset} ${group}` })),
@@ -109,7 +111,12 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
       const groups = listGroupsWithOffsets(await readChosenMetadata(restore, world))
-      const now = await world.survey(['partitions', 'contents', 'rights', 'clients'])
+      const now = await surveyUntilRead(world, (each) => [each.contents, getAccessPart(each, 'groups')], {
+        aspects: ['partitions', 'contents', 'rights', 'clients'],
+      })
+      if (!now.contents.known) return explainUnread(now, 'contents')
+      // Without these offsets, every later offset counts as a sign that its group has read during the restore.
+      const liveGroups = valueOrSafeChoice(getAccessPart(now, 'groups'), new Map())
       const plans = indexTopicPlans(restore.plan.value())
       const unfinished = new Set(listUnfinishedTopics(restore, now))
       /** Whether the topic still has the temporary settings of an earlier restore that did not finish. */
@@ -137,7 +144,7 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
           loaded,
           empty: loaded.filter((topic) => getPartitions(topic).every(isEmpty)),
           readers,
-          offsets: listCommittedOffsets(now, topicsWithValidOffsets).map(({ key }) => key),
+          offsets: listCommittedOffsets(liveGroups, topicsWithValidOffsets).map(({ key }) => key),
           ...describeClients(now, buildScope([...unfinished], readers)),
         },
       }
@@ -160,6 +167,7 @@ export const findEarlyReaders = (
   { plan }: RestoreContext,
   { loaded, offsets }: ClientBaseline,
   now: Survey,
+  liveGroups: ReadonlyMap<string, GroupContents>,
   groups: readonly RunningGroup[],
 ): readonly (NotRestoredItem & { readonly group: string })[] => {
   const offsetsBeforeLoad = new Set(offsets)
@@ -167,7 +175,7 @@ export const findEarlyReaders = (
 
   // A group has read restored records if it has committed a new offset beyond `base`, which is the offset of the first
   // restored record.
-  const committed = listCommittedOffsets(now, new Set(loaded)).filter(
+  const committed = listCommittedOffsets(liveGroups, new Set(loaded)).filter(
     (row) => !offsetsBeforeLoad.has(row.key) && row.offset > (bases.get(row) ?? 0n),
   )
   const running = listRunningReaders(groups, now.rights, { topics: loaded, groups: [] }).flatMap(({ group, topics }) =>

@@ -18,10 +18,11 @@ import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
 import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -37,6 +38,7 @@ import {
   openStoredPartitions,
   type RestoreContext,
   restoresData,
+  surveyAccess,
   toStepId,
 } from './context.ts'
 
@@ -139,9 +141,9 @@ const describeExpiredRange = (
   return [{ what: `group ${group}: ${formatPartition(planned)} ${firstExpired} to ${planned.offset}`, why }]
 }
 
-/** Whether the group has running consumers. Returns false if the groups could not be read. */
-export const isRunningIn = (now: Survey, group: string): boolean =>
-  isGroupRunning(valueOr(getAccessPart(now, 'groups'), null)?.get(group) ?? { state: 'Dead' })
+/** Whether the group has running consumers. */
+export const hasConsumers = (now: Survey, group: string): Known<boolean> =>
+  mapKnown(getAccessPart(now, 'groups'), (groups) => isGroupRunning(groups.get(group) ?? { state: 'Dead' }))
 
 const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [], shareGroups: [], running: [] }
 
@@ -160,13 +162,19 @@ const resolveGroupPlan = async (
   // producers.
   const running =
     clients.loaded.length === 0 ? [] : await world.backup.runningGroups(signal).catch(unlessAborted(signal, () => []))
-  const now = await world.survey(['rights'])
-  const earlyReaders = findEarlyReaders(restore, clients, now, running)
+  const now = await surveyAccess(world, 'groups')
+  const existing = getAccessPart(now, 'groups')
+  // Only a restore that leaves the groups alone goes on without them, and its report then says so.
+  const earlyReaders = findEarlyReaders(restore, clients, now, valueOrSafeChoice(existing, new Map()), running)
   const notRestored: NotRestoredItem[] = earlyReaders.map(({ what, why }) => ({ what, why }))
+  if (!existing.known && clients.loaded.length > 0)
+    notRestored.push({
+      what: 'consumer groups',
+      why: `kdr could not check whether one read during the restore: ${existing.why}`,
+    })
   const behind = earlyReaders.map(({ group }) => group)
   if (!restore.options.groups) return { target: { ...NO_GROUPS, notRestored, behind } }
 
-  const existing = getAccessPart(now, 'groups')
   if (!existing.known) return { unknown: `consumer groups could not be read: ${existing.why}` }
   const { archives } = await openChosenChain(restore, world, signal)
   const newest = archives.at(-1)
@@ -234,7 +242,7 @@ const resolveGroupPlan = async (
     // `watch` is set if clients may run during the restore. A running group then waits for a later step.
     if (
       restore.watch !== undefined &&
-      isRunningIn(now, group.group) &&
+      isKnownTrue(hasConsumers(now, group.group)) &&
       offsets.some(({ topic }) => loaded.has(topic))
     ) {
       waiting.push({ group: group.group, offsets: offsets.filter(({ topic }) => loaded.has(topic)) })
@@ -275,7 +283,7 @@ const GROUP_EXPIRY_TIMEOUT_MS = minutes(1)
 
 /** Waits until these groups have no members. Returns the last survey, even if some still run at the timeout. */
 export const waitForEmptyGroups = (world: ReadWorld, groups: readonly string[]): Promise<Survey> => {
-  const listRunning = (now: Survey) => groups.filter((group) => isRunningIn(now, group))
+  const listRunning = (now: Survey) => groups.filter((group) => !isKnownFalse(hasConsumers(now, group)))
   return surveyUntil(world, (now) => listRunning(now).length === 0, {
     aspects: ['rights'],
     every: seconds(2),
@@ -347,14 +355,18 @@ const listOvertakingGroups = (
   missing: readonly string[],
 ): readonly string[] => {
   const uncommitted = new Set(missing)
-  return unset.filter((group) => !uncommitted.has(group) && isRunningIn(now, group))
+  return unset.filter((group) => !uncommitted.has(group) && isKnownTrue(hasConsumers(now, group)))
 }
 
 /** Returns the share groups that lack their offsets, for the report. A group that has read further counts as set. */
 export const listUnrestoredShareGroups = (now: Survey, plan: GroupRestorePlan): readonly NotRestoredItem[] => {
-  const existing = valueOr(getAccessPart(now, 'groups'), null)
+  const existing = getAccessPart(now, 'groups')
   return selectPlannedGroups(plan, plan.shareGroups).flatMap(({ group, offsets }) => {
-    const unsetOffsets = offsets.filter((row) => (existing?.get(group)?.offsets.get(row)?.offset ?? -1n) < row.offset)
+    if (!existing.known)
+      return [{ what: `share group ${group}`, why: `kdr could not read its offsets: ${existing.why}` }]
+    const unsetOffsets = offsets.filter(
+      (row) => (existing.value.get(group)?.offsets.get(row)?.offset ?? -1n) < row.offset,
+    )
     if (unsetOffsets.length === 0) return []
     const starts = joinTruncatedBy(unsetOffsets, (row) => `${formatPartition(row)} at ${row.offset}`, 3)
     const needs = 'it needs Kafka 4.1 or later, with share groups on, and kdr needs READ on the group'
@@ -411,7 +423,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       if (groupPlan.value().groups.length === 0) return { nothing: 'no groups to restore' }
-      const now = await world.survey(['rights'])
+      const now = await surveyAccess(world, 'groups')
       const missing = listUncommittedGroups(now, groupPlan.value())
       if (missing === null) return { unknown: GROUPS_UNREADABLE }
 
@@ -465,7 +477,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
         return { ...rights, groups: known(all, 'projected') }
       }),
     done: (now) => {
-      const hasMovedOn = (group: string) => committedGroups.has(group) && isRunningIn(now, group)
+      const hasMovedOn = (group: string) => committedGroups.has(group) && isKnownTrue(hasConsumers(now, group))
       const missing = listUncommittedGroups(now, groupPlan.value())?.filter(
         (group) => !refused.has(group) && !hasMovedOn(group),
       )
@@ -488,7 +500,9 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
   const groups = getAccessPart(now, 'groups')
   if (!groups.known || !now.contents.known) return null
   const contents = now.contents.value
-  return [...groups.value].flatMap(([group, { state, offsets, isShareGroup }]) => {
+  const isUnread = ({ topic, partition }: TopicPartition) =>
+    contents.topics.get(topic)?.partitions[partition]?.known === false
+  const found = [...groups.value].flatMap(([group, { state, offsets, isShareGroup }]) => {
     const corrected = [...offsets].flatMap(([at, { offset, metadata }]): readonly GroupOffset[] => {
       const extent = contents.topics.get(at.topic)?.partitions[at.partition]
       return extent?.known !== true || offset <= extent.value.end
@@ -499,6 +513,8 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
       ? []
       : [{ group, offsets: corrected }]
   })
+  const hasUnreadEnd = [...groups.value.values()].some(({ offsets }) => [...offsets].some(([at]) => isUnread(at)))
+  return found.length === 0 && hasUnreadEnd ? null : found
 }
 
 export const repairGroupOffsets = (): Step =>

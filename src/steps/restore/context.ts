@@ -27,6 +27,7 @@ import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { advise } from '../../model/advice.ts'
+import { isManagedService } from '../../model/capabilities.ts'
 import {
   type AccessAndGroups,
   type DeclaredTopic,
@@ -36,11 +37,12 @@ import {
 } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { hours, MIB, minutes, plural } from '../../units.ts'
+import { surveyUntilRead } from '../polling.ts'
 import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
 export interface ChosenBackup {
@@ -230,6 +232,22 @@ export const getAccessPart = <Part extends keyof AccessAndGroups>(
   { rights }: Survey,
   part: Part,
 ): AccessAndGroups[Part] => (rights.known ? rights.value[part] : (rights as AccessAndGroups[Part]))
+
+/** Surveys the access data, and asks again while this part of it is unread. */
+export const surveyAccess = (
+  world: ReadWorld,
+  part: keyof AccessAndGroups,
+  more: readonly SurveyAspect[] = [],
+): Promise<Survey> => surveyUntilRead(world, (now) => [getAccessPart(now, part)], { aspects: ['rights', ...more] })
+
+/**
+ * Surveys the topics, and asks again while the brokers' defaults are unread. Without them kdr assumes the defaults of
+ * Apache Kafka, under which other records expire.
+ */
+export const surveyWithDefaults = (world: ReadWorld): Promise<Survey> =>
+  surveyUntilRead(world, (now) => (now.contents.known && !isManagedService(now) ? [now.contents.value.defaults] : []), {
+    attempts: 3,
+  })
 
 const topicPlanCache = new WeakMap<RestorePlan, ReadonlyMap<string, TopicRestorePlan>>()
 

@@ -16,11 +16,12 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import {
   type DeclaredTopics,
+  findBrokerDefaults,
   formatManageCommand,
   listTopicResources,
   listUnmanagedTopics,
 } from '../../model/contents.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -176,8 +177,6 @@ type ReturnPlanner = (
   world: ReadWorld,
 ) => Promise<readonly { readonly topic: string; readonly loss: Omit<DeclaredLoss, 'topic'> | null }[]>
 
-const getBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(contents.value.defaults, null) : null)
-
 /**
  * Plans the return to the operator of a topic that was not restored. Its current settings may be newer than its
  * declaration. Returns null if kdr cannot read those settings.
@@ -199,7 +198,11 @@ const planLiveReturn = (now: Survey, declared: DeclaredTopics, topic: string) =>
       segments: [],
     }
   })
-  const settings = { declared: declared.topics.get(topic)?.configs ?? {}, former, defaults: getBrokerDefaults(now) }
+  const settings = {
+    declared: declared.topics.get(topic)?.configs ?? {},
+    former,
+    defaults: findBrokerDefaults(now.contents),
+  }
   return { topic, loss: findDeclaredLoss(settings, partitions, now.takenAt) }
 }
 
@@ -222,7 +225,7 @@ const planRestoredReturns =
         },
       )
       const configs = declared.topics.get(target)?.configs ?? {}
-      const settings = { declared: configs, former: plan.final, defaults: getBrokerDefaults(now) }
+      const settings = { declared: configs, former: plan.final, defaults: findBrokerDefaults(now.contents) }
       return [{ topic: target, loss: findDeclaredLoss(settings, nonEmptyPartitions, now.takenAt) }]
     })
   }
@@ -331,7 +334,8 @@ export const listUnobservedTopics = ({ plan }: RestoreContext, now: Survey): rea
 
 /** Lists how a topic differs from the backup after the operator has reconciled it. */
 const listDifferences = (now: Survey, { target, final, partitions }: TopicRestorePlan): readonly string[] => {
-  const current = findTopicOverrides(now, target) ?? new Map<string, string>()
+  const current = findTopicOverrides(now, target)
+  if (current === null) return ['settings that kdr could not read']
   const count = now.contents.known ? now.contents.value.topics.get(target)?.partitions.length : undefined
   return compact([
     count !== undefined && count !== partitions && `${plural(count, 'partition')} instead of ${partitions}`,

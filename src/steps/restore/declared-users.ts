@@ -9,7 +9,7 @@ import { type Step, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { type AccessForecast, type ClientAccess, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
@@ -86,7 +86,7 @@ export const listUnkeptAccess = async (
 
 /** Returns the ACLs and quotas that the operator was expected to leave alone, but that are missing from the survey. */
 export const listVanishedAccess = (forecast: AccessForecast, now: Survey): readonly NotRestoredItem[] => {
-  const lacks = (part: 'acls' | 'quotas', key: string) => !valueOr(getAccessPart(now, part), null)?.has(key)
+  const lacks = (part: 'acls' | 'quotas', key: string) => !valueOrSafeChoice(getAccessPart(now, part), null)?.has(key)
   const acls = forecast.tolerated.acls.filter((acl) => lacks('acls', toAclKey(acl)))
   const quotas = forecast.tolerated.quotas.filter((quota) => toQuotaKeys(quota).some((key) => lacks('quotas', key)))
   const principals = unique([

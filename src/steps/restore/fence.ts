@@ -12,6 +12,7 @@
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { act, createReceipt, type Decision, decide, perform, type Receipt, type Step } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
 import { type AclLookup, ANY_USER, indexAcls } from '../../judgement/acls.ts'
 import {
   couldDeniableClientWrite,
@@ -25,15 +26,16 @@ import {
   planReadableFence,
   sumEndOffsets,
 } from '../../judgement/client-fence.ts'
-import { type AclBinding, ALLOW_EVERYONE_KEY, parseAclKey, toAclKey } from '../../model/contents.ts'
+import { type AclBinding, ALLOW_EVERYONE_KEY, findBrokerDefaults, parseAclKey, toAclKey } from '../../model/contents.ts'
+import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
 import { isFenceMarker, omitFenceAcls } from '../../model/fence-acls.ts'
-import { mapKnown, valueOr } from '../../model/known.ts'
+import { isUnknownBecause, type Known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
-import { retryWhileUnknown, surveyUntil } from '../polling.ts'
-import { getAccessPart, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
+import { surveyUntil, surveyUntilRead } from '../polling.ts'
+import { getAccessPart, type RestoreContext, restoresData, restoresMetadata, surveyAccess } from './context.ts'
 import { explainNoAcls, forecastAccess, selectAclsOfTopics } from './permissions.ts'
 import {
   buildProbeDenial,
@@ -90,20 +92,25 @@ interface RaisedFence extends Omit<FenceReceipt, 'raisedAt'> {
 const BUDGET = { expected: seconds(5), deadline: minutes(15) }
 const SURVEY_WAIT = { aspects: ['contents', 'rights'], timeout: seconds(20) } as const
 
-/** Returns the cluster's ACLs, or an empty list if they could not be read. */
-const listAcls = (now: Survey): readonly AclBinding[] => [...valueOr(getAccessPart(now, 'acls'), [])].map(parseAclKey)
+const readAcls = (now: Survey): Known<readonly AclBinding[]> =>
+  mapKnown(getAccessPart(now, 'acls'), (keys) => [...keys].map(parseAclKey))
 
-const findBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(contents.value.defaults, null) : null)
+/** Whether the brokers did not answer. An answer that refuses to list the ACLs is final, and kdr goes on without them. */
+const areAclsUnanswered = (now: Survey): boolean =>
+  !isProjected(now) && (!now.rights.known || isUnknownBecause(now.rights.value.acls, 'timeout'))
 
-const projectAcls = (now: Survey, acls: readonly AclBinding[]): Survey =>
-  projectAccessAndGroups(now, (all) => ({ ...all, acls: mapKnown(all.acls, () => new Set(acls.map(toAclKey))) }))
+const projectAcls = (now: Survey, change: (acls: readonly AclBinding[]) => readonly AclBinding[]): Survey =>
+  projectAccessAndGroups(now, (all) => ({
+    ...all,
+    acls: mapKnown(readAcls(now), (acls) => new Set(change(acls).map(toAclKey))),
+  }))
 
 /**
  * Returns those of `names` that are fenced. Each DENY of the fence has a "marker" ACL beside it, by which kdr tells it
  * from the user's own.
  */
-const listFencedNames = (now: Survey, names: FenceNames): FenceNames => {
-  const markers = listAclsToLift(listAcls(now), names).filter(isFenceMarker)
+const listFencedNames = (acls: readonly AclBinding[], names: FenceNames): FenceNames => {
+  const markers = listAclsToLift(acls, names).filter(isFenceMarker)
   const ofType = (type: string) => markers.flatMap((acl) => (acl.resourceType === type ? [acl.resourceName] : []))
   return { topics: unique(ofType('TOPIC')), groups: unique(ofType('GROUP')) }
 }
@@ -141,15 +148,20 @@ const planNoFence = (obstacle: string, hasAuthorizer = true): FencePlan => ({
 })
 
 /** Plans the fence, or returns a plan with the first reason why there can be none. */
-const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<FencePlan> => {
-  const now = await surveyUntil(world, ({ contents, rights }) => contents.known && rights.known, SURVEY_WAIT)
+const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<FencePlan | UnreadFact> => {
+  const now = await surveyUntilRead(world, (each) => [each.contents, getAccessPart(each, 'acls')], {
+    aspects: SURVEY_WAIT.aspects,
+  })
   const noAcls = explainNoAcls(now)
   if (noAcls !== null) return planNoFence(noAcls, false)
   if (!restoresData(source)) return planNoFence('no records are restored', false)
   if (source.options.fence === false) return planNoFence('--no-fence or restore.fence switches it off')
 
-  const liveAcls = getAccessPart(now, 'acls')
-  if (!liveAcls.known) return planNoFence(`ACLs could not be read: ${liveAcls.why}`)
+  const liveAcls = readAcls(now)
+  if (!liveAcls.known) {
+    const why = `ACLs could not be read: ${liveAcls.why}`
+    return areAclsUnanswered(now) ? { unknown: why } : planNoFence(why)
+  }
   const { topics, groups } = await source.names(world)
   const names = { topics, groups }
   if (!hasNames(names)) return planNoFence('no topic is loaded')
@@ -158,21 +170,21 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
 
   // In a dry run the survey may be "projected", which means predicted. Its brokers cannot be asked then, and only ACLs
   // show that the cluster has an authorizer.
-  if (isProjected(now) && restoredAcls.length + liveAcls.value.size === 0)
+  if (isProjected(now) && restoredAcls.length + liveAcls.value.length === 0)
     return planNoFence('kdr sees whether there is an authorizer once the brokers answer', false)
   if (!isProjected(now) && !(await mayCreateAcls(world)))
     return planNoFence('kdr may not create ACLs: it lacks Alter on the cluster')
 
   // A Kubernetes user operator removes the ACLs that it does not know, and would do so with a DENY for one of its
   // users. The forecast is null without such an operator, and undefined if it could not be made.
-  const principals = listFenceCandidates(names, [...listAcls(now), ...restoredAcls])
+  const principals = listFenceCandidates(names, [...liveAcls.value, ...restoredAcls])
   const forecast = await forecastAccess(world, { acls: principals.map(buildProbeDenial) }).catch(() => undefined)
   if (forecast === undefined) return planNoFence('kdr cannot see whether an operator would remove the fence')
 
   const candidates = principals.filter((each) => !forecast?.removed.some(({ principal }) => principal === each))
   if (candidates.length === 0) return planNoFence(`${forecast?.operator} would remove the fence`)
-  const inherited = listFencedNames(now, names).topics
-  const doubt = doubtAuthorizer(findBrokerDefaults(now)?.get('authorizer.class.name'))
+  const inherited = listFencedNames(liveAcls.value, names).topics
+  const doubt = doubtAuthorizer(findBrokerDefaults(now.contents)?.get('authorizer.class.name'))
 
   return {
     ...names,
@@ -194,7 +206,10 @@ const planFence = (source: FenceSource): Decision<FencePlan> =>
     title: 'Check whether ACLs can keep clients out',
     why: 'A fence needs an authorizer, and the permission to create ACLs.',
     budget: BUDGET,
-    resolve: async (world) => ({ target: await resolvePlan(source, world) }),
+    resolve: async (world) => {
+      const plan = await resolvePlan(source, world)
+      return 'unknown' in plan ? plan : { target: plan }
+    },
     migrate: (journalled) => ({ doubt: null, ...journalled }),
     isRoutine: ({ obstacle, hasAuthorizer }) => obstacle === null || !hasAuthorizer,
     summary: (plan) =>
@@ -230,12 +245,12 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
       commands: [commands.kafka('kafka-acls', ['--list'])],
     }),
     act: (world, _, signal) => raiseClientFence(world, toRequest(plan.value()), signal),
-    expect: (now) => {
-      const live = listAcls(now)
-      const knownTopics = [...(valueOr(now.contents, null)?.topics.keys() ?? [])]
-      const fence = planFenceAcls({ ...toRequest(plan.value()), live, deniable: [ANY_USER], knownTopics })
-      return projectAcls(now, [...live, ...fence])
-    },
+    expect: (now) =>
+      projectAcls(now, (live) => {
+        const knownTopics = [...(valueOrSafeChoice(now.contents, null)?.topics.keys() ?? [])]
+        const fence = planFenceAcls({ ...toRequest(plan.value()), live, deniable: [ANY_USER], knownTopics })
+        return [...live, ...fence]
+      }),
     summary: ({ obstacle }) =>
       obstacle === null ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ') : `NO FENCE: ${obstacle}`,
   })
@@ -244,10 +259,10 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
 const sumTopicEnds = ({ contents }: Survey, topic: string): bigint | null =>
   contents.known ? sumEndOffsets(contents.value.topics.get(topic)) : null
 
-const countPartitions = ({ contents }: Survey, topic: string): number =>
-  valueOr(contents, null)?.topics.get(topic)?.partitions.length ?? 0
+const countPartitions = ({ contents }: SurveyWith<'contents'>, topic: string): number =>
+  contents.value.topics.get(topic)?.partitions.length ?? 0
 
-const mayAllowEveryone = (now: Survey): boolean => findBrokerDefaults(now)?.has(ALLOW_EVERYONE_KEY) === true
+const mayAllowEveryone = (now: Survey): boolean => findBrokerDefaults(now.contents)?.has(ALLOW_EVERYONE_KEY) === true
 
 /**
  * Returns the times from which clients were refused. If an earlier run has raised the fence, the exact time is unknown,
@@ -255,8 +270,8 @@ const mayAllowEveryone = (now: Survey): boolean => findBrokerDefaults(now)?.has(
  */
 const findFenceTimes = (now: Survey, plan: FencePlan, raisedAt: string | null): FenceTimes | null => {
   if (!plan.hasAuthorizer) return null
-  const brokers = valueOr(now.members, []).filter(({ roles }) => roles.includes('broker'))
-  const starts = brokers.map(({ startedAt }) => valueOr(startedAt, null) ?? now.takenAt)
+  const brokers = valueForDisplay(now.members, []).filter(({ roles }) => roles.includes('broker'))
+  const starts = brokers.map(({ startedAt }) => valueForDisplay(startedAt, null) ?? now.takenAt)
   const startedAt = formatInstant(Math.min(now.takenAt, ...starts))
   return {
     startedAt,
@@ -267,17 +282,17 @@ const findFenceTimes = (now: Survey, plan: FencePlan, raisedAt: string | null): 
 
 /** Returns the fenced topics that have records, or may have. `ownPrincipals` are those under which kdr itself works. */
 const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly string[]): RaisedFence['written'] => {
-  const access = {
-    live: indexAcls(omitFenceAcls(listAcls(now))),
+  const access = mapKnown(readAcls(now), (acls) => ({
+    live: indexAcls(omitFenceAcls(acls)),
     restored: indexAcls(plan.restored.map(parseAclKey)),
     ownPrincipals,
     mayAllowEveryone: mayAllowEveryone(now),
-  }
+  }))
 
   // An earlier run had already fenced these topics. Records in them may come from a client that the fence cannot stop.
   const inherited = new Set(plan.inherited)
   const isExplained = (topic: string) =>
-    getAccessPart(now, 'acls').known && !inherited.has(topic) && couldDeniableClientWrite(access, topic)
+    access.known && !inherited.has(topic) && couldDeniableClientWrite(access.value, topic)
   return plan.topics
     .filter((topic) => sumTopicEnds(now, topic) !== 0n)
     .map((topic) => ({ topic, end: sumTopicEnds(now, topic), isExplained: isExplained(topic) }))
@@ -301,6 +316,7 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
       const isComplete = (now: Survey) =>
         getAccessPart(now, 'acls').known && plan.value().topics.every((topic) => sumTopicEnds(now, topic) !== null)
       const now = await surveyUntil(world, isComplete, SURVEY_WAIT)
+      if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
       const existing = plan
         .value()
         .topics.map((topic) => ({ topic, partitions: countPartitions(now, topic) }))
@@ -341,12 +357,20 @@ const prepareRepartitionedTopics = async (
   const lifted = new Set(topics)
   const existedAtFence = existing.filter(({ topic }) => lifted.has(topic))
   if (existedAtFence.length === 0) return
-  const now = await world.survey(['contents'])
+  const now = await surveyUntilRead(world, ({ contents }) => [contents], { aspects: ['contents'], signal })
+  if (!hasFacts(now, 'contents'))
+    throw new KdrError(explainUnread(now, 'contents').unknown, { code: 'not-seen', exit: 'unknown' })
   const repartitioned = existedAtFence.flatMap(({ topic, partitions }) =>
     countPartitions(now, topic) === partitions ? [] : [topic],
   )
   if (repartitioned.length > 0) await refuseQueuedRecords(world, repartitioned, mayAllowEveryone(now), signal)
 }
+
+/** The result of a step that changes the fence, and cannot read the ACLs. `isRaised`: this run has raised one. */
+const explainUnreadFence = (now: Survey, isRaised: boolean, why: string) =>
+  isRaised || areAclsUnanswered(now)
+    ? { unknown: `ACLs could not be read: ${why}` }
+    : { nothing: `kdr cannot see whether an earlier run has left a fence: ${why}` }
 
 const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
   act<FenceNames>({
@@ -364,13 +388,14 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
       const nothing = { nothing: 'there is no fence' }
       const ready = names(world)
       if (!hasNames(ready)) return nothing
-      const resolve = (now: Survey) => {
-        const acls = getAccessPart(now, 'acls')
-        if (!acls.known && raised?.value().obstacle === null) return { unknown: `ACLs could not be read: ${acls.why}` }
-        const fenced = listFencedNames(now, ready)
-        return hasNames(fenced) ? { target: fenced } : nothing
-      }
-      return retryWhileUnknown<FenceNames>(world, resolve, { aspects: ['rights'] })
+      const isRaised = raised?.value().obstacle === null
+      const now = isRaised
+        ? await surveyUntil(world, (each) => readAcls(each).known, { ...SURVEY_WAIT, aspects: ['rights'] })
+        : await surveyAccess(world, 'acls')
+      const acls = readAcls(now)
+      if (!acls.known) return explainUnreadFence(now, isRaised, acls.why)
+      const fenced = listFencedNames(acls.value, ready)
+      return hasNames(fenced) ? { target: fenced } : nothing
     },
     preview: (fenced) =>
       `let clients use ${countNames(fenced)}: ${joinTruncated([...fenced.topics, ...fenced.groups])}`,
@@ -378,16 +403,15 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
       if (raised !== null) await prepareRepartitionedTopics(world, raised.value(), fenced, signal)
       await deleteFenceAcls(world, fenced, signal)
     },
-    expect: (now, fenced) => {
-      const acls = listAcls(now)
-      const lifted = new Set(listAclsToLift(acls, fenced))
-      const left = acls.filter((acl) => !lifted.has(acl))
-      return projectAcls(now, left)
-    },
+    expect: (now, fenced) =>
+      projectAcls(now, (acls) => {
+        const lifted = new Set(listAclsToLift(acls, fenced))
+        return acls.filter((acl) => !lifted.has(acl))
+      }),
     done: (now, fenced) => {
-      const acls = getAccessPart(now, 'acls')
+      const acls = readAcls(now)
       if (!acls.known) return { state: 'unknown', detail: `ACLs could not be read: ${acls.why}` }
-      const left = listFencedNames(now, fenced)
+      const left = listFencedNames(acls.value, fenced)
       return hasNames(left)
         ? { state: 'not-started', detail: `${countNames(left)} still fenced` }
         : { state: 'done', detail: `clients may use ${countNames(fenced)}` }
@@ -399,10 +423,10 @@ export const liftLeftoverFence = (id: string, names: LiftSpec['names']): Step =>
   liftClientFence({ id, title: 'Lift the fence of an earlier run', names, raised: null })
 
 /** Builds the step that lets Kafka Connect read its restored offsets topics, while the fence still denies writes. */
-const allowReading = (listTopics: (world: ReadWorld) => readonly string[]): Step => {
+const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWorld) => readonly string[]): Step => {
   /** Returns those of the topics for which the fence still denies reads. */
-  const listClosed = (now: Survey, topics: readonly string[]) =>
-    unique(planReadableFence(listAcls(now), topics).removed.map(({ resourceName }) => resourceName))
+  const listClosed = (acls: readonly AclBinding[], topics: readonly string[]) =>
+    unique(planReadableFence(acls, topics).removed.map(({ resourceName }) => resourceName))
   return act<Pick<FenceNames, 'topics'>>({
     id: 'allow-connect-reads',
     title: 'Let Kafka Connect read the positions of the backup',
@@ -413,19 +437,25 @@ const allowReading = (listTopics: (world: ReadWorld) => readonly string[]): Step
     budget: BUDGET,
     resolve: async (world) => {
       const wanted = listTopics(world)
-      const topics = wanted.length === 0 ? [] : listClosed(await world.survey(['rights']), wanted)
-      return topics.length === 0 ? { nothing: 'no fence keeps Connect from reading' } : { target: { topics } }
+      const nothing = { nothing: 'no fence keeps Connect from reading' }
+      if (wanted.length === 0) return nothing
+      const now = await surveyAccess(world, 'acls')
+      const acls = readAcls(now)
+      if (!acls.known) return explainUnreadFence(now, raised.value().obstacle === null, acls.why)
+      const topics = listClosed(acls.value, wanted)
+      return topics.length === 0 ? nothing : { target: { topics } }
     },
     preview: ({ topics }) => `let clients read ${joinTruncated(topics, 10)}, but not write to it`,
     act: (world, { topics }, signal) => changeFenceAcls(world, (all) => planReadableFence(all, topics), signal),
-    expect: (now, { topics }) => {
-      const acls = listAcls(now)
-      const { added, removed } = planReadableFence(acls, topics)
-      return projectAcls(now, [...acls.filter((acl) => !removed.includes(acl)), ...added])
-    },
+    expect: (now, { topics }) =>
+      projectAcls(now, (acls) => {
+        const { added, removed } = planReadableFence(acls, topics)
+        return [...acls.filter((acl) => !removed.includes(acl)), ...added]
+      }),
     done: (now, { topics }) => {
-      if (!getAccessPart(now, 'acls').known) return { state: 'unknown', detail: 'ACLs could not be read' }
-      return listClosed(now, topics).length === 0
+      const acls = readAcls(now)
+      if (!acls.known) return { state: 'unknown', detail: 'ACLs could not be read' }
+      return listClosed(acls.value, topics).length === 0
         ? { state: 'done', detail: `the fence denies only writes to ${joinTruncated(topics, 10)}` }
         : { state: 'not-started', detail: 'the fence still denies reads' }
     },
@@ -441,7 +471,8 @@ const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
 const describeFence = ({ obstacle, ownPrincipals, written }: RaisedFence, now: Survey, topic: string): FenceState => {
   const acls = getAccessPart(now, 'acls')
   if (!acls.known) return { isFenced: false, why: obstacle ?? `ACLs could not be read: ${acls.why}`, principals: [] }
-  const lookUp = lookupCache.get(acls.value) ?? indexAcls(listAcls(now).filter((acl) => !isFenceMarker(acl)))
+  const lookUp =
+    lookupCache.get(acls.value) ?? indexAcls([...acls.value].map(parseAclKey).filter((acl) => !isFenceMarker(acl)))
   lookupCache.set(acls.value, lookUp)
 
   // A topic that is not in `written` was empty when the fence was raised.
@@ -465,7 +496,7 @@ export const createClientFence = (source: FenceSource) => {
         names: (world) => (plan.value().hasAuthorizer ? names(world) : NO_NAMES),
         raised,
       }),
-    allowReading,
+    allowReading: (listTopics: (world: ReadWorld) => readonly string[]): Step => allowReading(raised, listTopics),
     readTimes: (): FenceTimes | null => raised.value().times,
     /**
      * Returns whether the fence still protects a topic. The survey needs the aspects `contents` and `rights`. A topic

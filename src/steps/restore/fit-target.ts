@@ -27,8 +27,13 @@ import type { StepResolution } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { describeLacks, findLack, isManagedService, RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
-import { CENTURY_MS, hasLoadMarker, hasLoadModeConfigs, markRetention } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import {
+  CENTURY_MS,
+  findBrokerDefaults,
+  hasLoadMarker,
+  hasLoadModeConfigs,
+  markRetention,
+} from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -227,7 +232,7 @@ const assertLoadKeepsRecords = (
   largestBatch: number,
 ): void => {
   const duringLoad = { ...Object.fromEntries(rules.current ?? []), ...load } as TopicSettings
-  const defaults = now.contents.known ? valueOr(now.contents.value.defaults, null) : null
+  const defaults = findBrokerDefaults(now.contents)
   const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
   const countExpiring = (configs: TopicSettings) => findExpiringRecords(configs, defaults, stored, now.takenAt).records
   const limit = Number(duringLoad[MAX_BYTES] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES)

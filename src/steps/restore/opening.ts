@@ -13,12 +13,13 @@ import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { inspect, perform, type Step, waitFor } from '../../engine/step.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { type ClientScope, describeRunningClients, listRunningReaders } from '../../judgement/guards/clients.ts'
+import { isKnownFalse } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { describeOpenedNames, type OpenedNames, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { isRunningIn, waitForEmptyGroups, writeGroupOffsets } from './consumer-groups.ts'
-import { type RestoreContext, readChosenMetadata, toStepId } from './context.ts'
+import { hasConsumers, waitForEmptyGroups, writeGroupOffsets } from './consumer-groups.ts'
+import { getAccessPart, type RestoreContext, readChosenMetadata, toStepId } from './context.ts'
 import type { LiveClients } from './order.ts'
 import type { ProgressTracker } from './stages.ts'
 import type { NextWork } from './topic-states.ts'
@@ -93,7 +94,9 @@ export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGro
       // must then be resumed anyway.
       const now = await waitForEmptyGroups(world, hasWaited || unrestored.size > 0 ? [] : toReset)
       hasWaited = true
-      const groups = toReset.filter((group) => !isRunningIn(now, group))
+      const live = getAccessPart(now, 'groups')
+      if (!live.known) return { unknown: `consumer groups could not be read: ${live.why}` }
+      const groups = toReset.filter((group) => isKnownFalse(hasConsumers(now, group)))
       return groups.length === 0
         ? { nothing: `the consumers of ${joinTruncated(toReset)} still run` }
         : { target: { groups } }

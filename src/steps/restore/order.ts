@@ -14,13 +14,15 @@ import { listDelayedGroups, orderTopics, type TopicOrder } from '../../backup/re
 import { createTopicMatcher } from '../../backup/topic-selection.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatInstant, hours, type Instant, parseInstant, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
+import { surveyUntilRead } from '../polling.ts'
+import { surveyApplications } from '../rebuild/applications.ts'
 import { openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
 import { createClientFence } from './fence.ts'
 import { listPlannedTopics } from './plan-views.ts'
@@ -179,7 +181,7 @@ const findSavedTopics = async (
  * they do: each Connect cluster has its own topic, and the platform does not show which cluster a worker belongs to.
  */
 const mayHaveOutsideWorkers = ({ applications }: Survey, offsetTopics: readonly string[]): boolean => {
-  const workers = valueOr(applications, []).filter(({ role }) => role === 'connect')
+  const workers = valueOrSafeChoice(applications, []).filter(({ role }) => role === 'connect')
   return offsetTopics.length > 1 || workers.length === 0 || workers.some(({ isUnscalable }) => isUnscalable)
 }
 
@@ -193,7 +195,7 @@ const findConnectTopics = async (
     await readChosenMetadata(restore, world, signal),
   ]
   const all = await findConnectOffsetTopics(chain, metadata, new Set(listPlannedTopics(restore)), signal)
-  const outside = all.length > 0 && mayHaveOutsideWorkers(await world.survey(['applications']), all) ? all : []
+  const outside = all.length > 0 && mayHaveOutsideWorkers(await surveyApplications(world), all) ? all : []
   return { all, outside, closed: restore.options.connectStopped ? [] : outside }
 }
 
@@ -231,7 +233,9 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
           },
         }
 
-      const now = await world.survey(['contents', 'rights'])
+      const now = await surveyUntilRead(world, ({ contents, rights }) => [contents, rights], {
+        aspects: ['contents', 'rights'],
+      })
       const fenced = listPlannedTopics(restore).filter((topic) => live.fence.describe(now, topic).isFenced)
       const connect = await findConnectTopics(restore, world, signal)
       // "Ties" are topics that must be opened to clients together. If there is only one stage, they matter only if the

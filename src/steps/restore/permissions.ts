@@ -33,11 +33,12 @@ import {
   type AclBinding,
   type ClientAccess,
   type ClientQuota,
+  findBrokerDefaults,
   toAclKey,
   toQuotaKeys,
 } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
-import { type Known, mapKnown, valueOr } from '../../model/known.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -126,7 +127,7 @@ export const selectQuotasToRestore = (
 /** Explains why this cluster accepts no ACLs, such as for lack of an authorizer. Returns null if it accepts them. */
 export const explainNoAcls = (now: Survey): string | null => {
   // A broker that hides its settings may still have an authorizer.
-  const defaults = now.contents.known ? valueOr(now.contents.value.defaults, null) : null
+  const defaults = findBrokerDefaults(now.contents)
   return defaults?.get('authorizer.class.name') === '' ? 'this cluster has no authorizer' : findLack(now, 'acls')
 }
 

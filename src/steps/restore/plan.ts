@@ -34,9 +34,10 @@ import { advise, asNext, joinAdvice, kdr, type Message } from '../../model/advic
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { hasFacts, listAllPartitions } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, hours, minutes, plural, seconds } from '../../units.ts'
@@ -49,6 +50,7 @@ import {
   indexStoredPartitions,
   type RestoreContext,
   restoresData,
+  surveyWithDefaults,
   TOPICS_UNREADABLE,
 } from './context.ts'
 import { describeTargetLimits, fitToTarget } from './fit-target.ts'
@@ -312,8 +314,10 @@ const mapReplicasByPartition = (
   now: Survey,
   topics: readonly TopicToRestore[],
 ): ReadonlyMap<string, readonly number[]> => {
+  // The forecast of the disk space spreads a partition without known replicas over all brokers.
+  if (!hasFacts(now, 'partitions')) return new Map()
   const names = new Set(topics.map(({ name }) => name))
-  const rows = listPartitionRows(now).filter(({ topic }) => names.has(topic))
+  const rows = listAllPartitions(now).filter(({ topic }) => names.has(topic))
   return new Map(rows.map((row) => [formatPartition(row), row.replicas]))
 }
 
@@ -377,7 +381,7 @@ export const resolveRestorePlan = async (
   const signal = world.clock.deadline(hours(12))
   // Open the backup first, because its archives determine which topics the survey reads.
   const chain = await open(world, signal)
-  const now = await world.survey()
+  const now = await surveyWithDefaults(world)
   const surveyed = getRebuiltContents?.(now) ?? now.contents
   if (!surveyed.known) return { unknown: `${TOPICS_UNREADABLE}: ${surveyed.why}`, hint: kdr('diagnose') }
 

@@ -13,15 +13,20 @@ import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { joinTruncated, joinTruncatedBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution, verify } from '../../engine/step.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
-import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { findBrokerDefaults, hasLoadModeConfigs } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import { findDeclaredTopic, findTopicOverrides, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
+import {
+  findDeclaredTopic,
+  findTopicOverrides,
+  type RestoreContext,
+  surveyWithDefaults,
+  TOPICS_UNREADABLE,
+} from './context.ts'
 import { alterTopicConfigs, checkConfigsChanged } from './topic-configs.ts'
 
 interface SuspendedTopic {
@@ -61,7 +66,7 @@ const resolveSuspendedTopics = async (
       hint: kdr('backup', 'show', options.name),
     }
 
-  const now = await world.survey()
+  const now = await surveyWithDefaults(world)
   if (!now.contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.contents.why}`, hint: kdr('diagnose') }
   if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
 
@@ -69,7 +74,7 @@ const resolveSuspendedTopics = async (
   const unreadable = backupTopics.find(({ name }) => liveTopics.get(name)?.overrides.known === false)
   if (unreadable !== undefined) return { unknown: `the settings of ${unreadable.name} could not be read` }
 
-  const defaults = valueOr(now.contents.value.defaults, null)
+  const defaults = findBrokerDefaults(now.contents)
   const suspended = backupTopics.filter(
     ({ name, source }) => source.configs !== null && isRetentionSuspended(now, name),
   )

@@ -19,7 +19,7 @@ import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -315,7 +315,8 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
     },
     expect: (now, { topics }) =>
       withTopicOverrides(restore, now, { topics: topics.map(({ topic }) => topic) }, ({ target }, overrides) => {
-        const kept = [...valueOr(overrides, [])].filter(([key]) => !RETENTION_KEYS.includes(key))
+        if (!overrides.known) return overrides
+        const kept = [...overrides.value].filter(([key]) => !RETENTION_KEYS.includes(key))
         return known(new Map([...kept, ...Object.entries(getBackupRetention(restore, target))]), 'projected')
       }),
     done: (now, { topics }) => {

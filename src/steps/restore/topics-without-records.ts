@@ -10,8 +10,7 @@ import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-s
 import { compact, joinTruncated } from '../../collections.ts'
 import { decide, perform, type Step } from '../../engine/step.ts'
 import { kdr, type Message } from '../../model/advice.ts'
-import type { ClusterContents } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import { type ClusterContents, getBrokerDefaults } from '../../model/contents.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
@@ -60,7 +59,7 @@ export const listExcludedRecords = (
 
 /** Returns the topics to create, with their old settings and those that they inherited from the old brokers. */
 const planMissingTopics = (metadata: BackupMetadata, options: RestoreOptions, contents: ClusterContents) => {
-  const defaults = valueOr(contents.defaults, null)
+  const defaults = getBrokerDefaults(contents)
   const countReplicas = ({ source }: TopicToRestore): number =>
     Math.min(options.replicationFactor ?? source.replicationFactor, Math.max(1, contents.brokers))
   const missing = selectTopicsWithoutRecords(metadata, options).filter(({ name }) => !contents.topics.has(name))

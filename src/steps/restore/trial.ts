@@ -24,7 +24,7 @@ import { encodeBatches } from '../../model/batches/records.ts'
 import { buildFillerBatch, patchForProduce } from '../../model/batches/rewrite.ts'
 import { RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
 import { CENTURY_MS, markRetention } from '../../model/contents.ts'
-import { listKnownValues, valueOr } from '../../model/known.ts'
+import { listKnownValues } from '../../model/known.ts'
 import type { ProducerIdentity, ProducerKind } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -385,7 +385,7 @@ const listMissingOperations = async ({ backup }: ReadWorld, topic: string, signa
   const { topics, cluster } = await backup.authorizedOperations([topic], [], signal)
   const granted = topics.get(topic)
   if (granted?.known !== true) return []
-  const mayCreateAny = valueOr(cluster, null)?.has('CREATE') === true
+  const mayCreateAny = !cluster.known || cluster.value.has('CREATE')
   return TRIAL_OPERATIONS.filter(
     (operation) => !granted.value.has(operation) && !(operation === 'CREATE' && mayCreateAny),
   )

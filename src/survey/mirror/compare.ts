@@ -8,7 +8,7 @@
 import { compact, pushToGroup } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -106,7 +106,7 @@ export const findUndrained = async (
    */
   const explainEqualEnd = async (log: MirrorLog, anchor: LogAnchor): Promise<string | null> => {
     mirrorOffsets ??= readSourceOffsets(target, route, signal).then(
-      (rows) => new PartitionMap(valueOr(rows, []).map((row) => [row, row.offset])),
+      (rows) => new PartitionMap(valueOrSafeChoice(rows, []).map((row) => [row, row.offset])),
     )
     const copied = (await mirrorOffsets).get(log)
     const last = anchor.offset - BigInt(anchor.marks.at(-1)?.back ?? 1)

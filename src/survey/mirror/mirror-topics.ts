@@ -4,7 +4,7 @@
 import { compact, isPlainObject, parseJsonObject } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
-import { type Known, known, unknown, unknownBecause, valueOr } from '../../model/known.ts'
+import { type Known, known, unknown, unknownAfter, unknownBecause, valueOrSafeChoice } from '../../model/known.ts'
 import {
   type MirrorConnectorConfig,
   type MirrorRoute,
@@ -207,7 +207,7 @@ export const readSourceOffsets = (
       ? unknown(`kdr has found no stored offsets of the mirror from ${source}`, 'Fetch')
       : known([...new PartitionMap(offsets.map((row) => [row, row])).values()], 'Fetch')
   }
-  return read().catch(onKdrError(signal, ({ message }) => unknown(message, 'Fetch')))
+  return read().catch(onKdrError(signal, (error) => unknownAfter(error, 'Fetch')))
 }
 
 /**
@@ -306,15 +306,14 @@ export const readMirrorRoute = async (
 
   const found = toMirrorSettings(connectors, source, target)
   const settings = found === null ? unknown<MirrorSettings>(why, 'Fetch') : known(found, 'Fetch')
-  const stored = valueOr(settings, null)
 
   // A custom replication policy may or may not add a prefix to topics, so kdr then guesses from the topic names.
   const isCustom = connectors.some(({ config }) => !/^org\.apache\.|^$/.test(config['replication.policy.class'] ?? ''))
-  const policy = direction.policy ?? (isCustom ? undefined : stored?.policy)
+  const policy = direction.policy ?? (isCustom ? undefined : found?.policy)
   const names = topics.map(({ name }) => name)
 
   return {
-    route: guessRoute(names, { source, target, policy, separator: direction.separator ?? stored?.separator }),
+    route: guessRoute(names, { source, target, policy, separator: direction.separator ?? found?.separator }),
     settings,
   }
 }
@@ -330,7 +329,7 @@ export const readStoredSettings = async (
 ) => {
   const { route, settings } = await readMirrorRoute(target, query, signal)
   if (settings.known && settings.value.enabled) return { route, settings: settings.value, isWorkerOnTarget: true }
-  const settingsOnSource = source && valueOr((await readMirrorRoute(source, query, signal)).settings, null)
+  const settingsOnSource = source && valueOrSafeChoice((await readMirrorRoute(source, query, signal)).settings, null)
   // A mirror without a source alias cannot be told from that of the other direction, so it does not count.
   const isThisDirection = settingsOnSource?.enabled === true && settingsOnSource.hasAlias
   return {

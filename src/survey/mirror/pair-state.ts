@@ -8,7 +8,7 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, listKnownValues, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { isMirrorOwnTopic, isTopicMirrored, toOriginalTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairSettings } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -59,7 +59,7 @@ export const readActiveSide = async (pair: PairPorts, timeout: Millis, signal: A
   const read = (side: typeof primary, other: typeof primary) =>
     readWithin(side.ports.clock, timeout, side.cluster, signal, (deadline) => readPairRecord(side, other, deadline))
   const answers = await Promise.all([read(primary, standby), read(standby, primary)])
-  const record = pickNewestRecord(answers.map((answer) => valueOr(answer, null)))
+  const record = pickNewestRecord(listKnownValues(answers))
   const unread = answers.flatMap((answer) => (answer.known ? [] : [`${answer.by}: ${answer.why}`]))
   return { record, direction: getMirrorDirection(pair, record?.active ?? primary.alias), unread }
 }
@@ -76,7 +76,7 @@ export const readMirrorLink = async (
   const query = { source: source.alias, target: target.alias, policy }
   const { route, settings } = await readMirrorRoute(target.ports, query, signal)
   const { clock } = target.ports
-  return { source: source.ports, target: target.ports, route, settings: valueOr(settings, null), clock }
+  return { source: source.ports, target: target.ports, route, settings: valueOrSafeChoice(settings, null), clock }
 }
 
 /** Returns the age of the newest mirrored heartbeat. */
@@ -252,7 +252,7 @@ const readGroupGaps = async (link: MirrorLink, bookmarks: Known<BookmarkHistory>
     source.backup.groupOffsets(null, signal),
     settings?.isOld === true ? [] : readCheckpoints(target, route, signal),
   ])
-  const bookmarked = (valueOr(bookmarks, null)?.partitions ?? []).flatMap(({ topic, groups }) =>
+  const bookmarked = (valueOrSafeChoice(bookmarks, null)?.partitions ?? []).flatMap(({ topic, groups }) =>
     groups.map(({ group }) => ({ group, topic: toTargetTopic(route, topic) })),
   )
   const placed = groupBy([...bookmarked, ...checkpoints], ({ group }) => group)
@@ -289,7 +289,7 @@ const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: Mi
   }
 
   // Under the default policy, MirrorMaker gives the readers of a topic their ACLs for its copy.
-  const targetAclKeys = new Set(valueOr(targetAcls, []).map(toAclKey))
+  const targetAclKeys = new Set(valueOrSafeChoice(targetAcls, []).map(toAclKey))
   const hasCopy = (acl: AclBinding) =>
     acl.operation !== 'WRITE' &&
     targetAclKeys.has(toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }))
@@ -299,7 +299,7 @@ const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: Mi
   )
 
   return {
-    examined: valueOr(acls, []).length + valueOr(quotas, []).length + valueOr(users, []).length,
+    examined: listKnownValues<readonly unknown[]>([acls, quotas, users]).flat().length,
     acls: missing.length,
     principals: unique(missing.map(({ principal }) => principal)),
     quotas: listMissing(quotas, targetQuotas, toQuotaKeys).length,
@@ -312,7 +312,7 @@ const readOppositeSettings = async ({ source, target, route }: MirrorLink, signa
   const query = { source: route.target, target: route.source }
   const stored = await readStoredSettings({ source: target, target: source }, query, signal)
   const heartbeat = await readMirroredHeartbeat(source, { ...route, ...query }, signal)
-  return { ...stored, heartbeat: valueOr(heartbeat, null) }
+  return { ...stored, heartbeat: valueOrSafeChoice(heartbeat, null) }
 }
 
 /** Reads everything that the readiness checks of a pair need. Throws only if the signal is aborted. */

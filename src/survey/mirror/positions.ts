@@ -10,7 +10,7 @@
 // ("rewound") lowers its position.
 import { compact, groupBy, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known, valueOrSafeChoice } from '../../model/known.ts'
 import { isTopicMirrored, toOriginalTopic, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -357,7 +357,7 @@ export const findGroupPositions = async (
     target.backup.topics(null, signal),
   ])
 
-  const history = valueOr(saved, null)
+  const history = valueOrSafeChoice(saved, null)
   const distrusted = new Set<string>()
   const context = { link: { ...link, target: shareReads(target) }, history, isPlanned, distrusted }
   const existing = listTopicPartitions(topics)

@@ -6,7 +6,7 @@ import { KdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { selectCommittedBatches } from '../../model/batches/read-committed.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, listKnownValues, unknown } from '../../model/known.ts'
 import { type MirrorRoute, type MirrorSettings, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -86,7 +86,7 @@ export const describeMirrorLogs = async (
     const failed = offsets.find((offset) => !offset.known)
     if (failed !== undefined) return failed
 
-    const [start = 0n, end = 0n, highWatermark = 0n] = offsets.map((offset) => valueOr(offset, 0n))
+    const [start = 0n, end = 0n, highWatermark = 0n] = listKnownValues(offsets)
     const values = configs.get(topic)
     const config = values?.known ? values.value : null
     const policy = config === null ? 'compact' : (config.get('cleanup.policy') ?? 'delete')

@@ -3,7 +3,7 @@
 // that it stores on its target cluster.
 import { compact, parseJsonObject } from '../../collections.ts'
 import { unlessAborted } from '../../errors.ts'
-import { valueOr } from '../../model/known.ts'
+import { isUnknownBecause, valueOrSafeChoice } from '../../model/known.ts'
 import { SOURCE_CONNECTOR } from '../../model/pair/mirror.ts'
 import type { MirrorStatus } from '../../model/pair/pair.ts'
 import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
@@ -124,7 +124,7 @@ const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLoo
     control.kind === 'service' ? findMirrorService(direction, control.name, lookup) : null,
   ])
 
-  const stored = valueOr(configTopic, null)
+  const stored = valueOrSafeChoice(configTopic, null)
   const readStored = (key: string) => parseJsonObject(stored?.get(key) ?? null)
   const isPaused = COPYING_CONNECTORS.every((name) => readStored(`target-state-${name}`)?.['state'] === 'PAUSED')
   const common = { connectors: [], ...(stored !== null && { isPaused }) }
@@ -135,17 +135,19 @@ const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLoo
 
   const { side, application, nodes } = service
   const place = { cluster: side.cluster, address: control.name }
-  const states = nodes.map(({ state }) => valueOr(state, 'unknown'))
+  const states = nodes.map(({ state }) => valueOrSafeChoice(state, 'unknown'))
   const isOff =
     application === null
       ? states.every((state) => state === 'stopped')
-      : application.replicas === 0 && valueOr(application.ready, 1) === 0
-  const isUp = application === null ? states.includes('running') : valueOr(application.ready, 0) > 0
+      : application.replicas === 0 && valueOrSafeChoice(application.ready, 1) === 0
+  const isUp = application === null ? states.includes('running') : valueOrSafeChoice(application.ready, 0) > 0
   const activeState = isUp && !isPaused ? 'running' : 'down'
   // A mirror whose processes are off could be started by a reboot. So it counts as `stopped` only if its connectors are
-  // paused too, or if kdr has found no stored state to pause. Otherwise it is only `down`.
-  const state = isOff && (isPaused || stored === null) ? 'stopped' : activeState
-  const detail = `${control.name} ${isUp ? 'runs' : 'does not run'}${isPaused ? ', and its connectors are paused' : ''}`
+  // paused too, or if kdr has found no stored state to pause. Otherwise, and after a missed answer, it is only `down`.
+  const state =
+    isOff && (isPaused || (stored === null && !isUnknownBecause(configTopic, 'timeout'))) ? 'stopped' : activeState
+  const notUp = states.includes('unknown') ? 'may run on a host that kdr cannot read' : 'does not run'
+  const detail = `${control.name} ${isUp ? 'runs' : notUp}${isPaused ? ', and its connectors are paused' : ''}`
   return { ...common, state, detail, place }
 }
 

@@ -7,7 +7,7 @@
 // The source is the primary in a failover, and the standby in a failback. An "aspect" is a part of a survey that can be
 // read by itself.
 import { pick, unique } from '../../collections.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { isKnownAs, type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { toMirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { MirrorPolicy, MirrorStatus } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -57,7 +57,7 @@ const createGrowthWatch = (clock: Clock) => {
   return ({ contents }: Survey, began: Millis): ReadonlySet<string> => {
     const growing = new Set<string>()
     for (const [name, { partitions }] of contents.known ? contents.value.topics : []) {
-      const ends = partitions.map((extent) => valueOr(extent, null)?.end).join()
+      const ends = partitions.map((extent) => valueOrSafeChoice(extent, null)?.end).join()
       if (lastChanges.get(name)?.ends !== ends) lastChanges.set(name, { ends, since: clock.monotonic() })
       if (began - (lastChanges.get(name)?.since ?? began) < QUIET_MS) growing.add(name)
     }
@@ -67,10 +67,11 @@ const createGrowthWatch = (clock: Clock) => {
 
 /** Whether the platform shows that no broker runs, and that it starts none by itself. */
 export const areBrokersHeldDown = ({ members }: Survey): boolean => {
-  const brokers = valueOr(members, []).filter(({ roles }) => roles.includes('broker'))
+  if (!members.known) return false
+  const brokers = members.value.filter(({ roles }) => roles.includes('broker'))
   return (
     brokers.length > 0 &&
-    brokers.every(({ state, restartPolicy }) => valueOr(state, null) === 'stopped' && restartPolicy !== 'always')
+    brokers.every(({ state, restartPolicy }) => isKnownAs(state, 'stopped') && restartPolicy !== 'always')
   )
 }
 
@@ -152,7 +153,7 @@ export const listUndrained = async (
 
   // Leave out the records that the mirror missed before a failover ("stranded"), unless the failback has written them
   // to the standby ("replayed"). The mirror never copies them.
-  const pairRecord = valueOr(record, null)
+  const pairRecord = valueOrSafeChoice(record, null)
   const stranded = from.alias === settings.primary.alias ? pairRecord?.stranded : null
   const replayed = new Set(pairRecord?.replay.map(formatPartition))
 
@@ -203,7 +204,7 @@ const createSourceReader = (
         observeSource(['contents', 'rights'], platform, signal),
         readKnown({ clock, surveySignal: signal }, timeout, 'Metadata', (each) => backup.topics([], each)),
       ])
-      const id = valueOr(listing, null)?.clusterId ?? null
+      const id = valueOrSafeChoice(listing, null)?.clusterId ?? null
       return id === null ? survey : { ...survey, clusterId: known(id, 'Metadata') }
     })
     return { ...kafka, members: platform.members, applications: platform.applications }
@@ -272,7 +273,10 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
       readRecord(to, from, target),
       isPlanned ? readRecord(from, to, source) : null,
     ])
-    const newest = pickNewestRecord([valueOr(targetRecord, null), sourceRecord && valueOr(sourceRecord, null)])
+    const newest = pickNewestRecord([
+      valueOrSafeChoice(targetRecord, null),
+      sourceRecord && valueOrSafeChoice(sourceRecord, null),
+    ])
     const policy = ports.settings.policy ?? newest?.policy ?? null
     const [incomingView, outgoingView] = await Promise.all([
       readIncoming(scope, policy, target.contents.known, isPlanned && source.contents.known),
@@ -287,7 +291,7 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
 
     // The primary's record may be outdated, if the primary was down during a failover. So while the standby's record
     // cannot be read, the primary's is trusted only if it has shown a move in progress.
-    isTargetRecordTrusted ||= valueOr(targetRecord, null)?.movingTo != null
+    isTargetRecordTrusted ||= valueOrSafeChoice(targetRecord, null)?.movingTo != null
     const unreadStandbyRecord = sourceRecord?.known === false && !isTargetRecordTrusted ? sourceRecord : null
 
     // If the mirror could not be read, the record is marked unknown too. That stops every step, which is needed because

@@ -3,7 +3,7 @@
 // each start of a container, because a recovery reads the cluster's state every second.
 
 import { compact, groupBy } from '../../../collections.ts'
-import { mapKnown, unknown, valueOr } from '../../../model/known.ts'
+import { mapKnown, unknown } from '../../../model/known.ts'
 import { NODE_ROLES, type SavedNode, type ServiceRoles } from '../../../model/node.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import { type Millis, minutes, seconds } from '../../../units.ts'
@@ -18,7 +18,7 @@ import {
 import { identifyNeighbours, type NodeCandidate } from '../../nodes/neighbours.ts'
 import { toSavedNode } from '../../nodes/saved-node.ts'
 import { systemClock } from '../../system/clock.ts'
-import type { ComposeService } from '../compose.ts'
+import { type ComposeService, listVisibleServices } from '../compose.ts'
 import {
   COMPOSE_PROJECT_LABEL,
   type DockerContainer,
@@ -266,7 +266,7 @@ export class ProjectIdentifier {
     const configuredRoles = NODE_ROLES.filter((role) =>
       this.#settings.roles?.[role]?.some((each) => each === service || each === name),
     )
-    const definition = valueOr(this.#services, []).find((each) => each.service === service)
+    const definition = listVisibleServices(this.#services).find((each) => each.service === service)
     const isOnHostNetwork = isContainer(subject)
       ? subject.inspected.HostConfig.NetworkMode === 'host'
       : subject.isOnHostNetwork

@@ -5,10 +5,9 @@
 // volumes could then land on one Kubernetes node, on which only one of the real pods may run.
 import type { V1Affinity, V1NodeSelectorRequirement } from '@kubernetes/client-node'
 import { compact, unique } from '../../../collections.ts'
-import { valueOr } from '../../../model/known.ts'
 import { type ExpectedPod, getPodTemplate, isStatefulSetClaim, matchesObjectSelector } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
-import { findByName } from '../resources.ts'
+import { findByName, listVisibleObjects } from '../resources.ts'
 import { isPoolClaim } from '../strimzi/pod-sets.ts'
 import { findVolumeKubeNode, listDataMounts } from './volumes.ts'
 
@@ -26,7 +25,7 @@ export const buildNewVolumeAffinity = (entry: ExpectedPod, snapshot: KubeSnapsho
   const ownClaims = compact(listDataMounts(entry).map(({ claim }) => claim))
   if (ownClaims.every((name) => findByName(snapshot.claims, name)?.spec?.volumeName)) return undefined
 
-  const siblingKubeNodes = valueOr(snapshot.claims, []).flatMap(
+  const siblingKubeNodes = listVisibleObjects(snapshot.claims).flatMap(
     ({ metadata: { name = '', annotations } = {}, spec }) => {
       if (ownClaims.includes(name) || !isWorkloadClaim(entry, name)) return []
       const pinned = findVolumeKubeNode(findByName(snapshot.volumes, spec?.volumeName), snapshot)

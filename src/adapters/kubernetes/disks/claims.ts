@@ -5,7 +5,7 @@ import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
 import { KdrError, onCode } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { valueOr } from '../../../model/known.ts'
+import { valueForDisplay } from '../../../model/known.ts'
 import type { VolumeClaimSize } from '../../../ports/platform.ts'
 import { poll } from '../../../ports/retry.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
@@ -174,7 +174,7 @@ const getResizeFailure = ({ status }: V1PersistentVolumeClaim): string | null =>
 }
 
 const readLastResizeEvent = async (client: KubeClient, name: string, signal: AbortSignal) => {
-  const last = valueOr(await listObjectEvents(client, signal, name), []).findLast(({ reason }) =>
+  const last = valueForDisplay(await listObjectEvents(client, signal, name), []).findLast(({ reason }) =>
     /Resiz|Expand/.test(reason ?? ''),
   )
   return last === undefined ? null : { text: last.message ?? last.reason ?? '', failed: last.type === 'Warning' }

@@ -13,11 +13,11 @@ import {
   METADATA_LOG_DIR,
   type ZooKeeperContent,
 } from '../../../model/disks.ts'
-import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
+import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import { type NodeVolume, parsePodOrdinal, STRANDED_PHASE, type VolumeBacking } from '../../../model/node.ts'
 import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
-import { findByName } from '../resources.ts'
+import { findByName, listVisibleObjects } from '../resources.ts'
 import { listPoolVolumes } from '../strimzi/pod-sets.ts'
 
 /** What kdr has found on one mounted disk of a pod. */
@@ -91,7 +91,7 @@ export const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nod
     ),
   )
   if (host === undefined || others.length > 0) return null
-  const labelledNode = valueOr(nodes, []).find(({ metadata }) => metadata?.labels?.[host.key] === host.value)
+  const labelledNode = listVisibleObjects(nodes).find(({ metadata }) => metadata?.labels?.[host.key] === host.value)
   return labelledNode?.metadata?.name ?? host.value
 }
 
@@ -115,7 +115,7 @@ const listReleasedVolumes = (
   namespace: string,
   { volumes }: KubeSnapshot,
 ): readonly V1PersistentVolume[] =>
-  valueOr(volumes, [])
+  listVisibleObjects(volumes)
     .filter(
       ({ spec, status }) =>
         UNBOUND_PHASES.includes(status?.phase ?? '') &&
@@ -333,7 +333,7 @@ const buildVolume = (
 ): NodeVolume => {
   const { disks, kafka, snapshot } = context
   const { by } = disks
-  const disk = valueOr(disks, []).find((each) => each.path === path)
+  const disk = valueOrSafeChoice(disks, []).find((each) => each.path === path)
   const why = disks.known ? 'kdr did not read this disk' : disks.why
   const kafkaState = kafka.get(path)
   const getDiskState = (readDisk: PodDisk) =>
@@ -392,7 +392,7 @@ export const buildPodVolumes = (
     const state = mentionReleasedVolumes(volume.state, backing, namespace, snapshot)
     // A controller that has lost the volume of its metadata log would vote without a log, whatever its other volumes
     // have.
-    const hasLostLog = metadataDir?.startsWith(`${mount.path}/`) && valueOr(state, null) === 'gone'
+    const hasLostLog = metadataDir?.startsWith(`${mount.path}/`) && isKnownAs(state, 'gone')
     return { ...volume, state, ...(hasLostLog && { metadata: false }) }
   })
 }

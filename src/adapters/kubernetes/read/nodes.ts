@@ -4,7 +4,7 @@
 import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
 import { compact, sumBy } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../../../model/known.ts'
 import {
   type ClusterNode,
   listLostClaims,
@@ -274,7 +274,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const finishedRollout =
     lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, scope, now })
   const workload = getPodWorkload(entry, snapshot)
-  const knownWorkload = valueOr(workload, null)
+  const knownWorkload = valueForDisplay(workload, null)
   const deletesClaims =
     knownWorkload !== null && (knownWorkload.deletesClaims.whenScaled || knownWorkload.deletesClaims.whenDeleted)
 
@@ -323,7 +323,7 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
   if (!node.state.known) return node
   if (hangSigns?.isFrozen) return { ...node, state: known('paused', `the process in ${node.name}`) }
   if (hangSigns?.metadataLogIdle !== undefined) {
-    const uptime = Date.now() - (valueOr(node.startedAt, null) ?? Date.now())
+    const uptime = Date.now() - (valueOrSafeChoice(node.startedAt, null) ?? Date.now())
     // An idle metadata log means nothing soon after a start, because a controller that loads a large log writes
     // nothing.
     const isSignOfHang = uptime > CONTROLLER_STARTUP_MS && writesMetadataWhenIdle(entry.strimzi)

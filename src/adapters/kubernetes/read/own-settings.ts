@@ -3,7 +3,6 @@
 // or else the settings that Kafka logs at its start.
 import type { V1Container, V1Pod } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
-import { valueOr } from '../../../model/known.ts'
 import { KIB, type Millis, seconds } from '../../../units.ts'
 import { getKafkaVariable, hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
 import { identifyNode, type ProcessEvidence } from '../../nodes/identify.ts'
@@ -12,7 +11,7 @@ import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
-import { getResource } from '../resources.ts'
+import { getResource, listVisibleObjects } from '../resources.ts'
 import { findKubeletProblem } from './placement.ts'
 import { getMainContainer, getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import {
@@ -212,7 +211,7 @@ export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
     if (snapshot.strimzi !== undefined) return roster
 
     // The labels may have missed brokers or the quorum. If kdr finds any among the other workloads, it reads again.
-    const workloads = [...valueOr(snapshot.statefulSets, []), ...valueOr(snapshot.deployments, [])]
+    const workloads = [...listVisibleObjects(snapshot.statefulSets), ...listVisibleObjects(snapshot.deployments)]
     const brokers = roster
       .filter(({ roles }) => roles.includes('broker'))
       .map(({ container }) => toVariables(container))

@@ -3,7 +3,7 @@
 // Kubernetes node is not ready, the state of its pods is out of date.
 import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
-import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
+import { type Known, known, unknown, valueForDisplay } from '../../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
 import { asWaitingCode } from '../../../model/node.ts'
 import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } from '../../../units.ts'
@@ -63,7 +63,7 @@ export const findKubeNodeProblem = (
 
 /** Describes every Kubernetes node that has a problem, to explain why a pod cannot be scheduled. */
 const listKubeNodeProblems = (nodes: Known<readonly V1Node[]>): readonly string[] =>
-  valueOr(nodes, []).flatMap((node) => {
+  valueForDisplay(nodes, []).flatMap((node) => {
     const problem = describeKubeNodeProblem(node)
     return problem === null ? [] : [`${node.metadata?.name}: ${problem}`]
   })

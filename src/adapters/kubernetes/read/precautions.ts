@@ -12,7 +12,7 @@ import type {
 } from '@kubernetes/client-node'
 import { pick } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueForDisplay } from '../../../model/known.ts'
 import type { ManagingTool, NodePrecautions, NodeRole, PlatformRemedy } from '../../../model/node.ts'
 import { seconds } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
@@ -57,7 +57,7 @@ const buildStartupProbe = ({ livenessProbe = {} }: V1Container) => ({
 const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubectlScope): NodePrecautions['remedies'] => {
   const { entry, own: container, owner } = subject
   const statefulSetName = entry.statefulSet?.metadata?.name
-  const manager = valueOr(owner, null)
+  const manager = valueForDisplay(owner, null)
 
   /** Builds one remedy. Set `rolls` if its command changes the pod template, which restarts the pods. */
   const remedy = (text: string, command: string | null, rolls = false): PlatformRemedy => {
@@ -75,7 +75,7 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubectlScope): N
   const selectorLabels = entry.statefulSet?.spec?.selector?.matchLabels ?? subject.labels
   const antiAffinityTerm = { topologyKey: HOSTNAME_LABEL, labelSelector: { matchLabels: selectorLabels } }
   const mounted = new Set(listDataMounts(entry).map(({ claim }) => claim))
-  const claims = valueOr(subject.claims, []).filter(({ metadata }) => mounted.has(metadata?.name ?? ''))
+  const claims = valueForDisplay(subject.claims, []).filter(({ metadata }) => mounted.has(metadata?.name ?? ''))
   const volumes = claims.flatMap(({ spec }) => spec?.volumeName ?? [])
   const retainPatch = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
   const onePodAtATime = shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))
@@ -207,7 +207,7 @@ const buildNodePrecautions = (
   const labels = template?.metadata?.labels ?? pod?.metadata?.labels ?? {}
   // The template is read instead of the pod, so that a change counts before it has reached all pods.
   const declaredContainer = spec.containers.find((each) => each.name === container.name) ?? container
-  const budget = findBudget(labels, valueOr(snapshot.budgets, []))?.metadata?.name ?? null
+  const budget = findBudget(labels, valueForDisplay(snapshot.budgets, []))?.metadata?.name ?? null
 
   return {
     member: name,

@@ -3,7 +3,7 @@
 // one for ZooKeeper.
 import { compact, groupBy, unique } from '../../../collections.ts'
 import { usageError } from '../../../errors.ts'
-import { listKnownValues, valueOr } from '../../../model/known.ts'
+import { listKnownValues, valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import { type ExpectedPod, getContainerEnv, getPodTemplate, getReleaseName, hasStatefulRole } from './roster.ts'
 
@@ -40,7 +40,9 @@ const toNodeGroup = (name: string, entries: readonly ExpectedPod[], nodes: reado
     hasBrokers: brokers.length > 0,
     hasVoters: entries.some(({ roles }) => roles.some((role) => role !== 'broker')),
     brokerIds: listKnownValues(brokerNodes.map(({ id }) => id)),
-    clusterIds: compact(brokerNodes.flatMap(({ volumes }) => volumes.map(({ clusterId }) => valueOr(clusterId, null)))),
+    clusterIds: compact(
+      brokerNodes.flatMap(({ volumes }) => volumes.map(({ clusterId }) => valueOrSafeChoice(clusterId, null))),
+    ),
     quorums: compact([
       ...brokerNodes.map(({ zookeeperConnect }) => zookeeperConnect),
       ...brokers.map(({ container }) => getContainerEnv(container, ...QUORUM_VARIABLES)),

@@ -3,7 +3,7 @@
 import type { CoreV1Event, V1Container, V1ContainerStateTerminated } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { valueOr } from '../../../model/known.ts'
+import { valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode, ManualRepair } from '../../../model/node.ts'
 import { GIB, type Instant, MIB } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
@@ -37,7 +37,7 @@ interface RepairSubject {
  * know that the machine is off. If it still ran, two pods would write to the same volume.
  */
 const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
-  const name = valueOr(node.machine, null) ?? ''
+  const name = valueOrSafeChoice(node.machine, null) ?? ''
   const kubeNode = findByName(snapshot.nodes, name)
   if (snapshot.nodes.known && kubeNode === undefined && entry.pod?.spec?.nodeName === name)
     return {
@@ -141,7 +141,8 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
   const { entry, node, kubectl, now } = subject
   const { container, statefulSet } = entry
   const exit = findCrashLoopExit(entry, now)
-  const owner = valueOr(node.owner, null)
+  // The guard OWNER refuses the repair if the owner is unknown.
+  const owner = valueOrSafeChoice(node.owner, null)
   const wouldBeUndone = owner !== null && !owner.isPassive && (owner.reconciles === 'restart' || owner.pause === null)
   const outlivesPod = node.volumes.length > 0 && node.volumes.every(({ backing }) => backing?.phase === 'Bound')
   if (exit === null || container === undefined || wouldBeUndone || !outlivesPod) return null

@@ -3,12 +3,12 @@
 
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import { known, valueOr } from '../../../model/known.ts'
+import { known } from '../../../model/known.ts'
 import type { NodeIdentification, NodeRole, PodSelectors, SavedNode } from '../../../model/node.ts'
 import { hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
 import { identifyNode, type NodeIdentity } from '../../nodes/identify.ts'
 import { getDeclaredReplicas } from '../objects.ts'
-import { getControllerRef } from '../resources.ts'
+import { getControllerRef, listVisibleObjects } from '../resources.ts'
 import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsEnv } from '../strimzi/pod-sets.ts'
 import { findMainContainer, getMainContainer, getPodName, hasPodEnded, isPodReady, type PodWaitReason } from './pods.ts'
 import type { KubeSnapshot } from './snapshot.ts'
@@ -434,7 +434,7 @@ const listAbsentEntries = (
   const roles = getTemplateRoles(statefulSet, selectors)
   if (roles.length === 0) return []
   const desiredOrdinals = listOrdinals(statefulSet)
-  const ordinalsWithClaims = valueOr(claims, []).flatMap(({ metadata }) =>
+  const ordinalsWithClaims = listVisibleObjects(claims).flatMap(({ metadata }) =>
     parseClaimOrdinal(statefulSet, metadata?.name ?? ''),
   )
   const ordinals = new Set([
@@ -532,10 +532,10 @@ export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelector
       ? []
       : [{ name: getPodName(pod), roles, pod, container: getMainContainer(pod), statefulSet, deployment, absent: null }]
   })
-  const withoutPod = valueOr(snapshot.statefulSets, []).flatMap((statefulSet) =>
+  const withoutPod = listVisibleObjects(snapshot.statefulSets).flatMap((statefulSet) =>
     listAbsentEntries(statefulSet, snapshot, pods, selectors),
   )
-  const scaledDownRegistries = valueOr(snapshot.deployments, []).flatMap((deployment) =>
+  const scaledDownRegistries = listVisibleObjects(snapshot.deployments).flatMap((deployment) =>
     listScaledDownRegistry(deployment, withPod, selectors),
   )
 

@@ -12,11 +12,11 @@ import type {
   V1PodDisruptionBudget,
   V1StatefulSet,
 } from '@kubernetes/client-node'
-import { errorMessage, KdrError } from '../../../errors.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import { type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import type { Instant } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { type ListableResource, listResources } from '../resources.ts'
+import { type ListableResource, listResources, listVisibleObjects } from '../resources.ts'
 import { findClusterOperators } from '../strimzi/cluster-operator.ts'
 import { isStrimziKafkaObject, type StrimziSnapshot } from '../strimzi/pod-sets.ts'
 import { listStrimziResources } from '../strimzi/resources.ts'
@@ -50,6 +50,19 @@ const toKnownList = async <T>(
   }
 }
 
+/**
+ * Like `toKnownList`, for a list that names nodes without a pod. Only a lack of permission gives unknown. Any other error
+ * is thrown, because the nodes that are down would be missing from a list of nodes that looks complete.
+ */
+const toNodeSourceList = <T>(source: string, listing: Promise<readonly T[]>): Promise<Known<readonly T[]>> =>
+  listing.then(
+    (objects) => known(objects, source),
+    (error: unknown) => {
+      if (!hasCode(error, 'forbidden')) throw error
+      return unknown(errorMessage(error), source)
+    },
+  )
+
 const takeStrimziSnapshot = async (
   client: KubeClient,
   deployments: KubeSnapshot['deployments'],
@@ -57,28 +70,28 @@ const takeStrimziSnapshot = async (
 ): Promise<StrimziSnapshot> => {
   const [kafkas, pools, podSets, operators] = await Promise.all([
     toKnownList(signal, 'Kafkas', listStrimziResources<never, never>(client, 'Kafka', signal)),
-    toKnownList(signal, 'KafkaNodePools', listStrimziResources<never, never>(client, 'KafkaNodePool', signal)),
-    toKnownList(signal, 'StrimziPodSets', listStrimziResources<never, never>(client, 'StrimziPodSet', signal)),
+    toNodeSourceList('KafkaNodePools', listStrimziResources<never, never>(client, 'KafkaNodePool', signal)),
+    toNodeSourceList('StrimziPodSets', listStrimziResources<never, never>(client, 'StrimziPodSet', signal)),
     toKnownList(signal, 'Deployments', findClusterOperators(client, deployments, signal)),
   ])
-  return { kafkas, pools, podSets, operators: valueOr(operators, []) }
+  return { kafkas, pools, podSets, operators: valueOrSafeChoice(operators, []) }
 }
 
-/** Reads a snapshot of the namespace. Throws if the pods cannot be listed. */
+/** Reads a snapshot of the namespace. Throws if the pods cannot be listed, or a list that names nodes fails. */
 export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal): Promise<KubeSnapshot> => {
   const listOrUnknown = <Resource extends ListableResource>(source: string, resource: Resource) =>
     toKnownList(signal, source, listResources(client, resource, signal))
   const [pods, statefulSets, deployments, claims, volumes, nodes, budgets] = await Promise.all([
     listResources(client, 'pods', signal),
-    listOrUnknown('StatefulSets', 'statefulsets.apps'),
-    listOrUnknown('Deployments', 'deployments.apps'),
-    listOrUnknown('PersistentVolumeClaims', 'persistentvolumeclaims'),
+    toNodeSourceList('StatefulSets', listResources(client, 'statefulsets.apps', signal)),
+    toNodeSourceList('Deployments', listResources(client, 'deployments.apps', signal)),
+    toNodeSourceList('PersistentVolumeClaims', listResources(client, 'persistentvolumeclaims', signal)),
     listOrUnknown('PersistentVolumes', 'persistentvolumes'),
     listOrUnknown('Nodes', 'nodes'),
     listOrUnknown('PodDisruptionBudgets', 'poddisruptionbudgets.policy'),
   ])
   const snapshot = { pods, statefulSets, deployments, claims, volumes, nodes, budgets }
-  return [...pods, ...valueOr(claims, [])].some(isStrimziKafkaObject)
+  return [...pods, ...listVisibleObjects(claims)].some(isStrimziKafkaObject)
     ? { ...snapshot, strimzi: await takeStrimziSnapshot(client, deployments, signal) }
     : snapshot
 }

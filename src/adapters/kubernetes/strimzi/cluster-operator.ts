@@ -2,7 +2,7 @@
 // reconciliation that waits for a failing broker.
 import type { V1Deployment, V1Pod } from '@kubernetes/client-node'
 import { KdrError, onCode } from '../../../errors.ts'
-import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeOperator } from '../../../model/node.ts'
 import { poll } from '../../../ports/retry.ts'
 import { formatDuration, minutes, seconds } from '../../../units.ts'
@@ -10,7 +10,7 @@ import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { toWorkloadRef } from '../objects.ts'
 import { getPodName, isPodReady } from '../read/pods.ts'
-import { listResources, requestPodDeletion } from '../resources.ts'
+import { listResources, listVisibleObjects, requestPodDeletion } from '../resources.ts'
 import { scaleKubeWorkload } from '../workload-writes.ts'
 import { findPausingRun, isPauseInEffect, isPauseRequested, PAUSE_ANNOTATION, PAUSED_BY_ANNOTATION } from './pause.ts'
 import { isHeldDown, type StrimziNode, type StrimziSnapshot } from './pod-sets.ts'
@@ -43,7 +43,7 @@ export const findClusterOperators = async (
 ): Promise<readonly V1Deployment[]> => {
   const selectWatching = (all: readonly V1Deployment[]) =>
     all.filter((each) => watchesNamespace(each, client.namespace))
-  let operators = selectWatching(valueOr(local, []))
+  let operators = selectWatching(listVisibleObjects(local))
   for (const labelSelector of DEPLOYMENT_SELECTORS) {
     if (operators.some(isScaledUp)) break
     const listing = client.call(signal, { verb: 'list', resource: 'deployments.apps', namespace: null }, (options) =>

@@ -2,12 +2,13 @@
 // Operator, and holds a node, which means keeping it stopped. Each call first reads the node and its resources again.
 import { KdrError } from '../../../errors.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
-import { isKnownFalse, valueOr } from '../../../model/known.ts'
+import { isKnownFalse } from '../../../model/known.ts'
 import type { OperatorWriter } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
 import { getPodIncarnation } from '../read/pods.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
+import { listVisibleObjects } from '../resources.ts'
 import { isOperatorRunning, restartClusterOperator } from './cluster-operator.ts'
 import { isPauseInEffect, isPauseRequested, pauseKafka, unpauseKafka } from './pause.ts'
 import { movePodSetEntry, touchPodSet } from './pod-set-writes.ts'
@@ -55,7 +56,7 @@ export const createStrimziWriter = (
     restart: async (name, signal) => {
       const { strimzi } = await readNode(name, signal)
       for (const operator of strimzi.operators) await restartClusterOperator(client, operator, signal)
-      for (const podSet of valueOr(strimzi.podSets, [])) await touchPodSet(client, podSet, signal)
+      for (const podSet of listVisibleObjects(strimzi.podSets)) await touchPodSet(client, podSet, signal)
     },
     hold: async (name, saveManifest, signal) => {
       const { node, strimzi, kafka } = await readNode(name, signal)

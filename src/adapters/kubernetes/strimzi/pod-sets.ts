@@ -9,10 +9,10 @@ import type {
   V1PodSpec,
 } from '@kubernetes/client-node'
 import { compact, omitUndefined, parseJsonObject, pick, unique } from '../../../collections.ts'
-import { type Known, valueOr } from '../../../model/known.ts'
+import type { Known } from '../../../model/known.ts'
 import { parsePodOrdinal } from '../../../model/node.ts'
 import { findMainContainer, getPodName, type PodWaitReason } from '../read/pods.ts'
-import { findByName } from '../resources.ts'
+import { findByName, listVisibleObjects } from '../resources.ts'
 import { isPauseRequested } from './pause.ts'
 import { STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
 
@@ -198,7 +198,7 @@ interface NamespaceObjects {
 const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): readonly StrimziNode[] => {
   const { kafkas, pools, podSets } = snapshot.strimzi
   const podSet = findByName(podSets, setName)
-  const pool = valueOr(pools, []).find((each) => getPoolSetName(each) === setName)
+  const pool = listVisibleObjects(pools).find((each) => getPoolSetName(each) === setName)
   const [listed, saved] = [podSet?.spec?.pods ?? [], listSavedPods(podSet)]
   const pods = snapshot.pods.filter((pod) => getPodSetName(pod) === setName)
 
@@ -212,7 +212,7 @@ const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): r
   }
 
   const objects = { setName, labels, kafka: findByName(kafkas, cluster), pool, podSet }
-  const claims = valueOr(snapshot.claims, []).flatMap((claim) => parseClaimName(claim, setName))
+  const claims = listVisibleObjects(snapshot.claims).flatMap((claim) => parseClaimName(claim, setName))
   const namesInPool = pool?.status?.nodeIds?.map((id) => `${setName}-${id}`)
 
   const relatives = snapshot.pods.filter(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL] === cluster)
@@ -239,8 +239,8 @@ const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): r
 export const listStrimziNodes = ({ pods, claims, strimzi }: NamespaceObjects): readonly StrimziNode[] => {
   if (strimzi === undefined) return []
   const setNames = compact([
-    ...valueOr(strimzi.podSets, []).map((podSet) => isStrimziKafkaObject(podSet) && podSet.metadata.name),
-    ...valueOr(strimzi.pools, []).map((pool) => pool.status?.nodeIds !== undefined && getPoolSetName(pool)),
+    ...listVisibleObjects(strimzi.podSets).map((podSet) => isStrimziKafkaObject(podSet) && podSet.metadata.name),
+    ...listVisibleObjects(strimzi.pools).map((pool) => pool.status?.nodeIds !== undefined && getPoolSetName(pool)),
     ...pods.filter(isStrimziKafkaObject).map(getPodSetName),
   ])
   return unique(setNames).flatMap((setName) => listPoolNodes(setName, { pods, claims, strimzi }))

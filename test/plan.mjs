@@ -102,7 +102,7 @@ const CI = {
     workers: 1,
     nodeVersion: FAST_NODE,
     ...KUBERNETES,
-    files: take('kubernetes/(recovery|image|manifests|permissions|readiness|routes|strimzi)'),
+    files: take('kubernetes/(recovery|image|kubeconfig|manifests|permissions|readiness|routes|strimzi)'),
   },
 }
 

@@ -8,6 +8,7 @@ import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts
 import { formatYamlDocuments } from '../../src/cli/jobs/pod-config.ts'
 import { newDeadline, waitForValue } from '../real/waiting.ts'
 import { kubectl } from './harness.ts'
+import { loadLibraryConfig } from './library-config.ts'
 import { applyYaml, deleteYaml, readShippedManifest, writeAccountKubeconfig } from './service-accounts.ts'
 import { makeBusyboxStatefulSet, openTestNamespace, type TestNamespace } from './test-namespace.ts'
 
@@ -82,7 +83,7 @@ const readStoredObjects = (side: string, files: string): readonly unknown[] => {
 
 /** With `--namespace`, kubectl would refuse objects of other namespaces. */
 const writeKubeconfig = (side: string): string => {
-  const config = JSON.parse(testNamespaces[0].client.config.exportConfig())
+  const config = JSON.parse(loadLibraryConfig(testNamespaces[0].client).exportConfig())
   for (const { context } of config.contexts) context.namespace = side
   return write(`${side}.kubeconfig`, JSON.stringify(config))
 }

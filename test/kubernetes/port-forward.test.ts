@@ -289,14 +289,6 @@ describe('losing the connection to the API server', () => {
     await once(proxy, 'listening')
     const client = openKubeClient(testNamespace.settings)
     const server = `https://127.0.0.1:${(proxy.address() as AddressInfo).port}`
-    const clusters = client.config.clusters.map((cluster) => ({
-      ...cluster,
-      server,
-      tlsServerName: cluster.tlsServerName ?? (/^[\d.]+$/.test(hostname) ? '' : hostname),
-    }))
-    client.config.clusters = clusters.map(({ tlsServerName, ...cluster }) =>
-      tlsServerName === '' ? cluster : { ...cluster, tlsServerName },
-    )
     return { ...client, server }
   }
   const cut = () => {

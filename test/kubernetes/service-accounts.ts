@@ -6,6 +6,7 @@ import { KubernetesObjectApi } from '@kubernetes/client-node'
 import { parseAllDocuments, stringify } from 'yaml'
 import { type KubeClient, openKubeClient } from '../../src/adapters/kubernetes/client.ts'
 import { KUBECONFIG } from './harness.ts'
+import { loadLibraryConfig } from './library-config.ts'
 
 type KubernetesManifest = { readonly kind: string; readonly metadata: { readonly name: string } }
 
@@ -17,15 +18,15 @@ export const openAdminClient = (namespace: string): KubeClient => openClientAs(K
 const parseManifests = (text: string): readonly KubernetesManifest[] =>
   parseAllDocuments(text).map((document) => document.toJS() as KubernetesManifest)
 
-export const applyYaml = async ({ config }: KubeClient, text: string): Promise<void> => {
-  const objects = KubernetesObjectApi.makeApiClient(config)
+export const applyYaml = async (client: KubeClient, text: string): Promise<void> => {
+  const objects = KubernetesObjectApi.makeApiClient(loadLibraryConfig(client))
   for (const manifest of parseManifests(text))
     await objects.patch(manifest as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
 }
 
 /** Objects that do not exist are ignored. */
-export const deleteYaml = async ({ config }: KubeClient, text: string): Promise<void> => {
-  const objects = KubernetesObjectApi.makeApiClient(config)
+export const deleteYaml = async (client: KubeClient, text: string): Promise<void> => {
+  const objects = KubernetesObjectApi.makeApiClient(loadLibraryConfig(client))
   for (const manifest of parseManifests(text)) {
     await objects.delete(manifest as never).catch((error: { readonly code?: number }) => {
       if (error.code !== 404) throw error
@@ -42,18 +43,15 @@ export const readShippedManifest = (file: string, namespace: string): string =>
 /**
  * A kubeconfig that holds nothing but a token of this service account; its context has another name than the admin's.
  */
-export const writeAccountKubeconfig = async (
-  { core, config, namespace }: KubeClient,
-  account: string,
-  folder: string,
-): Promise<string> => {
+export const writeAccountKubeconfig = async (client: KubeClient, account: string, folder: string): Promise<string> => {
+  const { core, namespace } = client
   const body = {
     apiVersion: 'authentication.k8s.io/v1',
     kind: 'TokenRequest',
     spec: { audiences: [], expirationSeconds: 3600 },
   }
   const { status } = await core.createNamespacedServiceAccountToken({ name: account, namespace, body })
-  const cluster = config.getCurrentCluster()
+  const cluster = loadLibraryConfig(client).getCurrentCluster()
   const authority = cluster?.caData ?? readFileSync(cluster?.caFile ?? '').toString('base64')
   const file = path.join(folder, `${account}.kubeconfig`)
   const name = `as-${account}`

@@ -5,6 +5,7 @@ import { type KubeClient, openKubeClient } from '../../src/adapters/kubernetes/c
 import type { KubernetesSettings } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { waitForValue } from '../real/waiting.ts'
 import { getKubernetesSettings } from './harness.ts'
+import { loadLibraryConfig } from './library-config.ts'
 
 export interface TestNamespace {
   readonly settings: KubernetesSettings
@@ -26,7 +27,7 @@ export const openTestNamespace = async (
   const settings: KubernetesSettings = { ...getKubernetesSettings(namespace), selectors }
   const client = openKubeClient(settings)
   const { core } = client
-  const objects = KubernetesObjectApi.makeApiClient(client.config)
+  const objects = KubernetesObjectApi.makeApiClient(loadLibraryConfig(client))
   const apply = async (manifest: Readonly<Record<string, unknown>>): Promise<void> => {
     await objects.patch(manifest as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
   }

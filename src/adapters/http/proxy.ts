@@ -71,7 +71,7 @@ export class ProxyError extends Error {}
  * Wraps a failure of the proxy, and keeps the code of a network error. The message names only the proxy's host, because
  * its URL may contain a password.
  */
-const toProxyError = (proxy: URL, cause: Error): Error => {
+export const toProxyError = (proxy: URL, cause: Error): Error => {
   const [, status] = /^Bad response: (\d+)/.exec(cause.message) ?? []
   const why = status === undefined ? `cannot be reached: ${cause.message}` : `answered ${status}`
   const isTransient = status === undefined || isTransientStatus(Number(status))
@@ -80,7 +80,7 @@ const toProxyError = (proxy: URL, cause: Error): Error => {
   return Object.assign(new ProxyError(`the proxy ${proxy.host} ${why}`), { code })
 }
 
-type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
+export type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
 
 /**
  * Makes a tunnelled TLS socket look as if it were still connecting until the next turn of the event loop, like a direct

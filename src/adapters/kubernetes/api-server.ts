@@ -1,45 +1,7 @@
-// Finds the API server that a kubeconfig names, and checks that something listens there. This takes milliseconds,
-// whereas loading the Kubernetes client library takes a second, which is wasted if the API server is down.
-import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
-import { load, YAMLException } from 'js-yaml'
 import { KdrError } from '../../errors.ts'
-import { findExceededYamlLimit } from '../../model/formats/yaml-limits.ts'
-import { resolveProxyUrl } from '../http/proxy.ts'
-import { type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
-
-interface RawKubeconfig {
-  readonly 'current-context'?: string
-  readonly contexts?:
-    | readonly { readonly name: string; readonly context: { readonly cluster: string; readonly user?: string } }[]
-    | null
-  readonly clusters?:
-    | readonly { readonly name: string; readonly cluster: { readonly server: string; readonly 'proxy-url'?: string } }[]
-    | null
-  readonly users?:
-    | readonly {
-        readonly name: string
-        readonly user?: { readonly exec?: object; readonly tokenFile?: string } | null
-      }[]
-    | null
-}
-
-/**
- * Reads a kubeconfig with the parser of the client library. Throws an Error that names the line but does not quote it,
- * as the parser would: the line may have a token.
- */
-export const readRawKubeconfig = (file: string): RawKubeconfig => {
-  const text = readFileSync(file, 'utf8')
-  try {
-    const config = load(text) ?? {}
-    const limit = findExceededYamlLimit(config, text)
-    if (limit !== null) throw new Error(`its aliases expand to ${limit}`)
-    return config
-  } catch (error) {
-    if (!(error instanceof YAMLException)) throw error
-    throw new Error(`line ${(error.mark?.line ?? 0) + 1}: ${error.reason}`)
-  }
-}
+import { loadKubeconfig } from './kubeconfig.ts'
+import type { KubeconfigChoice } from './kubeconfig-files.ts'
 
 export interface KubeApiServer {
   readonly context: string
@@ -49,22 +11,11 @@ export interface KubeApiServer {
   readonly proxied: boolean
 }
 
-/**
- * Returns the API server that the kubeconfig names, or null if it names none. The caller then loads the client library,
- * which can explain the problem, or use the service account of kdr's pod.
- */
+/** Returns the API server that the kubeconfig names, or null if it names none. `loadKubeconfig` then says why. */
 export const findApiServer = (choice: KubeconfigChoice): KubeApiServer | null => {
   try {
-    const files = listKubeconfigFiles(choice).map(readRawKubeconfig)
-    const context = choice.context ?? files.map((file) => file['current-context']).find((name) => name)
-    const contextEntry = files.flatMap(({ contexts }) => contexts ?? []).find(({ name }) => name === context)?.context
-    const cluster = files
-      .flatMap(({ clusters }) => clusters ?? [])
-      .find(({ name }) => name === contextEntry?.cluster)?.cluster
-    const user = files.flatMap(({ users }) => users ?? []).find(({ name }) => name === contextEntry?.user)?.user
-    if (!context || cluster === undefined || !URL.canParse(cluster.server)) return null
-    const proxied = cluster['proxy-url'] !== undefined || resolveProxyUrl(cluster.server, choice.env) !== null
-    return { context, url: cluster.server, loginProgram: user?.exec !== undefined, proxied }
+    const { context, server, user, proxy } = loadKubeconfig(choice)
+    return { context, url: server, loginProgram: user.exec !== null, proxied: proxy !== null }
   } catch {
     return null
   }

@@ -1,7 +1,6 @@
 // Connects to one Kubernetes API server. All its errors are translated here into messages that say what kdr asked for,
 // what went wrong, and what to do next.
 import { setMaxListeners } from 'node:events'
-import { Agent } from 'node:https'
 import {
   ApiException,
   AppsV1Api,
@@ -14,7 +13,6 @@ import {
   CoreV1Api,
   createConfiguration,
   type HttpMethod,
-  type KubeConfig,
   Observable,
   type ObservableMiddleware,
   PolicyV1Api,
@@ -27,9 +25,16 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { VERSION } from '../../version.ts'
-import { allowEarlyHandshake } from '../http/proxy.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
+import {
+  createKubectlFormatter,
+  formatClientKubectl,
+  type KubectlFormatter,
+  toCommandTarget,
+} from './kubectl-commands.ts'
+import { openKubeLogin } from './login.ts'
+import { type KubeTransport, openKubeTransport } from './network/transport.ts'
 import { honourRetryAfter } from './retry.ts'
 
 /** A request in the terms of RBAC: `delete` `pods` `kafka-2`. */
@@ -51,8 +56,8 @@ interface KubeJsonRequest {
 }
 
 export interface KubeClient {
-  /** The kubeconfig as it was when the client was opened, for code that opens its own sockets (exec, port-forward). */
-  readonly config: KubeConfig
+  /** For code that opens its own sockets (exec, port-forward). */
+  readonly transport: KubeTransport
   /**
    * Runs `work` for code that opens its own sockets. If that fails with an ApiException of 401, it logs in again and
    * runs `work` once more. Rejects with the signal's reason when that is aborted.
@@ -119,7 +124,7 @@ const listHintsByErrorCode = (): Readonly<Record<string, Message>> => ({
 /** The message and hint for a 401, which means bad credentials and not a missing permission. */
 export const KUBE_UNAUTHORIZED = {
   text: 'the API server does not accept the credentials of the kubeconfig (401)',
-  hint: 'log in again, and try kubectl auth whoami',
+  advise: (kubectl: KubectlFormatter) => `log in again, and try ${kubectl('auth whoami', 'cluster')}`,
 }
 
 export const isKubeUnauthorized = (error: unknown): boolean =>
@@ -130,51 +135,36 @@ const formatAction = ({ verb, resource, name, namespace }: KubeAction, defaultNa
   return `${verb} ${resource}${name === undefined ? '' : ` ${name}`}${where}`
 }
 
-export const kubeUnreachableError = (action: string, cause: unknown): KdrError =>
+export const kubeUnreachableError = (client: KubeClient, action: string, cause: unknown): KdrError =>
   new KdrError(`cannot ${action}: ${errorMessage(cause)}`, {
     code: 'kubernetes-unreachable',
-    hint: 'check the network up to the API server: kubectl cluster-info',
+    hint: `check the network up to the API server: ${formatClientKubectl(client, 'cluster-info', 'cluster')}`,
     cause,
   })
 
-const toKubeError = (error: unknown, action: string, server: string): KdrError => {
+const toKubeError = (error: unknown, action: string, server: string, kubectl: KubectlFormatter): KdrError => {
   if (error instanceof KdrError) return error
   if (!(error instanceof ApiException)) {
     const message = `cannot ${action}: the API server ${server} did not answer: ${errorMessage(error)}`
-    const hint = 'check the kubeconfig, its credentials and the network up to the API server: kubectl cluster-info'
+    const hint = `check the kubeconfig, its credentials and the network up to the API server: ${kubectl('cluster-info', 'cluster')}`
     return new KdrError(message, { code: 'kubernetes-unreachable', hint, cause: error })
   }
   const code = ERROR_CODE_BY_STATUS[error.code] ?? 'kubernetes-error'
   const statusMessage = getKubeStatusBody(error)?.['message']
   const text = error.code === 401 ? KUBE_UNAUTHORIZED.text : String(statusMessage ?? `HTTP ${error.code}`)
-  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.hint : listHintsByErrorCode()[code]
+  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.advise(kubectl) : listHintsByErrorCode()[code]
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 
-/**
- * Wraps the kubeconfig's authentication so that connections are reused. The library by itself creates a new agent for
- * every request, which costs a TLS handshake each time.
- */
-const createKeepAliveAuth = (config: KubeConfig) => {
-  let cached: { readonly key: string; readonly agent: Agent } | null = null
-  return {
-    getName: () => config.getName(),
-    applySecurityAuthentication: async (context: RequestContext): Promise<void> => {
-      await config.applySecurityAuthentication(context)
-      const libraryAgent = context.getAgent()
-      if (config.getCurrentCluster()?.proxyUrl) return allowEarlyHandshake(libraryAgent)
-      if (!(libraryAgent instanceof Agent)) return
-      const { ca, cert, key, servername, rejectUnauthorized } = libraryAgent.options
-      const agentKey = JSON.stringify([ca, cert, key, servername, rejectUnauthorized].map(String))
-      if (cached?.key !== agentKey) {
-        cached?.agent.destroy()
-        cached = { key: agentKey, agent: new Agent({ ...libraryAgent.options, keepAlive: true, timeout: 30_000 }) }
-      }
-      context.setAgent(cached.agent)
-    },
-    close: () => cached?.agent.destroy(),
-  }
-}
+/** Makes the client library send its requests through kdr's transport. */
+const toAuthMethod = (transport: KubeTransport) => ({
+  getName: () => 'kubeconfig',
+  applySecurityAuthentication: async (context: RequestContext): Promise<void> => {
+    const { agent, headers } = await transport.prepare('request')
+    for (const [name, value] of Object.entries(headers)) context.setHeaderParam(name, value)
+    context.setAgent(agent)
+  },
+})
 
 const createRequestMiddleware = (change: (context: RequestContext) => void): ObservableMiddleware => ({
   pre: (context) => {
@@ -211,14 +201,17 @@ const sendJsonRequest = async (
 
 /** Creates the client from the kubeconfig, without connecting yet. Throws the errors of `loadKubeconfig`. */
 export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: string }): KubeClient => {
-  const { config, context, server, inCluster, logins } = loadKubeconfig(choice)
+  const loaded = loadKubeconfig(choice)
+  const { context, server, inCluster } = loaded
   const { namespace } = choice
   const userAgent = `kdr/${VERSION}`
-  const auth = createKeepAliveAuth(config)
-  const withLogin: KubeClient['withLogin'] = (signal, work) => raceAbort(logins.withRenewal(work), signal)
+  const login = openKubeLogin(loaded, choice)
+  const transport = openKubeTransport(loaded, login)
+  const kubectl = createKubectlFormatter(toCommandTarget({ ...choice, context, inCluster }))
+  const withLogin: KubeClient['withLogin'] = (signal, work) => raceAbort(login.withRenewal(work), signal)
   const configuration: Configuration = createConfiguration({
     baseServer: new ServerConfiguration(server, {}),
-    authMethods: { default: auth },
+    authMethods: { default: toAuthMethod(transport) },
     middleware: [createRequestMiddleware((context) => context.setHeaderParam('User-Agent', userAgent))],
   })
 
@@ -234,12 +227,12 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
       return await honourRetryAfter(() => withLogin(signal, () => fn(options)), signal)
     } catch (error) {
       if (signal.aborted) throw signal.reason
-      throw toKubeError(error, formatAction(action, namespace), server)
+      throw toKubeError(error, formatAction(action, namespace), server, kubectl)
     }
   }
 
   return {
-    config,
+    transport,
     withLogin,
     core: new CoreV1Api(configuration),
     apps: new AppsV1Api(configuration),
@@ -258,7 +251,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
     call,
     request: <T>(signal: AbortSignal, action: KubeAction, request: KubeJsonRequest) =>
       call(signal, action, () => sendJsonRequest(configuration, request, userAgent, signal) as Promise<T>),
-    close: auth.close,
+    close: transport.close,
   }
 }
 

@@ -3,6 +3,7 @@
 import { hasCode } from '../../errors.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
+import { loadKubeconfig } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { getRolesOfPod, getTemplateRoles, parseRoleSelectors } from './read/roster.ts'
 import { listResourcePage, readAllPages } from './resources.ts'
@@ -87,12 +88,12 @@ export const findKafkaNamespaces = async (
   signal: AbortSignal,
 ): Promise<KafkaNamespaceSearch> => {
   const client = openKubeClient({ ...choice, namespace: 'default' })
-  const { context, config } = client
+  const { context } = client
   try {
     return { context, namespaces: await listKafkaNamespaces(client, null, signal), only: null }
   } catch (error) {
     if (!hasCode(error, 'forbidden')) throw error
-    const contextNamespace = config.getContextObject(context)?.namespace || 'default'
+    const contextNamespace = loadKubeconfig({ ...choice, context }).defaultNamespace
     return { context, namespaces: await listKafkaNamespaces(client, contextNamespace, signal), only: contextNamespace }
   } finally {
     client.close()

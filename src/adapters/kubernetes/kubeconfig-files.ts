@@ -10,7 +10,7 @@ export interface KubeconfigChoice {
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
-const SERVICE_ACCOUNT_TOKEN_PATH = '/var/run/secrets/kubernetes.io/serviceaccount/token'
+export const SERVICE_ACCOUNT_FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount'
 
 /** Reads KUBECONFIG as kubectl does: several files, of which missing ones are skipped. */
 export const listKubeconfigFiles = ({ kubeconfig, env }: KubeconfigChoice): readonly string[] => {
@@ -23,4 +23,4 @@ export const listKubeconfigFiles = ({ kubeconfig, env }: KubeconfigChoice): read
 
 /** Whether kdr runs in a pod that has a service account. */
 export const isRunningInPod = (env: KubeconfigChoice['env']): boolean =>
-  Boolean(env['KUBERNETES_SERVICE_HOST']) && existsSync(SERVICE_ACCOUNT_TOKEN_PATH)
+  Boolean(env['KUBERNETES_SERVICE_HOST']) && existsSync(`${SERVICE_ACCOUNT_FOLDER}/token`)

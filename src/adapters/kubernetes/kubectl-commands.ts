@@ -60,7 +60,7 @@ export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster'
 
 /** Lists the flags that select the Kubernetes cluster. For Helm, `contextFlag` must be `--kube-context`. */
 export const listClusterFlags = (
-  { context, kubeconfig }: CommandTarget,
+  { context, kubeconfig }: Omit<CommandTarget, 'namespace'>,
   contextFlag = '--context',
 ): readonly string[] =>
   compact([

@@ -413,7 +413,7 @@ const acquireLease = async (
 
 const translateLeaseTimeout = <T>(work: Promise<T>, client: KubeClient): Promise<T> =>
   work.catch((error: unknown) => {
-    throw error instanceof KdrError ? error : kubeUnreachableError(`reach the Lease on ${client.server}`, error)
+    throw error instanceof KdrError ? error : kubeUnreachableError(client, `reach the Lease on ${client.server}`, error)
   })
 
 /**

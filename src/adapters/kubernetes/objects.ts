@@ -52,7 +52,7 @@ const BUILT_IN_RESOURCES: Readonly<Record<string, KubeApiResource>> = {
   'storage.k8s.io/v1 StorageClass': { name: 'storageclasses', kind: 'StorageClass', namespaced: false },
 }
 
-const discoveryCache = new WeakMap<KubeClient['config'], Map<string, readonly KubeApiResource[]>>()
+const discoveryCache = new WeakMap<KubeClient['transport'], Map<string, readonly KubeApiResource[]>>()
 
 /**
  * Looks up the API resource for an object's kind, or returns null if the API server does not serve it. A null result is
@@ -63,8 +63,8 @@ export const findApiResource = async (
   { apiVersion, kind }: KubeManifest,
   signal: AbortSignal,
 ): Promise<KubeApiResource | null> => {
-  const cache = discoveryCache.get(client.config) ?? new Map<string, readonly KubeApiResource[]>()
-  discoveryCache.set(client.config, cache)
+  const cache = discoveryCache.get(client.transport) ?? new Map<string, readonly KubeApiResource[]>()
+  discoveryCache.set(client.transport, cache)
   const cached = () => cache.get(apiVersion)?.find((each) => each.kind === kind && !each.name.includes('/')) ?? null
   const resource = BUILT_IN_RESOURCES[`${apiVersion} ${kind}`] ?? cached()
   if (resource !== null) return resource

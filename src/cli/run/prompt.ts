@@ -7,6 +7,7 @@ import { stripVTControlCharacters } from 'node:util'
 import { type Message, spellCommands } from '../../model/advice.ts'
 import { type TextStyle, wrapText } from '../output/text.ts'
 import { listenForKeys } from '../output/watch.ts'
+import { questions } from '../questions.ts'
 import type { PinnedFooter } from '../screen.ts'
 import type { Interruption } from '../signals.ts'
 import { sanitiseText, type Terminal } from '../terminal.ts'
@@ -129,6 +130,7 @@ export class TerminalPrompt {
     signal.addEventListener('abort', onSignal, { once: true })
 
     const { output, close } = openFrameStream(this.#deps, above)
+    questions.isOpen = true
     try {
       const prompt = createPromptModule({ input: host.stdin, output, signal: stop.signal })
       const sanitised = { ...question, message: sanitiseText(question.message) }
@@ -142,6 +144,8 @@ export class TerminalPrompt {
       interruption.raise('SIGINT')
       throw interruption.signal.reason
     } finally {
+      questions.isOpen = false
+      questions.answered += 1
       stopListening()
       signal.removeEventListener('abort', onSignal)
     }

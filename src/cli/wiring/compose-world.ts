@@ -41,6 +41,7 @@ import { withWaitForSlowBrokers } from '../../survey/slow-brokers.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
+import { questions } from '../questions.ts'
 import { createBootstrapRoute, mayAnyBrokerServe } from './bootstrap-route.ts'
 import {
   acceptsLogin,
@@ -214,9 +215,9 @@ const openPlatform = async (
   if (platform.kind === 'kubernetes') {
     const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([
       import('../../adapters/kubernetes/open-kubernetes.ts'),
-      import('../../adapters/kubernetes/kubeconfig.ts'),
+      import('../../adapters/kubernetes/login.ts'),
     ])
-    await awaitKubeLogin({ ...platform, env })
+    await awaitKubeLogin({ ...platform, env }, { print: (line) => terminal.err(line), questions })
     return openKubernetes({
       ...platform,
       cluster,

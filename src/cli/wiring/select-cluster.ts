@@ -140,12 +140,8 @@ const buildBootstrapCluster = (client: ClientProperties | null, bootstrap?: stri
 
 /** Returns the kubeconfig's current context. Throws `no-kubeconfig` and the other errors of a kubeconfig. */
 const readCurrentKubeContext = async (env: Invocation['env']): Promise<string> => {
-  const choice = { kubeconfig: null, context: null, env }
-  const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
-  return (
-    findApiServer(choice)?.context ??
-    (await import('../../adapters/kubernetes/kubeconfig.ts')).loadKubeconfig(choice).context
-  )
+  const { loadKubeconfig } = await import('../../adapters/kubernetes/kubeconfig.ts')
+  return loadKubeconfig({ kubeconfig: null, context: null, env }).context
 }
 
 const printNote = ({ terminal }: Invocation, text: string): void => {

@@ -145,7 +145,7 @@ export const openClusterJobRunner = async (
   if (platform.kind !== 'kubernetes') return null
   const [{ openKubernetesJobs }, { awaitKubeLogin }] = await Promise.all([
     import('../../adapters/kubernetes/jobs.ts'),
-    import('../../adapters/kubernetes/kubeconfig.ts'),
+    import('../../adapters/kubernetes/login.ts'),
   ])
   await awaitKubeLogin({ ...platform, env })
   return openKubernetesJobs({ ...platform, cluster, env })

@@ -2,7 +2,6 @@
 // client library's own classes lose the end of a connection and have no backpressure (measured with 1.4.0), so this
 // code talks to the API server directly, with the kubeconfig's credentials.
 import { once } from 'node:events'
-import type { RequestOptions } from 'node:https'
 import { connect } from 'node:net'
 import { ApiException } from '@kubernetes/client-node'
 import WebSocket from 'ws'
@@ -10,8 +9,8 @@ import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
 import { KIB, MIB, type Millis } from '../../../units.ts'
-import { allowEarlyHandshake } from '../../http/proxy.ts'
 import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
+import { getKubectlScope } from '../kubectl-commands.ts'
 
 /** How a connection ended. `clean` means that the other side closed it after it had sent everything. */
 export interface ConnectionCloseReason {
@@ -48,11 +47,15 @@ const MAX_ERROR_BODY_LENGTH = 64 * KIB
 const ERROR_CODE_BY_STATUS: Readonly<Record<number, ErrorCode>> = { 403: 'forbidden', 404: 'not-found' }
 
 /** Builds the error for a refused websocket upgrade, from the API server's Status or else the plain response text. */
-const upgradeRefusedError = (what: string, { code: status, body }: ApiException<string>): KdrError => {
+const upgradeRefusedError = (
+  client: KubeClient,
+  what: string,
+  { code: status, body }: ApiException<string>,
+): KdrError => {
   if (status === 401)
     return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.text}`, {
       code: 'forbidden',
-      hint: KUBE_UNAUTHORIZED.hint,
+      hint: KUBE_UNAUTHORIZED.advise(getKubectlScope(client).kubectl),
     })
 
   let reasonText = body.trim()
@@ -67,18 +70,15 @@ const upgradeRefusedError = (what: string, { code: status, body }: ApiException<
   return new KdrError(`cannot ${what}: ${reasonText === '' ? `HTTP ${status}` : reasonText}`, { code, ...hint })
 }
 
-const buildSocketOptions = async ({ config, userAgent }: KubeClient): Promise<WebSocket.ClientOptions> => {
-  const options: RequestOptions = {}
-  await config.applyToHTTPSOptions(options)
-  if (config.getCurrentCluster()?.proxyUrl) allowEarlyHandshake(options.agent)
-  const headers = { ...(options.headers as Record<string, string> | undefined), 'User-Agent': userAgent }
+const buildSocketOptions = async ({ transport, userAgent }: KubeClient): Promise<WebSocket.ClientOptions> => {
+  const { agent, headers } = await transport.prepare('websocket')
   const limits = {
     handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
     closeTimeout: CLOSE_TIMEOUT_MS,
     maxPayload: MAX_FRAME_BYTES,
     perMessageDeflate: false,
   }
-  return { ...(options as object), ...limits, headers }
+  return { agent, ...limits, headers: { ...headers, 'User-Agent': userAgent } }
 }
 
 const toChannels = (socket: WebSocket): MultiplexedConnection => ({
@@ -182,7 +182,9 @@ export const openPodWebSocket = async (
   } catch (error) {
     if (signal.aborted) throw signal.reason
     if (error instanceof KdrError) throw error
-    throw error instanceof ApiException ? upgradeRefusedError(what, error) : kubeUnreachableError(what, error)
+    throw error instanceof ApiException
+      ? upgradeRefusedError(client, what, error)
+      : kubeUnreachableError(client, what, error)
   }
 }
 

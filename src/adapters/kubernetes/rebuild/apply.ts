@@ -193,15 +193,15 @@ const buildMappingPatch = (
   return { ...Object.fromEntries(entries), ...(needsRetainKeys ? { $retainKeys: desiredNames.sort() } : {}) }
 }
 
-const openApiCache = new WeakMap<KubeClient['config'], Map<string, Promise<OpenApiDocument>>>()
+const openApiCache = new WeakMap<KubeClient['transport'], Map<string, Promise<OpenApiDocument>>>()
 
 /**
  * Reads the OpenAPI document of an API version, and caches it, because it has up to 2 MB. It is empty if the API server
  * has none (before Kubernetes 1.24) or refuses to show it.
  */
 const readOpenApi = (client: KubeClient, apiVersion: string, signal: AbortSignal): Promise<OpenApiDocument> => {
-  const cache = openApiCache.get(client.config) ?? new Map<string, Promise<OpenApiDocument>>()
-  openApiCache.set(client.config, cache)
+  const cache = openApiCache.get(client.transport) ?? new Map<string, Promise<OpenApiDocument>>()
+  openApiCache.set(client.transport, cache)
   const action = { verb: 'get', resource: `the schemas of ${apiVersion}`, namespace: null }
   const document =
     cache.get(apiVersion) ??

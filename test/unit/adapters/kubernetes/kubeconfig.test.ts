@@ -1,10 +1,10 @@
 // kdr logs in with a kubeconfig like kubectl: token files, exec programs, proxies.
-import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { resolveProxyUrl } from '../../../../src/adapters/http/proxy.ts'
 import { type KubeClient, openKubeClient } from '../../../../src/adapters/kubernetes/client.ts'
-import { awaitKubeLogin } from '../../../../src/adapters/kubernetes/kubeconfig.ts'
+import { awaitKubeLogin } from '../../../../src/adapters/kubernetes/login.ts'
 import { execInPod } from '../../../../src/adapters/kubernetes/network/exec.ts'
 import { PodTunnel } from '../../../../src/adapters/kubernetes/network/tunnel.ts'
 import { startFakeApiServer } from '../../../helpers/api-server.ts'
@@ -63,8 +63,8 @@ describe('a tokenFile in the kubeconfig', () => {
     await server.close()
   })
 
-  const tokenOf = async (tokenFile: string) => {
-    const server = await startFakeApiServer({}, { tokenFile, token: 'other' })
+  const tokenOf = async (tokenFile: string, token = 'other') => {
+    const server = await startFakeApiServer({}, { tokenFile, token })
     const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
     try {
       await client.call(AbortSignal.timeout(5_000), ASK, (options) =>
@@ -92,7 +92,7 @@ describe('a tokenFile in the kubeconfig', () => {
   })
 
   it('names the file in the error if it cannot be read', async () => {
-    await expect(tokenOf('nowhere')).rejects.toMatchObject({
+    await expect(tokenOf('nowhere', '')).rejects.toMatchObject({
       code: 'login-failed',
       message: expect.stringMatching(/tokenFile .*\/nowhere/),
     })
@@ -184,6 +184,49 @@ describe('an exec credential plugin in the kubeconfig', () => {
     await close()
   })
 
+  it.each([
+    ['fails', `trap 'exit 1' EXIT`, 5],
+    ['prints a token that the API server refuses', '', 6],
+  ])('waits longer and longer before it reruns a plugin that %s', async (_, before, expected) => {
+    const { look, runs, close } = await withProgram(() => false, before)
+    vi.useFakeTimers({ toFake: ['Date'] })
+    onTestFinished(() => void vi.useRealTimers())
+    for (let second = 0; second < 90; second += 2) {
+      await expect(look()).rejects.toThrow()
+      vi.advanceTimersByTime(2000)
+    }
+    expect(runs()).toBeLessThanOrEqual(expected)
+    expect(runs()).toBeGreaterThan(3)
+    await close()
+  })
+
+  it('prints nothing of a failed login during a question, and tries again right after the answer', async () => {
+    let valid = 'Bearer t1'
+    const failing = `[ ! -e "$0.expired" ] || { echo 'the SSO session has expired' >&2; exit 1; }`
+    const { server, choice, look, close } = await withProgram((header) => header === valid, failing)
+    const [print, questions] = [vi.fn(), { isOpen: false, answered: 0 }]
+    await awaitKubeLogin(choice, { print, questions })
+    await look()
+
+    valid = 'Bearer t2'
+    questions.isOpen = true
+    writeFileSync(path.join(server.folder, 'login.expired'), '')
+    await expect(look()).rejects.toThrow('exit code 1: the SSO session has expired')
+    rmSync(path.join(server.folder, 'login.expired'))
+    await expect(look()).rejects.toThrow('has expired')
+    expect(print).not.toHaveBeenCalled()
+
+    Object.assign(questions, { isOpen: false, answered: 1 })
+    await look()
+    await close()
+  })
+
+  it('does not wait for a browser that the plugin has opened', async () => {
+    const { look, close } = await withProgram(() => true, 'sleep 8 >&2 &')
+    expect((await look()).items).toHaveLength(1)
+    await close()
+  })
+
   it('shows the install hint if the plugin is missing', async () => {
     const server = await startFakeApiServer(
       {},
@@ -229,7 +272,7 @@ describe('Kubernetes credentials that the API server no longer accepts', () => {
     await listSets(client)
     writeFileSync(path.join(server.folder, 'token'), 'new')
     await open(client)
-    expect(server.headers.map(({ authorization }) => authorization)).toEqual(['Bearer old', 'Bearer old', 'Bearer new'])
+    expect(server.headers.map(({ authorization }) => authorization)).toEqual(['Bearer old', 'Bearer new'])
     await close()
   })
 

@@ -165,8 +165,8 @@ describe('connecting to a Docker engine', () => {
     } finally {
       process.env['PATH'] = path
     }
-    expect(readFileSync(join(home, 'asked'), 'utf8').split('\n')[0]).toBe(
-      '-o BatchMode=yes -T -- ssh://me@box.example:2222 docker system dial-stdio',
+    expect(readFileSync(join(home, 'asked'), 'utf8').split('\n')[1]).toMatch(
+      /^-o ControlMaster=auto .* -o BatchMode=yes -T -- ssh:\/\/me@box.example:2222 docker system dial-stdio$/,
     )
   })
 

@@ -1,16 +1,29 @@
 // Finds out where the data of a Compose service is after its container was removed. It may be on a named volume, in a
 // folder of the host, on an anonymous volume, or gone with the container.
 import { join, relative } from 'node:path'
+import type Docker from 'dockerode'
 import { compact } from '../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../errors.ts'
-import { known, unknown } from '../../model/known.ts'
+import { isKnownAs, known, unknown } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
-import { type DataFolder, measureFolderSpace, readDataFolder } from '../nodes/data-folders.ts'
+import { raceAbort } from '../../ports/async.ts'
+import { seconds } from '../../units.ts'
+import { classifyDataFolders, type DataFolder, measureFolderSpace, readDataFolder } from '../nodes/data-folders.ts'
 import { getMetadataLogDir, listNodeDataPaths, sortMetadataDirFirst } from '../nodes/environment.ts'
+import { systemClock } from '../system/clock.ts'
 import { isInsideFolder } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
+import { type DockerContainer, inspectContainer } from './containers.ts'
+import { withTemporaryContainer } from './disk-container.ts'
 import { type DockerEngine, getEngineStatus, onEngineStatus } from './engine.ts'
-import { type ComposeSnapshot, findVolumeFolder, openVolumeReader } from './volumes.ts'
+import {
+  type ComposeSnapshot,
+  findVolumeFolder,
+  inspectVolume,
+  isLocalVolume,
+  openContainerReader,
+  openVolumeReader,
+} from './volumes.ts'
 
 type AbsentVolume = NodeVolume & DataFolder
 
@@ -43,18 +56,103 @@ const buildUnreadVolume = (
   return { name, path, state, clusterId, usableBytes: space, totalBytes: space, backing, id: null }
 }
 
+/** The fields of a service's definition that decide how its container sees its volumes. */
+interface MountDefinition {
+  readonly user?: string
+  readonly group_add?: readonly (string | number)[]
+  readonly volumes?: readonly { readonly target?: string; readonly volume?: { readonly subpath?: string } }[]
+}
+
+/** Runs `work` with a temporary container that stands in for the removed one, and mounts these volumes. */
+const withStandIn = async <T>(
+  engine: DockerEngine,
+  { name, image, env, roles, definition }: ComposeService,
+  { volumes, mode }: { readonly volumes: ComposeService['volumes']; readonly mode: 'ro' | 'rw' },
+  work: (container: DockerContainer) => Promise<T>,
+  signal: AbortSignal,
+): Promise<T> => {
+  // Docker would create a missing volume, empty.
+  await Promise.all(volumes.map(({ volume }) => inspectVolume(engine, volume, signal)))
+  const { user = '', group_add = [], volumes: declared = [] }: MountDefinition = JSON.parse(definition)
+  const mounts = volumes.map(({ volume, path }) => {
+    const Subpath = declared.find(({ target }) => target === path)?.volume?.subpath
+    return {
+      Type: 'volume',
+      Source: volume,
+      Target: path,
+      ReadOnly: mode === 'ro',
+      VolumeOptions: { NoCopy: true, Subpath },
+    } as Docker.MountSettings
+  })
+  const useContainer = async ({ id }: Docker.Container): Promise<T> => {
+    const container = await inspectContainer(engine, id, signal)
+    if (container === null) throw needsContainerError(name)
+    return work({ ...container, name, env, roles })
+  }
+  return withTemporaryContainer(
+    engine,
+    { name, image, user, groups: group_add.map(String), mounts },
+    useContainer,
+    signal,
+  )
+}
+
+const STAND_IN_TIMEOUT_MS = seconds(30)
+const STAND_IN_CACHE_MS = seconds(15)
+/** Reads by stand-ins, so that a survey need not start a container for a volume that the last one has found intact. */
+const standInReads = new WeakMap<DockerEngine, Map<string, Promise<DataFolder | null>>>()
+
+/** Reads a data folder on a volume that this machine cannot enter. Returns null if Docker starts no container for it. */
+const readByStandIn = async (
+  engine: DockerEngine,
+  service: ComposeService,
+  mount: ComposeService['volumes'][number],
+  path: string,
+  signal: AbortSignal,
+): Promise<DataFolder | null> => {
+  const volume: Docker.VolumeInspectInfo & { CreatedAt?: string } = await inspectVolume(engine, mount.volume, signal)
+  const reads = standInReads.get(engine) ?? new Map<string, Promise<DataFolder | null>>()
+  const key = [service.name, volume.Name, volume.CreatedAt, path].join()
+  const read = async () => {
+    const timeout = systemClock.deadline(STAND_IN_TIMEOUT_MS)
+    const readFolder = (container: DockerContainer) =>
+      readDataFolder(
+        openContainerReader(engine, container, path, timeout),
+        service,
+        { path, own: isLocalVolume(volume) },
+        timeout,
+      )
+    const folder = await withStandIn(engine, service, { volumes: [mount], mode: 'ro' }, readFolder, timeout).catch(
+      () => null,
+    )
+    const [alone] = classifyDataFolders(service, compact([folder]))
+    if (alone !== undefined && isKnownAs(alone.state, 'intact'))
+      setTimeout(() => reads.delete(key), STAND_IN_CACHE_MS).unref()
+    else reads.delete(key)
+    return folder
+  }
+  const reading = reads.get(key) ?? read()
+  standInReads.set(engine, reads.set(key, reading))
+  return raceAbort(reading, signal)
+}
+
 const readNamedVolume = async (
   { engine, engineInfo }: ComposeSnapshot,
-  { name, roles }: ComposeService,
-  { volume, external, path: destination }: ComposeService['volumes'][number],
+  service: ComposeService,
+  mount: ComposeService['volumes'][number],
   path: string,
   signal: AbortSignal,
 ): Promise<AbsentVolume> => {
+  const [{ name, roles }, { volume, external, path: destination }] = [service, mount]
   // `backing` describes a volume in Kubernetes' terms, which kdr uses on every platform.
   const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node: engineInfo.name }
   try {
     const reader = await openVolumeReader(engine, volume, destination, signal)
-    if (reader === null) return buildUnreadVolume(volume, path, NEEDS_CONTAINER, backing)
+    if (reader === null)
+      return {
+        ...buildUnreadVolume(volume, path, NEEDS_CONTAINER, backing),
+        ...(await readByStandIn(engine, service, mount, path, signal)),
+      }
     const [folder, { usable, total }] = await Promise.all([
       readDataFolder(Promise.resolve(reader), { name, roles }, { path, own: true }, signal),
       measureFolderSpace(reader, path, name, signal),
@@ -122,13 +220,13 @@ export const readAbsentVolumes = async (
 
 /**
  * Returns where the data folders of a service without a container are on this machine, beginning with that of the
- * metadata log. Throws `data-unreachable` unless all of them are on named volumes that kdr may enter.
+ * metadata log. Returns null unless all of them are on named volumes that kdr may enter.
  */
-export const resolveAbsentHostPaths = async (
+const resolveAbsentHostPaths = async (
   engine: DockerEngine,
   service: ComposeService,
   signal: AbortSignal,
-): Promise<readonly [string, ...string[]]> => {
+): Promise<readonly [string, ...string[]] | null> => {
   const { folders } = await locateDataFolders(engine, service, signal)
   const paths = sortMetadataDirFirst(
     folders.map(({ path }) => path),
@@ -143,8 +241,33 @@ export const resolveAbsentHostPaths = async (
   }
 
   const [first, ...others] = compact(await Promise.all(paths.map(resolve)))
-  if (first === undefined || others.length + 1 < paths.length) throw needsContainerError(service.name)
-  return [first, ...others]
+  return first === undefined || others.length + 1 < paths.length ? null : [first, ...others]
+}
+
+/** The same work on a node's disks, for each way to reach them. */
+export interface DiskWork<T> {
+  /** Gets the data folders on this machine, beginning with that of the metadata log. */
+  readonly onHost: (folders: readonly [string, ...string[]]) => Promise<T>
+  readonly inContainer: (container: DockerContainer) => Promise<T>
+}
+
+/** Works on the disks of a service without a container. Throws `data-unreachable` unless all are named volumes. */
+export const withAbsentDisks = async <T>(
+  engine: DockerEngine,
+  service: ComposeService,
+  mode: 'ro' | 'rw',
+  { onHost, inContainer }: DiskWork<T>,
+  signal: AbortSignal,
+): Promise<T> => {
+  const hostPaths = await resolveAbsentHostPaths(engine, service, signal)
+  if (hostPaths !== null) return onHost(hostPaths)
+  const { folders } = await locateDataFolders(engine, service, signal)
+  const volumes = folders.flatMap(({ mount }) => (mount !== undefined && 'volume' in mount ? [mount] : []))
+  if (volumes.length === 0 || volumes.length < folders.length) throw needsContainerError(service.name)
+  return withStandIn(engine, service, { volumes: [...new Set(volumes)], mode }, inContainer, signal).catch((error) => {
+    // A volume or the image is missing.
+    throw getEngineStatus(error) === 404 ? needsContainerError(service.name) : error
+  })
 }
 
 export const needsContainerError = (name: string): KdrError =>

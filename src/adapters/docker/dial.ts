@@ -1,10 +1,16 @@
 // Connects kdr to the nodes of a Compose project. Nodes advertise addresses such as `kafka-1:9092`, which usually work
 // only inside the project's network. This file translates such an address into one that this machine can reach: a port
 // that is published on the Docker host, or else the container's own IP address. That IP address can change at each
-// start, so it is looked up again for new connections.
+// start, so it is looked up again for new connections. If this machine reaches neither, the connection goes through the
+// engine (relay.ts).
 
-import { isIP } from 'node:net'
+import { BlockList, isIP } from 'node:net'
+import { networkInterfaces } from 'node:os'
+import type { Duplex } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { errorCode, errorMessage, hasCode } from '../../errors.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
+import { seconds } from '../../units.ts'
 import {
   findZooKeeperConnect,
   isLoopbackAddress,
@@ -12,11 +18,12 @@ import {
   listNodeAddresses,
   WILDCARD_HOSTS,
 } from '../nodes/environment.ts'
-import { createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
+import { canConnect, createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 import { type DockerContainer, hasProcess, listDnsNames } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
 import type { DockerEngine } from './engine.ts'
 import type { ContainerInventory } from './inventory.ts'
+import { openRelay, type RelayTarget } from './relay.ts'
 
 /**
  * The address to connect to, or the reason why there is none. `refused` means that certainly no program listens there.
@@ -107,6 +114,20 @@ const hasPort = (bindings: unknown, port: number): boolean =>
 
 const getPort = (address: string): number => Number(address.slice(address.lastIndexOf(':') + 1))
 
+/** Lists the nodes that advertise this port on a loopback address. */
+const listLoopbackOwners = (port: number, all: readonly DockerContainer[]): readonly DockerContainer[] =>
+  all.filter(({ env, roles, service }) =>
+    listNodeAddresses(env, roles, service).some((address) => isLoopbackAddress(address) && getPort(address) === port),
+  )
+
+/** Returns the container's own port behind a port of the Docker host, or null if it does not publish that now. */
+const findInnerPort = ({ inspected }: DockerContainer, hostPort: number): number | null => {
+  const mapping = Object.entries(inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
+    hasPort(bindings, hostPort),
+  )
+  return mapping === undefined ? null : Number.parseInt(mapping[0], 10)
+}
+
 /**
  * Returns whether this container shows that the cluster may use `port` directly on the Docker host: it is a node on the
  * host's network, or a broker whose ZooKeeper runs on the host.
@@ -135,11 +156,7 @@ const routeToUnpublishedPort = (
     isLoopbackAddress(address) && findPortPublisher(getPort(address), all) === undefined
   if (bootstrap === undefined || bootstrap.some(isOwnTunnel) || all.some((each) => usesHostPort(each, port)))
     return { host: endpoint.hostname, port }
-  const owner = all
-    .filter(hasProcess)
-    .find(({ env, roles, service }) =>
-      listNodeAddresses(env, roles, service).some((address) => isLoopbackAddress(address) && getPort(address) === port),
-    )
+  const owner = listLoopbackOwners(port, all).find(hasProcess)
   return owner === undefined
     ? { refused: `no container of the project publishes port ${port}` }
     : { unreachable: `${owner.name} does not publish port ${port}; publish it, or name an address with --bootstrap` }
@@ -152,14 +169,12 @@ const routeToEngineHost = (port: number, all: readonly DockerContainer[], contex
   // If the container that publishes the port is stopped, kdr must not talk to another program that has taken the port.
   if (!hasProcess(publisher)) return { refused: `${publisher.name} does not run (${publisher.status})` }
 
-  const portMapping = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
-    hasPort(bindings, port),
-  )
-  if (portMapping === undefined)
+  const innerPort = findInnerPort(publisher, port)
+  if (innerPort === null)
     return { unreachable: `${publisher.name} no longer publishes port ${port}: it is on no network` }
 
   return (
-    routeToPublishedPort(publisher, Number.parseInt(portMapping[0], 10), context) ?? {
+    routeToPublishedPort(publisher, innerPort, context) ?? {
       host: context.endpoint.hostname,
       port,
     }
@@ -181,6 +196,74 @@ export const resolveContainerRoute = (
   return isLoopbackHost(host) ? routeToEngineHost(port, all, context) : { host, port }
 }
 
+/** Returns where a relay in this container must connect. A node on no network must not look reachable, and gets none. */
+const toRelayTarget = (container: DockerContainer, port: number | null, host?: string): RelayTarget | null => {
+  const own = container.inspected.HostConfig.NetworkMode === 'host' ? 'localhost' : listIpAddresses(container)[0]
+  return own === undefined || port === null || !hasProcess(container) ? null : { container, host: host ?? own, port }
+}
+
+/** Returns how to reach an address through the engine, or null if it does not belong to exactly one running container. */
+export const findRelayTarget = (
+  { host, port }: SocketAddress,
+  all: readonly DockerContainer[],
+  route: ContainerRoute,
+): RelayTarget | null => {
+  const container = findContainerByHost(host, all)
+  if (container !== undefined) return toRelayTarget(container, port)
+  if (!isLoopbackHost(host)) return null
+  const publisher = findPortPublisher(port, all)
+  if (publisher !== undefined) return toRelayTarget(publisher, findInnerPort(publisher, port))
+  const [owner, ...others] = listLoopbackOwners(port, all)
+  if (owner === undefined || others.length > 0) return null
+  // Any other route is a port that the user has named or forwards.
+  return 'unreachable' in route || owner.inspected.HostConfig.NetworkMode === 'host'
+    ? toRelayTarget(owner, port, host)
+    : null
+}
+
+/**
+ * Tells whether an IP address is in a network of this machine. A connection to any other would take the default route,
+ * and might reach a foreign machine.
+ */
+const isOnLocalNetwork = (ip: string): boolean => {
+  const getFamily = (address: string) => (isIP(address) === 6 ? 'ipv6' : 'ipv4')
+  const networks = new BlockList()
+  for (const { address, cidr } of Object.values(networkInterfaces()).flatMap((each) => each ?? []))
+    if (cidr !== null) networks.addSubnet(address, Number(cidr.split('/')[1]), getFamily(address))
+  return networks.check(ip, getFamily(ip))
+}
+
+/** A connection waits this long for the test of a direct route. A later success counts for the next connections. */
+const PROBE_WAIT_MS = seconds(0.5)
+const PROBE_TIMEOUT_MS = seconds(2)
+const PROBE_RETRY_MS = seconds(5)
+
+/** Returns a function that tells whether a direct route works. One success counts for all addresses with that `key`. */
+const createRouteProbe = () => {
+  const working = new Set<string>()
+  const probes = new Map<string, { readonly at: number; readonly waited: Promise<unknown> }>()
+  return async (route: SocketAddress, key: string): Promise<boolean> => {
+    if (working.has(key)) return true
+    const [address, at] = [`${route.host}:${route.port}`, performance.now()]
+    const earlier = probes.get(address)
+    if (earlier === undefined || at - earlier.at > PROBE_RETRY_MS) {
+      const probe = canConnect(route, PROBE_TIMEOUT_MS).then((works) => works && working.add(key))
+      probes.set(address, { at, waited: Promise.race([probe, sleep(PROBE_WAIT_MS, null, { ref: false })]) })
+    }
+    await probes.get(address)?.waited
+    return working.has(key)
+  }
+}
+
+/** Adds the address to the error of a relay and, if no relay can work, the port to publish. */
+const explainRelayFailure = ({ host, port }: SocketAddress, target: RelayTarget, error: unknown): Error => {
+  const why = hasCode(error, 'EHOSTUNREACH')
+    ? `kdr reaches it neither directly nor through the Docker engine (${errorMessage(error)}); ` +
+      `publish port ${target.port} of ${target.container.name} on an address that this machine reaches`
+    : errorMessage(error)
+  return socketError(errorCode(error) ?? 'ETUNNEL', `${host}:${port}: ${why}`)
+}
+
 /**
  * Returns a function that connects to an address as it is advertised inside the project. Errors are emitted on the
  * returned stream. `absent` returns the names of services without a container, which kdr does not look up in DNS.
@@ -191,19 +274,38 @@ export const createDockerDialer = (
   absent: () => readonly string[],
   bootstrap?: RouteContext['bootstrap'],
 ): PlatformReader['dial'] => {
-  const find = async (address: SocketAddress, signal: AbortSignal): Promise<SocketAddress> => {
+  const { endpoint } = engine
+  const worksDirectly = createRouteProbe()
+
+  const find = async (address: SocketAddress, signal: AbortSignal): Promise<SocketAddress | Duplex> => {
     const { reachesContainers } = await engine.info(signal)
-    const routeAmong = (all: readonly DockerContainer[]): ContainerRoute =>
-      resolveContainerRoute(address, all, { endpoint: engine.endpoint, reachesContainers, absent: absent(), bootstrap })
+    const routeAmong = (all: readonly DockerContainer[]) => {
+      const route = resolveContainerRoute(address, all, { endpoint, reachesContainers, absent: absent(), bootstrap })
+      return { route, relay: findRelayTarget(address, all, route) }
+    }
     const recent = inventory.recent()
-    const cachedRoute = recent && routeAmong(recent)
+    const cached = recent && routeAmong(recent)
     // The cached containers are trusted only if they give a route. A container that was missing may be back by now.
-    const route =
-      cachedRoute !== null && 'host' in cachedRoute ? cachedRoute : routeAmong(await inventory.update(signal))
+    const { route, relay } =
+      cached !== null && ('host' in cached.route || cached.relay !== null)
+        ? cached
+        : routeAmong(await inventory.update(signal))
     if ('refused' in route) throw socketError('ECONNREFUSED', `${address.host}:${address.port}: ${route.refused}`)
-    if ('unreachable' in route)
-      throw socketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
-    return route
+    if (relay === null) {
+      if ('host' in route) return route
+      throw socketError('ENETUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
+    }
+
+    const viaEngine = () =>
+      openRelay(engine, relay, signal).catch((error) => Promise.reject(explainRelayFailure(address, relay, error)))
+    if ('unreachable' in route) return viaEngine()
+    const isContainerIp = listIpAddresses(relay.container).includes(route.host)
+    if (isContainerIp && !isOnLocalNetwork(route.host)) return viaEngine()
+    if (!isContainerIp && reachesContainers) return route
+    // A firewall may block the route, for example by letting only ssh through to a remote engine.
+    if (await worksDirectly(route, isContainerIp ? 'containers' : `${route.host}:${route.port}`)) return route
+    // The test also fails while a server is starting, so the direct route remains the last resort.
+    return viaEngine().catch((error) => (hasCode(error, 'ECONNREFUSED') ? Promise.reject(error) : route))
   }
 
   return (host, port, intake) => createDeferredSocket((signal) => find({ host, port }, signal), intake)

@@ -2,11 +2,14 @@
 // The container has no network, and removes itself even if kdr is killed.
 import type Docker from 'dockerode'
 import type { DiskShell } from '../log-dir/shell.ts'
+import { systemClock } from '../system/clock.ts'
 import { buildOneFileTar } from '../system/tar.ts'
 import { COMPOSE_ONE_OFF_LABEL, type DockerContainer, execInContainerRaw } from './containers.ts'
 import type { DockerEngine } from './engine.ts'
+import { isAnonymousVolume } from './volumes.ts'
 
 const DEFAULT_LIFETIME_SECONDS = 900
+const CREATE_TIMEOUT_MS = 60_000
 
 /** The file through which a command gets its standard input, because kdr's exec calls cannot send any. */
 const INPUT_FILE = 'kdr-input'
@@ -27,51 +30,79 @@ const listMounts = ({ inspected }: DockerContainer, mode: 'ro' | 'rw'): Docker.M
     return [{ ...mount, Type, Source: Name, VolumeOptions: options }]
   })
 
-/**
- * Runs `work` with a shell in a temporary container that has the node's image, user and mounts. Throws if Docker
- * refuses.
- */
-export const withDiskContainer = async <T>(
+/** The node whose disks a temporary container mounts. */
+interface DiskOwner {
+  readonly name: string
+  readonly image: string
+  readonly user: string
+  readonly groups: readonly string[]
+  readonly mounts: Docker.MountSettings[]
+}
+
+/** Runs `work` while a temporary container has the node's image, user and mounts. Throws if Docker refuses. */
+export const withTemporaryContainer = async <T>(
   engine: DockerEngine,
-  container: DockerContainer,
-  mode: 'ro' | 'rw',
-  work: (run: DiskShell) => Promise<T>,
+  { name, image, user, groups, mounts }: DiskOwner,
+  work: (temporary: Docker.Container) => Promise<T>,
   signal: AbortSignal,
   lifetimeSeconds = DEFAULT_LIFETIME_SECONDS,
 ): Promise<T> => {
-  const { name, inspected } = container
   const what = `mount the volumes of ${name}`
-  const temporary = await engine.call(what, signal, (abortSignal) =>
+  signal.throwIfAborted()
+  // The caller cannot abort the creation. kdr would not learn the container's id, and it would hold the volumes for good.
+  const temporary = await engine.call(what, systemClock.deadline(CREATE_TIMEOUT_MS), (abortSignal) =>
     engine.docker.createContainer({
-      Image: inspected.Image,
+      Image: image,
       Entrypoint: ['sleep', String(lifetimeSeconds)],
       Cmd: [],
-      User: inspected.Config.User,
+      User: user,
       // An image that Compose has built has the project's label. The one-off label keeps kdr from listing this as a
       // node.
       Labels: { 'kdr.dev/purpose': 'disks', [COMPOSE_ONE_OFF_LABEL]: 'True' },
       Healthcheck: { Test: ['NONE'] },
-      HostConfig: {
-        Mounts: listMounts(container, mode),
-        GroupAdd: inspected.HostConfig.GroupAdd ?? [],
-        NetworkMode: 'none',
-        AutoRemove: true,
-      },
+      HostConfig: { Mounts: mounts, GroupAdd: [...groups], NetworkMode: 'none', AutoRemove: true },
       abortSignal,
     }),
   )
 
   try {
     await engine.call(what, signal, (abortSignal) => temporary.start({ abortSignal }))
+    return await work(temporary)
+  } finally {
+    // `v` removes the empty anonymous volumes that the image has added. It is left out if a node's own is among them.
+    const v = !mounts.some(({ Source }) => isAnonymousVolume(Source))
+    await temporary.remove({ force: true, v }).catch(() => undefined)
+  }
+}
+
+/** Runs `work` with a shell in a temporary container that mounts the node's volumes. Throws if Docker refuses. */
+export const withDiskContainer = <T>(
+  engine: DockerEngine,
+  container: DockerContainer,
+  mode: 'ro' | 'rw',
+  work: (run: DiskShell) => Promise<T>,
+  signal: AbortSignal,
+  lifetimeSeconds?: number,
+): Promise<T> => {
+  const { name, inspected } = container
+  const openShell = (temporary: Docker.Container): DiskShell => {
     const exec = (argv: readonly string[]) =>
       execInContainerRaw(engine, { id: temporary.id, name: `a container for ${name}` }, argv, signal)
-    return await work(async (argv, input) => {
+    return async (argv, input) => {
       if (input === undefined) return exec(argv)
       const tar = buildOneFileTar(INPUT_FILE, input)
-      await engine.call(what, signal, (abortSignal) => temporary.putArchive(tar, { path: '/', abortSignal }))
+      await engine.call(`write to the volumes of ${name}`, signal, (abortSignal) =>
+        temporary.putArchive(tar, { path: '/', abortSignal }),
+      )
       return exec(['sh', '-c', `exec "$@" < /${INPUT_FILE}`, 'kdr', ...argv])
-    })
-  } finally {
-    await temporary.remove({ force: true }).catch(() => undefined)
+    }
   }
+  const owner = {
+    name,
+    image: inspected.Image,
+    user: inspected.Config.User,
+    groups: inspected.HostConfig.GroupAdd ?? [],
+    mounts: listMounts(container, mode),
+  }
+  return withTemporaryContainer(engine, owner, (temporary) => work(openShell(temporary)), signal, lifetimeSeconds)
 }

@@ -68,7 +68,8 @@ const getCertFolder = (env: ProgramEnv): string | null =>
 
 const readJson = (file: string): unknown => {
   try {
-    return JSON.parse(readFileSync(file, 'utf8'))
+    // docker takes an empty file for one without settings.
+    return JSON.parse(readFileSync(file, 'utf8').trim() || '{}')
   } catch (cause) {
     throw invalidEndpointError(
       `cannot read ${file}: ${errorMessage(cause)}`,

@@ -1,57 +1,15 @@
 // Connects to one Docker engine, through a socket, TCP or ssh, and decodes its output streams. Every call can be
 // aborted by its caller's signal, and Docker's errors are translated into kdr's errors here.
 import { readFileSync } from 'node:fs'
-import { Agent } from 'node:http'
+import type { Agent } from 'node:http'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import type { Duplex } from 'node:stream'
 import type Docker from 'dockerode'
 import type { ForeignErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, hasCode, KdrError } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import type { Instant } from '../../units.ts'
-import { openProgramStream } from '../system/programs.ts'
-import { socketError } from '../system/streams.ts'
 import { type DockerEndpoint, invalidEndpointError } from './endpoint.ts'
-
-/**
- * Returns the ssh arguments that reach the engine at ssh://user@host:port. Like docker, kdr uses the ssh command, so
- * that the user's known hosts, keys and ~/.ssh/config apply. docker-modem's own client would accept any host key.
- *
- * A path after the port names the engine's socket on that host, as for a rootless engine. It is quoted, because a shell
- * on that host parses it.
- */
-export const buildDialStdioArgs = (host: string): readonly string[] => {
-  const [, target = host, socket = ''] = /^(ssh:\/\/[^/]+)(\/.*)?$/.exec(host) ?? []
-  const engine = socket.length > 1 ? ['--host', shellQuote(`unix://${decodeURIComponent(socket)}`)] : []
-  return ['-o', 'BatchMode=yes', '-T', '--', target, 'docker', ...engine, 'system', 'dial-stdio']
-}
-
-/** Opens one connection over ssh. On the other host, `docker system dial-stdio` relays it to the engine's socket. */
-const openSshStream = ({ host }: DockerEndpoint): Duplex => {
-  const stream = openProgramStream('ssh', buildDialStdioArgs(host), ({ child, readStderr }) => {
-    const fail = (why: string) => stream.destroy(socketError('ECONNREFUSED', why))
-    child.stdin.on('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
-    child.once('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
-    child.once('exit', (code) => {
-      if (code !== 0) fail(`ssh ended with ${code ?? 'a signal'}: ${readStderr().slice(-400).trim()}`)
-    })
-  })
-
-  // Node's http module calls these socket methods, which a pipe does not have.
-  const noop = () => stream
-  return Object.assign(stream, {
-    setKeepAlive: noop,
-    setNoDelay: noop,
-    setTimeout: noop,
-    ref: noop,
-    unref: noop,
-    destroySoon: () => stream.end(),
-  })
-}
-
-const createSshAgent = (endpoint: DockerEndpoint): Agent =>
-  Object.assign(new Agent(), { createConnection: () => openSshStream(endpoint) })
+import { createSshAgent } from './ssh-agent.ts'
 
 const require = createRequire(import.meta.url)
 
@@ -217,7 +175,7 @@ const toEngineInfo = (
 
 /** Creates the client for an engine, without connecting yet. Throws the usage error `docker-endpoint-invalid`. */
 export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
-  const agent = endpoint.kind === 'ssh' ? createSshAgent(endpoint) : null
+  const agent = endpoint.kind === 'ssh' ? createSshAgent(endpoint.host) : null
   const docker = createClient(endpoint, agent)
   let info: DockerEngineInfo | null = null
 
@@ -266,6 +224,27 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
  */
 const FRAME_HEADER_BYTES = 8
 
+/** Returns a function that takes the chunks of a multiplexed stream, and passes on the frames' content as it arrives. */
+export const createFrameReader = (onContent: (stream: 'stdout' | 'stderr', content: Buffer) => void) => {
+  const header = Buffer.alloc(FRAME_HEADER_BYTES)
+  let [headerBytes, contentLeft] = [0, 0]
+  return (chunk: Buffer): void => {
+    for (let at = 0; at < chunk.length; ) {
+      if (contentLeft === 0) {
+        const copied = chunk.copy(header, headerBytes, at)
+        at += copied
+        headerBytes = (headerBytes + copied) % FRAME_HEADER_BYTES
+        if (headerBytes === 0) contentLeft = header.readUInt32BE(4)
+      } else {
+        const content = chunk.subarray(at, at + contentLeft)
+        at += content.length
+        contentLeft -= content.length
+        onContent(header[0] === 2 ? 'stderr' : 'stdout', content)
+      }
+    }
+  }
+}
+
 /**
  * Splits a multiplexed stream into stdout and stderr. `both` has the two in the order in which they were written. If
  * the last frame is incomplete, the part that is there is included.
@@ -274,13 +253,10 @@ export const demuxFrames = (framed: Buffer): Readonly<Record<'stdout' | 'stderr'
   const out: Buffer[] = []
   const err: Buffer[] = []
   const both: Buffer[] = []
-  for (let at = 0; at + FRAME_HEADER_BYTES <= framed.length; ) {
-    const length = framed.readUInt32BE(at + 4)
-    const content = framed.subarray(at + FRAME_HEADER_BYTES, at + FRAME_HEADER_BYTES + length)
-    ;(framed[at] === 2 ? err : out).push(content)
+  createFrameReader((stream, content) => {
+    ;(stream === 'stderr' ? err : out).push(content)
     both.push(content)
-    at += FRAME_HEADER_BYTES + length
-  }
+  })(framed)
   return { stdout: Buffer.concat(out), stderr: Buffer.concat(err), both: Buffer.concat(both) }
 }
 

@@ -18,7 +18,7 @@ import { isLoopbackAddress, listNodeAddresses } from '../nodes/environment.ts'
 import { createListenerChoice, type ListenerChoice } from '../nodes/listeners.ts'
 import { addServerArgs, rejectUnsupported, toGraceSeconds, unknownNodeNameError } from '../system/platforms.ts'
 import type { ProgramEnv } from '../system/programs.ts'
-import { needsContainerError, resolveAbsentHostPaths } from './absent-volumes.ts'
+import { type DiskWork, needsContainerError, withAbsentDisks } from './absent-volumes.ts'
 import {
   type DockerRebuild,
   holdDockerApplication,
@@ -322,23 +322,25 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     return container
   }
 
-  /** Returns the folders on this machine that hold the data of a node whose container was removed. */
-  const findFoldersOfAbsent = (name: string, signal: AbortSignal) => {
+  /** Works on a node's disks, also if its container was removed. */
+  const reachDisks = async <T>(name: string, mode: 'ro' | 'rw', signal: AbortSignal, work: DiskWork<T>): Promise<T> => {
+    const container = await findSurveyed(name, signal)
+    if (container !== null) return work.inContainer(container)
     const service = last.absent.find((each) => each.name === name)
     if (service === undefined) throw needsContainerError(name)
-    return resolveAbsentHostPaths(engine, service, signal)
+    return withAbsentDisks(engine, service, mode, work, signal)
   }
 
-  const withDisks = async <T>(
+  const withDisks = <T>(
     name: string,
     mode: 'ro' | 'rw',
     signal: AbortSignal,
     work: (disks: BrokerDisks) => Promise<T>,
-  ): Promise<T> => {
-    const container = await findSurveyed(name, signal)
-    if (container !== null) return withBrokerDisks(engine, container, mode, signal, work)
-    return work({ run: openLocalShell(signal), paths: await findFoldersOfAbsent(name, signal) })
-  }
+  ) =>
+    reachDisks(name, mode, signal, {
+      inContainer: (container) => withBrokerDisks(engine, container, mode, signal, work),
+      onHost: (paths) => work({ run: openLocalShell(signal), paths }),
+    })
 
   /**
    * Finds a node's container right before a change. Throws `member-changed` if it has started or stopped since `ref`.
@@ -377,11 +379,11 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     archiveDataDirs: async (nodeName, signal) =>
       copyContainerData(engine, await requireContainer(nodeName, signal), signal),
-    replicas: async (nodeName, signal) => {
-      const container = await findSurveyed(nodeName, signal)
-      if (container !== null) return readContainerReplicas(engine, container, signal)
-      return (await Promise.all((await findFoldersOfAbsent(nodeName, signal)).map(readLogDirReplicas))).flat()
-    },
+    replicas: (nodeName, signal) =>
+      reachDisks(nodeName, 'ro', signal, {
+        inContainer: (container) => readContainerReplicas(engine, container, signal),
+        onHost: async (folders) => (await Promise.all(folders.map(readLogDirReplicas))).flat(),
+      }),
     dataFiles: createFileReader(null),
     inspectDataFiles: createFileReader('ro'),
     moveAside: async (ref, entries, signal) => {
@@ -401,12 +403,11 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         withDisks(to.name, 'rw', signal, (write) => copyReplicasByShell(read, { ...write, requireStopped }, request)),
       )
     },
-    metadataLog: async (nodeName, previous, signal) => {
-      const container = await findSurveyed(nodeName, signal)
-      if (container !== null) return readContainerMetadataLog(engine, container, previous, signal)
-      const [folder] = await findFoldersOfAbsent(nodeName, signal)
-      return readMetadataLog(() => listLocalMetadataDir(folder), previous, signal)
-    },
+    metadataLog: (nodeName, previous, signal) =>
+      reachDisks(nodeName, 'ro', signal, {
+        inContainer: (container) => readContainerMetadataLog(engine, container, previous, signal),
+        onHost: ([folder]) => readMetadataLog(() => listLocalMetadataDir(folder), previous, signal),
+      }),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, identifiedInventory, absentNames),
     // `dial` is for addresses that the user gave. For those that a node advertises, dial.ts is stricter about loopback.

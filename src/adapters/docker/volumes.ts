@@ -50,7 +50,7 @@ export const inspectVolume = (
  * Returns whether the volume is on the engine's own disk. One with a device of its own (NFS, for example) is an empty
  * folder while no container uses it.
  */
-const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean =>
+export const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean =>
   Driver === 'local' && Object.keys(Options ?? {}).length === 0
 
 /**

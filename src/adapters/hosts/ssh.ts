@@ -1,6 +1,3 @@
-// Runs scripts on hosts and opens tunnels with the operator's own ssh command, so that the operator's known hosts,
-// keys, agents, jump hosts and ~/.ssh/config apply. With BatchMode, ssh fails instead of asking for a password.
-import { lstatSync, mkdirSync } from 'node:fs'
 import type { Duplex } from 'node:stream'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -14,6 +11,7 @@ import {
   runProgram,
   startProgram,
 } from '../system/programs.ts'
+import { buildMultiplexOptions } from '../system/ssh-sharing.ts'
 import { canConnect, createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 
 /** ssh's own exit code for its own errors; a command that ends with 255 looks the same. */
@@ -24,25 +22,6 @@ const MAX_OUTPUT_BYTES = 64 * MIB
 const MAX_COMMANDS_PER_HOST = 4
 
 const SSH_OPTIONS = ['BatchMode=yes', 'ConnectTimeout=5', 'ServerAliveInterval=3', 'ServerAliveCountMax=3']
-
-/**
- * Returns the ssh options that let all commands share one login to each host, which stays open for a minute. The path
- * of the socket is short, because some systems allow only 104 bytes. If kdr cannot get a folder that only this user may
- * enter, it returns no options, and each command logs in separately.
- */
-const buildMultiplexOptions = (): readonly string[] => {
-  const uid = process.getuid?.() ?? -1
-  const folder = `${process.env['XDG_RUNTIME_DIR'] ?? '/tmp'}/kdr-ssh-${uid}`
-  try {
-    mkdirSync(folder, { recursive: true, mode: 0o700 })
-    const stats = lstatSync(folder)
-    return stats.isDirectory() && stats.uid === uid && (stats.mode & 0o077) === 0
-      ? ['ControlMaster=auto', 'ControlPersist=60', `ControlPath=${folder}/%C`]
-      : []
-  } catch {
-    return []
-  }
-}
 
 /** Returns the arguments for ssh. The `--` keeps ssh from reading a host name as an option. */
 const buildSshArgs = (host: string, command: readonly string[], options: readonly string[] = []): readonly string[] => {

@@ -22,6 +22,10 @@ export interface SocketAddress {
   readonly port: number
 }
 
+/** Says whether a stream or a child process keeps kdr's process alive. It does nothing for a stream in memory. */
+export const setReferenced = (handle: object | null, isReferenced: boolean): void =>
+  void (handle as Partial<Pick<Socket, 'ref' | 'unref'>> | null)?.[isReferenced ? 'ref' : 'unref']?.()
+
 /** The timeout for the lookup and the connection together. Callers have shorter deadlines of their own. */
 const CONNECT_TIMEOUT_MS: Millis = 30_000
 
@@ -104,13 +108,13 @@ class DeferredSocket extends Duplex {
 
   ref(): this {
     this.#unreferenced = false
-    if (this.#socket instanceof Socket) this.#socket.ref()
+    setReferenced(this.#socket, true)
     return this
   }
 
   unref(): this {
     this.#unreferenced = true
-    if (this.#socket instanceof Socket) this.#socket.unref()
+    setReferenced(this.#socket, false)
     return this
   }
 }

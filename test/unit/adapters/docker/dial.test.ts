@@ -1,7 +1,7 @@
 // Which address kdr dials for an advertised address. The containers have the fields of docker inspect that matter here.
 import { describe, expect, it } from 'vitest'
 import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
-import { resolveContainerRoute } from '../../../../src/adapters/docker/dial.ts'
+import { findRelayTarget, resolveContainerRoute } from '../../../../src/adapters/docker/dial.ts'
 import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
 import { listBrokerListeners } from '../../../../src/adapters/nodes/environment.ts'
 import type { SocketAddress } from '../../../../src/adapters/system/streams.ts'
@@ -136,6 +136,24 @@ describe('connecting to containers whose IP addresses are unreachable (remote en
       resolveContainerRoute(at('localhost:9093'), [container('kafka-2', { ports: HOST_PORT })], far),
     ).toHaveProperty('unreachable')
     expect(resolveContainerRoute(at('kafka-2:29092'), [container('kafka-2')], desktop)).toHaveProperty('unreachable')
+  })
+})
+
+describe('connecting through the engine', () => {
+  const findRelay = (address: string, ...all: readonly DockerContainer[]) =>
+    findRelayTarget(at(address), all, resolveContainerRoute(at(address), all, { ...far, bootstrap: [] }))
+
+  it("uses the container's own port, also for one that is published on the remote loopback", () => {
+    const broker = container('kafka-2', { ports: HOST_PORT })
+    expect(findRelay('kafka-2:29092', broker)).toMatchObject({ container: broker, port: 29092 })
+    expect(findRelay('localhost:9093', broker)).toMatchObject({ container: broker, port: 9092 })
+    expect(findRelay('kafka.example:9093', broker)).toBeNull()
+  })
+
+  it('does not guess between nodes that advertise the same loopback address', () => {
+    const env = { KAFKA_ADVERTISED_LISTENERS: 'LOCAL://127.0.0.1:29092' }
+    expect(findRelay('127.0.0.1:29092', container('a', { env }))).toMatchObject(at('127.0.0.1:29092'))
+    expect(findRelay('127.0.0.1:29092', container('a', { env }), container('b', { env, status: 'exited' }))).toBeNull()
   })
 })
 

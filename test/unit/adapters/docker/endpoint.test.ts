@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
-import { buildDialStdioArgs } from '../../../../src/adapters/docker/engine.ts'
+import { buildDialStdioArgs } from '../../../../src/adapters/docker/ssh-agent.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
@@ -36,6 +36,12 @@ const codeOf = (act: () => unknown): string => {
   }
   return 'nothing was thrown'
 }
+
+it('takes an empty config.json for one without settings, as docker does', () => {
+  current('other')
+  writeFileSync(join(home, '.docker', 'config.json'), '')
+  expect(resolve()).toMatchObject({ by: 'the default socket' })
+})
 
 describe('choosing the Docker engine', () => {
   it('uses the local socket by default', () => {

@@ -4,7 +4,6 @@
 import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
-import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
 import {
   formatPartition,
@@ -16,6 +15,7 @@ import {
 import type { Survey } from '../model/survey.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
 import { getBrokerStatus } from './brokers/status.ts'
+import { findControllerDoubt } from './diagnosis/unknown.ts'
 import {
   type CheckOutcome,
   DEFAULT_HEALTH_THRESHOLDS,
@@ -90,9 +90,10 @@ const listLogDirs = (
   survey: Survey,
   excused: readonly number[] = [],
 ): { readonly logDirs: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
+  if (!survey.brokers.known || survey.brokers.value.length === 0) return { logDirs: [], unreadable: ['any broker'] }
   const logDirs: LogDirHealth[] = []
   const unreadable: string[] = []
-  for (const broker of valueOr(survey.brokers, [])) {
+  for (const broker of survey.brokers.value) {
     if (!broker.logDirs.known || broker.logDirs.value.length === 0) {
       if (!excused.includes(broker.id))
         unreadable.push(`broker ${broker.id}${broker.logDirs.known ? '' : ` (${broker.logDirs.why})`}`)
@@ -103,7 +104,7 @@ const listLogDirs = (
       logDirs.push({ name: `broker ${broker.id} ${path}`, key: `${broker.id} ${path}`, error, used })
     }
   }
-  return { logDirs, unreadable: survey.brokers.known && survey.brokers.value.length > 0 ? unreadable : ['any broker'] }
+  return { logDirs, unreadable }
 }
 
 const LOG_DIRS_SOURCE = 'DescribeLogDirs'
@@ -245,18 +246,18 @@ const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Mill
 /** Checks that every node runs, and has run for `uptime` without a restart. */
 export const checkNodeHealth = (now: Survey, uptime: Millis): readonly GradedCheck[] => {
   const { members } = now
-  const nodes = valueOr(members, []).filter(
-    (node) => node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node),
-  )
-  const unreadable = members.known ? null : unknownCheck(members.why)
+  const mustRun = (node: ClusterNode) =>
+    node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node)
+  const judge = (check: (nodes: readonly ClusterNode[]) => GradedOutcome) =>
+    members.known ? check(members.value.filter(mustRun)) : unknownCheck(members.why)
 
   return [
-    { id: 'nodes', title: 'Every node runs', source: members.by, ...(unreadable ?? checkNodesRun(nodes)) },
+    { id: 'nodes', title: 'Every node runs', source: members.by, ...judge(checkNodesRun) },
     {
       id: 'uptime',
       title: 'No node has started recently',
       source: members.by,
-      ...(unreadable ?? checkUptime(now, nodes, uptime)),
+      ...judge((nodes) => checkUptime(now, nodes, uptime)),
     },
   ]
 }
@@ -284,7 +285,9 @@ const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
 
   const lossProof = findMetadataLossProof(survey)
   if (lossProof !== null) return withSource(coordination.by, failCheck(lossProof))
-  const doubt = findMetadataDoubt(survey)
+  if (view.kind === 'zookeeper' && view.stalled !== undefined)
+    return withSource(coordination.by, failCheck(view.stalled.because))
+  const doubt = findMetadataDoubt(survey) ?? findControllerDoubt(survey)
   if (doubt !== null) return withSource(controller.by, unknownCheck(doubt))
 
   const { length: servingCount } = listServingBrokers(survey)

@@ -4,9 +4,9 @@
 
 import { compact, sumBy } from '../collections.ts'
 import { nameBrokers } from '../model/broker-names.ts'
-import { valueOr } from '../model/known.ts'
+import { valueOrSafeChoice } from '../model/known.ts'
 import { listElectableReplicas, type PartitionRow } from '../model/partitions.ts'
-import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
+import type { Survey } from '../model/survey.ts'
 import { plural } from '../units.ts'
 import { getBrokerStatus, listFailedLogDirs } from './brokers/status.ts'
 import { sortIds } from './findings.ts'
@@ -61,7 +61,7 @@ const groupUnderReplicated = (
     string,
     { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }
   >()
-  for (const row of valueOr(survey.partitions, null)?.rows() ?? []) {
+  for (const row of valueOrSafeChoice(survey.partitions, null)?.rows() ?? []) {
     const brokers = listOutOfSync(row).filter((id) => !catchingUpBrokers.includes(id))
     // If a broker that this run brings back could lead the partition, the missing leader is the run's job to repair.
     const leaderless = row.leader < 0 && waitsForOtherBrokers(row, recoveredBrokers)
@@ -77,7 +77,7 @@ const groupUnderReplicated = (
 }
 
 /**
- * Finds the problems that the run will not repair. Values that could not be read do not count as problems.
+ * Finds the problems that the run will not repair. Values that could not be read excuse nothing, which is safe.
  *
  * - `recoveredBrokers` are the brokers that the run brings back. It is no preexisting problem that they are down, or
  *   that partitions lack their replicas.
@@ -89,16 +89,19 @@ export const findPreexistingProblems = (
   recoveredBrokers: readonly number[],
   restartedBrokers: readonly number[] = recoveredBrokers,
 ): PreexistingProblems => {
-  const notRestarted = valueOr(surveyBefore.brokers, []).filter(({ id }) => !restartedBrokers.includes(id))
+  const brokers = valueOrSafeChoice(surveyBefore.brokers, [])
+  const notRestarted = brokers.filter(({ id }) => !restartedBrokers.includes(id))
   const keepFailedLogDir = notRestarted
     .map(({ id }) => id)
     .filter((id) => listFailedLogDirs(surveyBefore, id).length > 0)
   // The replicas in a failed log directory cannot catch up, even on a broker that the run recovers.
   const catchingUpBrokers = recoveredBrokers.filter((id) => !keepFailedLogDir.includes(id))
   return {
-    brokers: listSurveyedBrokerIds(surveyBefore).filter(
-      (id) => !recoveredBrokers.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(surveyBefore, id).status),
-    ),
+    brokers: brokers
+      .map(({ id }) => id)
+      .filter(
+        (id) => !recoveredBrokers.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(surveyBefore, id).status),
+      ),
     directories: notRestarted.flatMap(({ id }) =>
       listFailedLogDirs(surveyBefore, id).map(({ path }) => `${id} ${path}`),
     ),

@@ -135,6 +135,8 @@ export interface ZooKeeperView {
    * value that changes with each election of a controller.
    */
   readonly stalled?: { readonly because: string; readonly election: string }
+  /** Set if kdr could not finish the check for `stalled`: the reason. */
+  readonly stallUnread?: string
   /** The migration znode shows a running ZooKeeper-to-KRaft migration: kdr does not change such clusters. */
   readonly migrating: Known<boolean>
 }

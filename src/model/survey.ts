@@ -197,6 +197,12 @@ interface RestoreSigns {
   readonly fenced: Known<{ readonly topics: readonly string[]; readonly groups: readonly string[] }>
 }
 
+export interface UnfinishedCheck {
+  /** What the check would have shown, such as `whether a broker flaps`. */
+  readonly question: string
+  readonly why: string
+}
+
 export interface Survey {
   readonly takenAt: Instant
   readonly target: TargetIdentity
@@ -256,6 +262,8 @@ export interface Survey {
   /** The topics that an operator manages, or null if none does. Omitted on a platform without operators. */
   readonly declarations?: Known<DeclaredTopics | null>
   readonly canary: Known<CanaryResult>
+  /** The checks whose reads have failed, where an optional field cannot say so. Omitted if there are none. */
+  readonly unfinishedChecks?: readonly UnfinishedCheck[]
   /** The features that the cluster offers. They are read if kdr has no platform, and whenever `contents` is read. */
   readonly capabilities?: Known<ClusterCapabilities>
   /** kdr has neither a login nor a client certificate, so the brokers take it for User:ANONYMOUS. */

@@ -4,7 +4,7 @@
 // never by the node's name.
 import { compact, omitUndefined, unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
+import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
 import {
   findBrokerById,
@@ -15,6 +15,7 @@ import {
 } from '../model/survey.ts'
 import type { BrokerPing, MetadataView } from '../ports/kafka.ts'
 import { unknownNotAsked } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 import type { BrokerRegistration } from './zookeeper-tree.ts'
 
 export interface BrokerSources {
@@ -58,7 +59,7 @@ const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
     return { ...nodes, by: `${nodes.by}, ${metadata.by}` }
 
   const ids = unique([
-    ...listKnownValues(filterNodesByRole(nodes, 'broker').map(({ id }) => id)),
+    ...listKnownValues(listSeenNodes(nodes, 'broker').map(({ id }) => id)),
     ...[...getRegistrations(sources), ...getListedBrokers(sources)].map(({ id }) => id),
     ...(metadata.known ? metadata.value.partitions.hosts() : []),
     ...(recorded.known ? recorded.value.hosts() : []),
@@ -91,7 +92,7 @@ const matchBrokerToNode = (
 ): Known<string> => {
   if (!nodes.known) return unknown(nodes.why, nodes.by)
 
-  const brokerNodes = filterNodesByRole(nodes, 'broker')
+  const brokerNodes = listSeenNodes(nodes, 'broker')
   const byId = brokerNodes.filter((node) => isKnownAs(node.id, id))
   const byAddress = brokerNodes.filter((node) => node.addresses.some((address) => endpoints.includes(address)))
   const advertised = endpoints.join(', ')
@@ -143,7 +144,7 @@ const matchByElimination = (
     [...matches].flatMap(([id, match]): [number, string][] => (match.known ? [[id, match.value]] : [])),
   )
   const matchedNames = new Set(matched.values())
-  const unmatchedNodes = filterNodesByRole(nodes, 'broker').filter((node) => !matchedNames.has(node.name))
+  const unmatchedNodes = listSeenNodes(nodes, 'broker').filter((node) => !matchedNames.has(node.name))
   const [id, ...otherIds] = [...matches.keys()].filter((each) => !matched.has(each))
 
   // Prefer the nodes that should exist to the volume claims that an old scale-down has left behind.
@@ -215,7 +216,7 @@ export const hasUnlistedLiveBroker = (
   { brokers }: MetadataView,
   pings: readonly BrokerPing[],
 ): boolean =>
-  filterNodesByRole(nodes, 'broker').some(
+  listSeenNodes(nodes, 'broker').some(
     ({ id, addresses }) =>
       id.known &&
       !brokers.some((broker) => broker.id === id.value) &&
@@ -298,7 +299,7 @@ const findIncarnation = (
 /** Puts together what all sources say about one broker. `match` is the name of its node. */
 const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): SurveyedBroker => {
   const endpoints = listAdvertisedAddresses(id, sources)
-  const node = filterNodesByRole(sources.members, 'broker').find(({ name }) => isKnownAs(match, name))
+  const node = listSeenNodes(sources.members, 'broker').find(({ name }) => isKnownAs(match, name))
   const isAtOwnAddress = ({ endpoint }: BrokerPing) =>
     endpoints.includes(endpoint) || node?.addresses.includes(endpoint) === true
   const ownPings = sources.pings.filter((ping) => ping.id === id || (ping.id === null && isAtOwnAddress(ping)))
@@ -364,4 +365,4 @@ export const listAdvertisedEndpoints = (
 
 /** Lists the first address of each broker node. */
 export const listBrokerNodeAddresses = (nodes: Known<readonly ClusterNode[]>): readonly string[] =>
-  unique(filterNodesByRole(nodes, 'broker').flatMap((node) => node.addresses.slice(0, 1)))
+  unique(listSeenNodes(nodes, 'broker').flatMap((node) => node.addresses.slice(0, 1)))

@@ -17,7 +17,7 @@ import {
   toQuotaKeys,
   toScramUserKey,
 } from '../model/contents.ts'
-import { type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../model/known.ts'
 import { PartitionMap } from '../model/partitions.ts'
 import type { CommittedOffset, KafkaReader, TopicPartition } from '../ports/kafka.ts'
 import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
@@ -120,7 +120,7 @@ const readGroups = async (backup: ReadPorts['backup'], signal: AbortSignal): Pro
   for (const { group, state } of shareGroups) {
     const startOffsets = shareOffsets?.get(group) ?? unknown('its coordinator did not answer', 'ListGroups')
     const contents: GroupContents = {
-      ...toGroupContents({ state, offsets: valueOr(startOffsets, []) }),
+      ...toGroupContents({ state, offsets: valueOrSafeChoice(startOffsets, []) }),
       isShareGroup: true,
     }
     groups.set(group, startOffsets.known ? contents : { ...contents, unreadable: startOffsets.why })
@@ -183,7 +183,8 @@ export const addLogExtents = async (
   for (const chunk of inChunks(partitions.values(), LIST_OFFSETS_CHUNK_SIZE)) {
     const asked = chunk.map(({ topic, partition }) => ({ topic, partition }))
     const readInto = async (into: typeof ends, kind: 'log-start' | 'high-watermark') => {
-      for (const answer of await kafka.offsets({ kind }, asked, signal)) into.set(answer, valueOr(answer.offset, null))
+      for (const answer of await kafka.offsets({ kind }, asked, signal))
+        into.set(answer, valueOrSafeChoice(answer.offset, null))
     }
     await Promise.all([readInto(starts, 'log-start'), readInto(ends, 'high-watermark')])
   }

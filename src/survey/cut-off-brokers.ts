@@ -4,13 +4,13 @@
 // A broker also gets no metadata if the controller is still connected to its old address, which another broker has
 // taken. A restart heals that, but not a broken network. Only the controller's log tells the two cases apart: with a
 // broken network, it shows connection timeouts.
-import { isKnownAs, known, valueOr } from '../model/known.ts'
+import { isKnownAs, known } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
 import { minutes } from '../units.ts'
 import type { DiscoveryResult } from './discovery.ts'
 import { listLogTimes } from './log-signals.ts'
-import { readInWave, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 
 const TAIL_LINES = 5000
 /**
@@ -34,18 +34,19 @@ export const findCutOffBrokers = async (
   { coordination, members }: Pick<DiscoveryResult, 'coordination' | 'members'>,
   brokers: Survey['brokers'],
 ): Promise<Survey['brokers']> => {
-  const view = valueOr(coordination, null)
-  const controller = view?.kind === 'zookeeper' ? valueOr(view.controller, null) : null
-  if (controller === null || !brokers.known || !context.wants('brokers')) return brokers
+  if (!coordination.known || coordination.value.kind !== 'zookeeper' || !coordination.value.controller.known)
+    return brokers
+  const controller = coordination.value.controller.value
+  if (controller === null || !members.known || !brokers.known || !context.wants('brokers')) return brokers
 
   const now = context.clock.now()
   const findNode = (id: number): ClusterNode | undefined => {
     const member = brokers.value.find((broker) => broker.id === id)?.member
-    return member && valueOr(members, []).find(({ name }) => isKnownAs(member, name))
+    return member && members.value.find(({ name }) => isKnownAs(member, name))
   }
   const isSuspect = ({ id, uninformed }: SurveyedBroker): boolean => {
     const startedAt = findNode(id)?.startedAt
-    return uninformed === true && startedAt !== undefined && now - (valueOr(startedAt, null) ?? now) > WINDOW_MS
+    return uninformed === true && startedAt?.known === true && now - (startedAt.value ?? now) > WINDOW_MS
   }
   // The log to read is that of the controller's node.
   const name = brokers.value.some(isSuspect) ? findNode(controller)?.name : undefined
@@ -54,9 +55,10 @@ export const findCutOffBrokers = async (
   const log = await readInWave(context, 'last', `log of ${name}`, (signal) =>
     context.ports.platform.logs(name, { tail: TAIL_LINES, previous: false }, signal),
   )
+  noteIfUnread(context, 'whether the controller reaches every broker', log)
+  if (!log.known) return brokers
   const countTimeouts = (id: number): number =>
-    listLogTimes(valueOr(log, []), buildTimeoutPattern(id), now).filter((loggedAt) => loggedAt >= now - WINDOW_MS)
-      .length
+    listLogTimes(log.value, buildTimeoutPattern(id), now).filter((loggedAt) => loggedAt >= now - WINDOW_MS).length
   const judge = (broker: SurveyedBroker): SurveyedBroker =>
     isSuspect(broker) && countTimeouts(broker.id) >= MIN_TIMEOUTS
       ? { ...broker, cutOffFromController: controller }

@@ -20,9 +20,9 @@ import {
   known,
   mapKnown,
   unknown,
-  valueOr,
+  valueOrSafeChoice,
 } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown, type TargetIdentity } from '../model/node.ts'
+import { type ClusterNode, isNodeDown, type TargetIdentity } from '../model/node.ts'
 import type { TopicInfo } from '../model/partitions.ts'
 import { type ConnectWorker, isQuorumHidden, type LogDir, type Survey } from '../model/survey.ts'
 import { mapConcurrently, suppressUnhandledRejection } from '../ports/async.ts'
@@ -44,6 +44,7 @@ import {
 } from './partitions.ts'
 import { checkZooKeeperConsistency } from './quorum-consistency.ts'
 import { type RequestWave, readAspect, readInWave, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 import { buildZooKeeperView, readZooKeeper, resolveZooKeeperAddresses } from './zookeeper.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
@@ -56,7 +57,7 @@ const listConnectWorkers = (
   nodes: Known<readonly ClusterNode[]>,
 ): readonly { member: string; url: string | null }[] =>
   urls?.map((url) => ({ member: url, url })) ??
-  filterNodesByRole(nodes, 'connect')
+  listSeenNodes(nodes, 'connect')
     .filter((node) => !isNodeDown(node))
     .map(({ name, addresses: [address] }) => ({
       member: name,
@@ -127,13 +128,13 @@ const readCoordination = async (
   const addresses = resolveZooKeeperAddresses(context.settings.zookeeper, members)
   // Several Kafka clusters may share an ensemble. To find the right znodes, use the cluster id that the brokers report,
   // or else that of the previous survey.
-  const previousClusterId = context.base === null ? null : valueOr(context.base.clusterId, null)
+  const previousClusterId = context.base === null ? null : valueOrSafeChoice(context.base.clusterId, null)
   const clusterId = suppressUnhandledRejection(
-    metadata.then((result) => valueOr(result, null)?.clusterId ?? previousClusterId),
+    metadata.then((result) => valueOrSafeChoice(result, null)?.clusterId ?? previousClusterId),
   )
   const zookeeper = await readZooKeeper(context, zk, addresses, context.timeLeft('first'), { members, clusterId })
   const view = buildZooKeeperView(zookeeper, addresses, members)
-  const servedMetadata = isKnownTrue(view.quorum) ? valueOr(await metadata, null) : null
+  const servedMetadata = isKnownTrue(view.quorum) ? valueOrSafeChoice(await metadata, null) : null
 
   return {
     coordination: known(

@@ -1,13 +1,14 @@
 // Finds brokers that "flap": they leave the cluster and come back, again and again. Between two absences they look
 // healthy, and only logs show the history. To save time, kdr reads a log only if the broker has lately been away.
-import { isKnownAs, isKnownFalse, known, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import { isKnownAs, isKnownFalse, known, valueOrSafeChoice } from '../model/known.ts'
+import type { ClusterNode } from '../model/node.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import type { DiscoveryResult } from './discovery.ts'
 import { listLogTimes, parseLogSignals, parseLogTime, TIMESTAMP_PATTERN } from './log-signals.ts'
-import { readInWave, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 /** How many absences within `FLAP_WINDOW_MS` count as flapping. It ends once the broker has stayed for `CALM_MS`. */
 const MIN_FLAPS = 3
@@ -24,7 +25,8 @@ const buildFencingPattern = (id: number): RegExp => new RegExp(`Fencing broker $
 
 const readLog = async (context: SurveyContext, { name }: ClusterNode, previous: boolean) => {
   const read = (signal: AbortSignal) => context.ports.platform.logs(name, { tail: TAIL_LINES, previous }, signal)
-  return valueOr(await readInWave(context, 'last', `log of ${name}`, read), [])
+  const log = await readInWave(context, 'last', `log of ${name}`, read)
+  return valueOrSafeChoice(noteIfUnread(context, 'whether a broker flaps', log), [])
 }
 
 /** Reports flapping if the broker's sessions ended often, at the times in `ends`. Only its current process counts. */
@@ -75,7 +77,7 @@ const judgeCrashes = (
  */
 const listDisplacedBrokers = (partitions: Survey['partitions']): ReadonlySet<number> => {
   const ids = new Set<number>()
-  for (const { replicas, leader } of valueOr(partitions, null)?.rows() ?? [])
+  for (const { replicas, leader } of valueOrSafeChoice(partitions, null)?.rows() ?? [])
     if (replicas[0] !== undefined && replicas[0] !== leader) ids.add(replicas[0])
   return ids
 }
@@ -86,9 +88,9 @@ const createSessionLogReader = (
   discovered: DiscoveryResult,
   partitions: Survey['partitions'],
 ) => {
-  const view = valueOr(discovered.coordination, null)
+  const view = valueOrSafeChoice(discovered.coordination, null)
   if (view?.kind !== 'kraft') {
-    const registrations = discovered.zookeeper === null ? [] : valueOr(discovered.zookeeper.registrations, [])
+    const registrations = discovered.zookeeper === null ? [] : valueOrSafeChoice(discovered.zookeeper.registrations, [])
     return async ({ id, registered }: SurveyedBroker, node: ClusterNode, startedAt: Instant) => {
       const registeredAt = registrations.find((each) => each.id === id)?.since ?? 0
 
@@ -102,8 +104,8 @@ const createSessionLogReader = (
     }
   }
 
-  const leaderId = valueOr(view.leaderId, null)
-  const leader = filterNodesByRole(discovered.members, 'controller').find(
+  const leaderId = valueOrSafeChoice(view.leaderId, null)
+  const leader = listSeenNodes(discovered.members, 'controller').find(
     ({ id }) => leaderId !== null && isKnownAs(id, leaderId),
   )
   const displaced = listDisplacedBrokers(partitions)
@@ -128,10 +130,10 @@ export const findFlappingBrokers = async (
   const now = context.clock.now()
   const readSessionLosses = createSessionLogReader(context, discovered, partitions)
   const judge = async (broker: SurveyedBroker): Promise<SurveyedBroker> => {
-    const node = filterNodesByRole(discovered.members, 'broker').find(({ name }) => isKnownAs(broker.member, name))
-    const startedAt = node === undefined ? null : valueOr(node.startedAt, null)
-    if (node === undefined || startedAt === null) return broker
-    const [restarts, uptime] = [valueOr(node.restarts, 0), now - startedAt]
+    const node = listSeenNodes(discovered.members, 'broker').find(({ name }) => isKnownAs(broker.member, name))
+    if (!node?.startedAt.known || node.startedAt.value === null) return broker
+    const startedAt = node.startedAt.value
+    const [restarts, uptime] = [valueOrSafeChoice(node.restarts, 0), now - startedAt]
     const crashes =
       restarts >= MIN_FLAPS && uptime < FLAP_WINDOW_MS
         ? judgeCrashes(await readLog(context, node, true), broker.id, restarts, uptime)

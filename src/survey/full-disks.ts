@@ -4,14 +4,16 @@
 import { compact, sumBy } from '../collections.ts'
 import { type FullDiskUsage, rankTopicsBySize } from '../model/disk-usage.ts'
 import { isFullVolume } from '../model/disks.ts'
-import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import type { ClusterNode } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
-import { readInWave, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 const readUsage = async (context: SurveyContext, { name, volumes }: ClusterNode): Promise<FullDiskUsage | null> => {
   const { disks } = context.ports.platform
   if (disks === undefined) return null
   const usage = await readInWave(context, 'last', name, (signal) => disks.usage(name, false, signal))
+  noteIfUnread(context, `what fills the disk of ${name}`, usage)
   if (!usage.known) return null
 
   const fullPaths = volumes.filter(isFullVolume).map(({ path }) => path)
@@ -30,7 +32,7 @@ export const readFullDiskUsage = async (
   context: SurveyContext,
   nodes: Survey['members'],
 ): Promise<Pick<Survey, 'fullDiskUsage'>> => {
-  const full = filterNodesByRole(nodes, 'broker').filter(({ volumes }) => volumes.some(isFullVolume))
+  const full = listSeenNodes(nodes, 'broker').filter(({ volumes }) => volumes.some(isFullVolume))
   if (!context.wants('full-disk-usage') || full.length === 0) return {}
   return { fullDiskUsage: compact(await Promise.all(full.map((node) => readUsage(context, node)))) }
 }

@@ -17,9 +17,9 @@ import {
   mapKnown,
   unknown,
   unknownBecause,
-  valueOr,
+  valueOrSafeChoice,
 } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
   countConfiguredVoters,
   countMajority,
@@ -34,6 +34,7 @@ import { poll } from '../ports/retry.ts'
 import { type Instant, seconds } from '../units.ts'
 import { checkKraftConsistency, computeLeaderAge } from './quorum-consistency.ts'
 import { type RequestWave, readInWave, type SurveyContext } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 /** Whether the voter takes part in the quorum. Returns null if it has not fetched from this leader yet. */
 const isFetching = ({ leaderId }: Pick<QuorumState, 'leaderId'>, voter: QuorumVoter): boolean | null =>
@@ -41,7 +42,7 @@ const isFetching = ({ leaderId }: Pick<QuorumState, 'leaderId'>, voter: QuorumVo
 
 /** Lists the addresses of the dedicated controllers. A controller that is also a broker is asked as a broker. */
 const listControllerAddresses = (nodes: Known<readonly ClusterNode[]>): readonly string[] =>
-  filterNodesByRole(nodes, 'controller')
+  listSeenNodes(nodes, 'controller')
     .filter(({ roles }) => !roles.includes('broker'))
     .flatMap(({ addresses }) => addresses.slice(0, 1))
 
@@ -59,7 +60,7 @@ export const readControllerLog = async (
 
 /** Decides whether there is a quorum, from the answer to DescribeQuorum and from the controllers that run. */
 const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly ClusterNode[]>): Known<boolean> => {
-  const controllers = filterNodesByRole(nodes, 'controller')
+  const controllers = listSeenNodes(nodes, 'controller')
   const notRunning = controllers.filter(isNodeDown)
   const reportedVoters = state.known ? state.value.voters.length : 0
   // If no leader has reported the voters, their number comes from the configuration, or else from the platform.
@@ -91,7 +92,7 @@ const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly Clust
 
 /** Builds kdr's view of the KRaft quorum from the answer to DescribeQuorum and from the platform's nodes. */
 export const buildKraftView = (state: Known<QuorumState>, nodes: Known<readonly ClusterNode[]>): KraftView => {
-  const controllers = filterNodesByRole(nodes, 'controller')
+  const controllers = listSeenNodes(nodes, 'controller')
   const ids = listKnownValues(controllers.map(({ id }) => id))
   return {
     kind: 'kraft',
@@ -114,7 +115,7 @@ const POLL_INTERVAL_MS = seconds(0.25)
 
 /** Whether a voter that may be running has not fetched from the leader yet. */
 const isVoterFetchPending = (state: QuorumState, nodes: Known<readonly ClusterNode[]>): boolean => {
-  const down = filterNodesByRole(nodes, 'controller').filter(isNodeDown)
+  const down = listSeenNodes(nodes, 'controller').filter(isNodeDown)
   return state.voters.some(
     (voter) => isFetching(state, voter) === null && !down.some(({ id }) => isKnownAs(id, voter.id)),
   )
@@ -145,8 +146,8 @@ export const dropEarlierFetches = (
 ): QuorumState => ({
   ...state,
   voters: state.voters.map((voter) => {
-    const node = filterNodesByRole(nodes, 'controller').find(({ id }) => isKnownAs(id, voter.id))
-    const startedAt = node === undefined || isNodeDown(node) ? null : valueOr(node.startedAt, null)
+    const node = listSeenNodes(nodes, 'controller').find(({ id }) => isKnownAs(id, voter.id))
+    const startedAt = node === undefined || isNodeDown(node) ? null : valueOrSafeChoice(node.startedAt, null)
     const isEarlier = startedAt !== null && (voter.lastFetchAgo ?? 0) > Math.max(now - startedAt, MAX_FETCH_INTERVAL_MS)
     return isEarlier ? { ...voter, lastFetchAgo: null, lastCaughtUpAgo: null, neverFetched: true as const } : voter
   }),
@@ -199,7 +200,7 @@ type QuorumAnswer = Promise<Known<QuorumState | null>>
  * down, and make the quorum look lost before it has been asked.
  */
 const dropLeftovers = (nodes: Known<readonly ClusterNode[]>): Known<readonly ClusterNode[]> =>
-  filterNodesByRole(nodes, 'controller').every(isScaleDownLeftover)
+  listSeenNodes(nodes, 'controller').every(isScaleDownLeftover)
     ? nodes
     : mapKnown(nodes, (all) => all.filter((node) => !isScaleDownLeftover(node)))
 

@@ -221,6 +221,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       quick,
       base,
       topics,
+      unfinishedChecks: [],
       ...budget,
     }
 
@@ -269,6 +270,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...(await rebuildAspects),
       ...(await declarations),
       ...(await fullDiskUsage),
+      ...(context.unfinishedChecks.length > 0 && pick(context, ['unfinishedChecks'])),
       registry,
       // These two are the results of kdr's own write tests of the registry and of Kafka. A survey only passes them on.
       schemas: base?.schemas ?? unknown('no schema was tested', 'probe'),

@@ -1,17 +1,13 @@
 // Changes the survey (one reading of the state) of a real cluster so that it looks as if a disaster had happened, or as
 // if the cluster had been rebuilt after one. Such an invented survey is called "projected". `kdr show` and dry runs
 // rehearse a recovery on it. Nothing here changes the cluster itself.
-import { mapKnown, unknown, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, type NodeRole } from '../model/node.ts'
+
+import { hasFacts, listAllPartitions } from '../model/facts.ts'
+import { mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../model/known.ts'
+import type { ClusterNode, NodeRole } from '../model/node.ts'
 import { formatPartition, type PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
-import {
-  findBrokerNode,
-  listPartitionRows,
-  listSurveyedBrokerIds,
-  type Survey,
-  type SurveyedBroker,
-} from '../model/survey.ts'
+import { findBrokerNode, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import {
   asProjected,
   PROJECTED_SOURCE,
@@ -27,6 +23,7 @@ import {
   RUNNING_NODE,
 } from './projection.ts'
 import { THROTTLE_KEYS } from './replica-details.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 export interface ProjectedDisaster {
   readonly survey: Survey
@@ -55,8 +52,11 @@ const projectBrokersDown = (survey: Survey, ids: readonly number[]): Survey =>
       : projectNodesStopped(projectBrokerDown(now, id), [node.name])
   }, survey)
 
+/** An imagined failure hits only the brokers that kdr has seen. */
+const listBrokersToFail = ({ brokers }: Survey): readonly number[] => valueForDisplay(brokers, []).map(({ id }) => id)
+
 const listNodeNames = ({ members }: Survey, role: NodeRole): readonly string[] =>
-  filterNodesByRole(members, role).map(({ name }) => name)
+  listSeenNodes(members, role).map(({ name }) => name)
 
 const projectEnsembleLost = (view: ZooKeeperView): ZooKeeperView => ({
   ...view,
@@ -83,7 +83,7 @@ export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null => {
       ? projectEnsembleLost(view)
       : { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
   // A broker that shares its node with a controller fails with it.
-  const combinedBrokerIds = listSurveyedBrokerIds(survey).filter((id) =>
+  const combinedBrokerIds = listBrokersToFail(survey).filter((id) =>
     names.includes(findBrokerNode(survey, id)?.name ?? ''),
   )
   const withSilentBrokers = combinedBrokerIds.reduce(
@@ -104,7 +104,7 @@ export const projectBrokersLost = (
   survey: Survey,
   select: (ids: readonly number[]) => readonly number[],
 ): ProjectedDisaster | null => {
-  const ids = select(listSurveyedBrokerIds(survey))
+  const ids = select(listBrokersToFail(survey))
   return ids.length === 0
     ? null
     : { survey: projectBrokersDown(survey, ids), description: `as if broker ${ids.join(' and ')} had failed` }
@@ -114,7 +114,8 @@ export const projectBrokersLost = (
 export const projectThrottleLeft = (survey: Survey): ProjectedDisaster | null => {
   if (!survey.partitions.known) return null
 
-  const row = listPartitionRows(survey).find(({ leader, isr }) => leader >= 0 && isr.length > 1)
+  if (!hasFacts(survey, 'partitions')) return null
+  const row = listAllPartitions(survey).find(({ leader, isr }) => leader >= 0 && isr.length > 1)
   const broker = row?.isr.find((id) => id !== row.leader)
   const withoutLag = { ...survey, transactions: asProjected([]), lagging: asProjected([]) }
   if (row === undefined || broker === undefined) return { survey: withoutLag, description: 'as it is now' }
@@ -178,8 +179,9 @@ export const projectGroupDeleted = (survey: Survey, name = 'a group'): Projected
  * disk may still have data.
  */
 export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null => {
-  const nodes = valueOr(survey.members, [])
-  const withoutQuorum = projectQuorumLost(projectBrokersDown(survey, listSurveyedBrokerIds(survey)))
+  if (!survey.members.known) return null
+  const nodes = survey.members.value
+  const withoutQuorum = projectQuorumLost(projectBrokersDown(survey, listBrokersToFail(survey)))
   if (nodes.length === 0 || withoutQuorum === null) return null
 
   const withoutDisks = nodes.reduce(
@@ -217,17 +219,17 @@ const listRebuiltBrokers = (
 ): readonly SurveyedBroker[] =>
   nodes.length === 0
     ? ids.map((id) => buildRebuiltBroker(id, null))
-    : nodes.map(({ id, name }, index) => buildRebuiltBroker(valueOr(id, index + 1), name))
+    : nodes.map(({ id, name }, index) => buildRebuiltBroker(valueOrSafeChoice(id, index + 1), name))
 
 /** Projects a newly built cluster, in which every node runs and there are no topics, groups or ACLs. */
 export const projectRebuiltCluster = (now: Survey): Survey => {
-  const quorumNodes = valueOr(now.members, []).filter(
+  const quorumNodes = valueOrSafeChoice(now.members, []).filter(
     ({ roles }) => roles.includes('zookeeper') || roles.includes('controller'),
   )
-  const brokerNodes = filterNodesByRole(now.members, 'broker')
+  const brokerNodes = listSeenNodes(now.members, 'broker')
   const withQuorum = quorumNodes.reduce((survey, { name }) => projectQuorumNodeUp(survey, name), now)
   const withBrokers = brokerNodes.reduce((survey, { name }) => projectNode(survey, name, RUNNING_NODE), withQuorum)
-  const brokers = listRebuiltBrokers(brokerNodes, valueOr(now.deployment, null)?.brokerIds)
+  const brokers = listRebuiltBrokers(brokerNodes, valueOrSafeChoice(now.deployment, null)?.brokerIds)
   const defaults = unknown('no broker answers yet', PROJECTED_SOURCE)
   const emptySet = asProjected(new Set<string>())
 

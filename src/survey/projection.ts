@@ -5,9 +5,9 @@
 // written here has the source "projected", so that it is never mistaken for an observed one.
 
 import type { AccessAndGroups, OffsetExtent, TopicContents } from '../model/contents.ts'
-import { isKnownAs, type Known, known, unknown, valueOr } from '../model/known.ts'
+import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../model/known.ts'
 import type { NodeOperator } from '../model/node.ts'
-import { type ClusterNode, filterNodesByRole, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
+import { type ClusterNode, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
 import {
   formatPartition,
   PartitionMap,
@@ -20,6 +20,7 @@ import type { KafkaApplication } from '../model/rebuild.ts'
 import type { RegistryView } from '../model/schema-registry.ts'
 import { findNodeByName, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import type { TopicPartition } from '../ports/kafka.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 export const PROJECTED_SOURCE = 'projected'
 
@@ -40,6 +41,7 @@ type SurveyPart = Exclude<
   | 'refusal'
   | 'fullDiskUsage'
   | 'isAnonymous'
+  | 'unfinishedChecks'
 >
 type PartValue<Part extends SurveyPart> = Extract<Survey[Part], { readonly known: true }>['value']
 
@@ -70,7 +72,7 @@ export const projectNode = (survey: Survey, name: string, change: Partial<Cluste
 
 /** Changes the state of the Kubernetes operator on the node `name`, or else on all nodes that have one. */
 export const projectOperator = (survey: Survey, change: Partial<NodeOperator>, name?: string): Survey =>
-  valueOr(survey.members, []).some(({ operator }) => operator !== undefined)
+  survey.members.known && survey.members.value.some(({ operator }) => operator !== undefined)
     ? projectEachNode(survey, (node) =>
         node.operator && (name ?? node.name) === node.name
           ? { ...node, operator: { ...node.operator, ...change } }
@@ -99,7 +101,7 @@ export const projectVolumes = ({ volumes }: ClusterNode, state: 'intact' | 'gone
  * paired with the nodes in the order of both lists, which is only a guess.
  */
 export const projectDisksInspected = (survey: Survey, names: readonly string[]): Survey => {
-  const surveyedBrokers = valueOr(survey.brokers, [])
+  const surveyedBrokers = valueOrSafeChoice(survey.brokers, [])
   const idByNode = new Map(
     surveyedBrokers.flatMap(({ id, member: node }) => (node.known ? [[node.value, id] as const] : [])),
   )
@@ -187,8 +189,8 @@ const projectVoters = (view: KraftView, ids: readonly number[], total: number): 
 
 /** Projects that this broker fetches from the quorum's leader again, if it is also a KRaft voter. */
 export const projectVoterFetching = (survey: Survey, broker: number): Survey => {
-  const view = valueOr(survey.coordination, null)
-  const voters = view?.kind === 'kraft' ? valueOr(view.voters, []) : []
+  const view = valueOrSafeChoice(survey.coordination, null)
+  const voters = view?.kind === 'kraft' ? valueOrSafeChoice(view.voters, []) : []
   if (view?.kind !== 'kraft' || !voters.some(({ id }) => id === broker)) return survey
   const fetching = voters.map((voter) => (voter.id === broker ? { ...voter, lastFetchAgo: 0 } : voter))
   return { ...survey, coordination: asProjected({ ...view, voters: asProjected(fetching) }) }
@@ -201,11 +203,11 @@ export const projectQuorumNodeUp = (survey: Survey, name: string): Survey => {
     startedNode === undefined
       ? survey
       : projectNode(survey, name, { ...RUNNING_NODE, volumes: projectVolumes(startedNode, 'intact') })
-  const running = valueOr(withNode.members, []).filter(({ state }) => isKnownAs(state, 'running'))
+  const running = valueOrSafeChoice(withNode.members, []).filter(({ state }) => isKnownAs(state, 'running'))
   return projectPart(withNode, 'coordination', (view) => {
     if (view.kind === 'zookeeper') return projectEnsemble(view, new Set(running.map((node) => node.name)))
     const ids = running.flatMap(({ roles, id }) => (roles.includes('controller') && id.known ? [id.value] : []))
-    return projectVoters(view, ids, filterNodesByRole(withNode.members, 'controller').length)
+    return projectVoters(view, ids, listSeenNodes(withNode.members, 'controller').length)
   })
 }
 
@@ -353,7 +355,7 @@ export const projectCancelledMoves = (survey: Survey, cancelled: readonly TopicP
   const isCancelled = (move: TopicPartition) => names.has(formatPartition(move))
   const withOldReplicas = projectSelectedRows(
     survey,
-    valueOr(survey.reassigning, []).filter(isCancelled),
+    valueOrSafeChoice(survey.reassigning, []).filter(isCancelled),
     (row, { adding }) =>
       adding.length === 0
         ? row

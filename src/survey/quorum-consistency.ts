@@ -5,8 +5,8 @@
 // The result is added to the view of the quorum. `forgot` is a text with the proof that the metadata is lost.
 // `detached` lists the brokers that do not follow the quorum, if kdr could not find out why.
 import { unique } from '../collections.ts'
-import { isKnownAs, isKnownTrue, type Known, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown } from '../model/node.ts'
+import { isKnownAs, isKnownTrue, type Known } from '../model/known.ts'
+import { type ClusterNode, isNodeDown } from '../model/node.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import { isFollowingLeader, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
 import { mapConcurrently } from '../ports/async.ts'
@@ -14,7 +14,8 @@ import type { ControllerMetadata, MetadataView } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import type { ZooKeeperReader } from '../ports/services.ts'
 import { type Millis, plural, seconds } from '../units.ts'
-import { readInWave, readKnown, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, readKnown, type SurveyContext } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 /**
  * How long a broker may take to follow a new leader. It asks for that leader when its fetch times out, which takes 2 s
@@ -81,7 +82,7 @@ const describeBrokerAhead = (view: KraftView, brokers: readonly AppliedMetadataO
 }
 
 const isBrokerStopped = (nodes: Known<readonly ClusterNode[]>, broker: number): boolean =>
-  filterNodesByRole(nodes, 'broker').some((node) => isKnownAs(node.id, broker) && isNodeDown(node))
+  listSeenNodes(nodes, 'broker').some((node) => isKnownAs(node.id, broker) && isNodeDown(node))
 
 /**
  * Returns how long the leader of this epoch has led at least: the age of the previous reading of the cluster (`base`),
@@ -124,10 +125,11 @@ const compareWithControllerLog = async (
  * broker would have fenced it within seconds.
  */
 const listsExitedBroker = ({ members, metadata }: ConsistencySources): boolean =>
-  filterNodesByRole(members, 'broker').some(
+  listSeenNodes(members, 'broker').some(
     (node) =>
       isNodeDown(node) &&
-      valueOr(node.lastExit, null)?.code === 1 &&
+      node.lastExit.known &&
+      node.lastExit.value?.code === 1 &&
       metadata.brokers.some(({ id }) => isKnownAs(node.id, id)),
   )
 
@@ -195,7 +197,9 @@ export const checkZooKeeperConsistency = async (
 ): Promise<ZooKeeperView> => {
   const served = listServedTopics(metadata)
   const isSameCluster = isKnownTrue(view.quorum) && isKnownAs(view.clusterId, metadata.clusterId)
-  if (!isSameCluster || !topics.known) return view
+  if (!isSameCluster) return view
+  noteIfUnread(context, 'whether ZooKeeper has the topics that the brokers serve', topics)
+  if (!topics.known) return view
   if (!isMostlyMissing(subtractNames(served, topics.value), served))
     return { ...view, unservedTopics: subtractNames(topics.value, served) }
 

@@ -3,7 +3,7 @@
 // reads the offsets of large clusters in chunks.
 import { sumBy } from '../collections.ts'
 import { onCode } from '../errors.ts'
-import { type Known, valueOr } from '../model/known.ts'
+import type { Known } from '../model/known.ts'
 import { formatPartition, PartitionMap, type PartitionRow } from '../model/partitions.ts'
 import type { LaggingReplica, LogEndOffsets, OpenTransaction, ReplicationThrottle, Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -272,9 +272,8 @@ export const countRecordsToCopy = (
   { lagging }: Survey,
   isIncluded: (one: LaggingReplica) => boolean,
 ): { readonly left?: number } => {
-  const behind = valueOr(lagging, [])
-    .filter(isIncluded)
-    .map((one) => one.behind)
+  if (!lagging.known) return {}
+  const behind = lagging.value.filter(isIncluded).map((one) => one.behind)
   return behind.length === 0 || behind.includes(null) ? {} : { left: sumBy(behind, Number) }
 }
 

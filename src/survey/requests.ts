@@ -8,7 +8,7 @@
 // signal.
 import { KdrError } from '../errors.ts'
 import { type Known, known, unknownAfter, unknownBecause, type ValueSource } from '../model/known.ts'
-import type { Survey, SurveyAspect } from '../model/survey.ts'
+import type { Survey, SurveyAspect, UnfinishedCheck } from '../model/survey.ts'
 import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { getRequestTimeoutReason } from '../ports/platform.ts'
@@ -171,6 +171,15 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly base: Survey | null
   /** The topics whose contents are read. If omitted or null, all are. */
   readonly topics?: readonly string[] | null
+  /** Filled by `noteIfUnread`. */
+  readonly unfinishedChecks: UnfinishedCheck[]
+}
+
+/** Notes a failed read whose result would be an optional field, so that the diagnosis names the open question. */
+export const noteIfUnread = <T>(context: SurveyContext, question: string, result: Known<T>): Known<T> => {
+  // Without a platform there are no logs or disks to read, and the diagnosis says so once.
+  if (!result.known && context.settings.kafkaOnly !== true) context.unfinishedChecks.push({ question, why: result.why })
+  return result
 }
 
 export const unknownNotAsked = (by: string): Known<never> => unknownBecause('not-asked', 'not asked', by)

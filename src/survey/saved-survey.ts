@@ -3,7 +3,7 @@
 // broker, for any number of partitions. The second part of this file finds where logs have diverged since.
 import { compact, sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
-import { type Known, valueOr } from '../model/known.ts'
+import { type Known, valueOrSafeChoice } from '../model/known.ts'
 import { formatPartition, PartitionMap } from '../model/partitions.ts'
 import {
   isLogRecreated,
@@ -127,7 +127,7 @@ const collectSavedSurvey = async (
       ),
       lastTimestamp: latestTimes.map(({ timestamp }) => timestamp ?? null),
     },
-    groups: valueOr(groups, null)?.map(toSavedGroup) ?? null,
+    groups: valueOrSafeChoice(groups, null)?.map(toSavedGroup) ?? null,
     missing: describeGaps(unanswered, listing.complete, groups),
   }
 }

@@ -6,7 +6,7 @@ import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { formatHostPort, isSameAddress, urlToHostPort } from '../model/connection.ts'
 import type { GroupDescription } from '../model/contents.ts'
 import { isKnownAs, isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import type { ClusterNode } from '../model/node.ts'
 import {
   DEFAULT_REGISTRY_TOPIC_AND_GROUP,
   type RegistryIdentity,
@@ -26,6 +26,7 @@ import {
   TOPIC_DENIED_CODE,
 } from './read-schemas.ts'
 import { type RegistrySurveySettings, type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 export const DEFAULT_REGISTRY_SURVEY_SETTINGS: RegistrySurveySettings = {
   urls: [],
@@ -56,7 +57,7 @@ const listEndpoints = (
   { settings }: RegistrySurveyContext,
   nodes: Known<readonly ClusterNode[]>,
 ): readonly RegistryEndpoint[] => {
-  const registryNodes = filterNodesByRole(nodes, 'schema-registry')
+  const registryNodes = listSeenNodes(nodes, 'schema-registry')
   const findNodeAt = (url: string) => registryNodes.find((node) => isListeningAt(node, url)) ?? null
   const configured = settings.urls.map((url) => ({ url, member: findNodeAt(url) }))
   const scheme = settings.urls[0]?.startsWith('https:') === true ? 'https' : 'http'
@@ -231,7 +232,7 @@ const resolveNodeSetting = (
   defaultValue: string,
 ): string => {
   if (kdrValue !== defaultValue) return kdrValue
-  const registries = filterNodesByRole(nodes, 'schema-registry')
+  const registries = listSeenNodes(nodes, 'schema-registry')
   const [nodeValue, ...others] = new Set(
     registries.flatMap(({ configured }) => (configured?.known === true ? (configured.value[key] ?? []) : [])),
   )

@@ -4,8 +4,8 @@
 // misses that timeout may only be in a long garbage collection, or wait for an election of the quorum's leader. kdr
 // then waits for it for the rest of the survey's time, and takes the survey again.
 import { onCode } from '../errors.ts'
-import { isKnownAs, isKnownTrue, isUnknownBecause, valueOr } from '../model/known.ts'
-import { filterNodesByRole, isNodeDown } from '../model/node.ts'
+import { isKnownAs, isKnownTrue, isUnknownBecause, valueOrSafeChoice } from '../model/known.ts'
+import { isNodeDown } from '../model/node.ts'
 import { findNodeByName, mayBeElecting, type Survey } from '../model/survey.ts'
 import type { BrokerPing } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
@@ -13,6 +13,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { SurveyTaker } from './observe.ts'
 import { readKnown } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 /** Access to the same cluster, with requests that may take most of a survey's time. */
 interface SlowAccess extends Pick<ReadPorts, 'clock' | 'kafka'> {
@@ -24,11 +25,11 @@ interface SlowAccess extends Pick<ReadPorts, 'clock' | 'kafka'> {
  * registered. It then takes those that run according to the platform.
  */
 const listSilentEndpoints = ({ brokers, members: nodes }: Survey): readonly string[] => {
-  const all = valueOr(brokers, [])
+  const all = valueOrSafeChoice(brokers, [])
   const silent = all.filter(({ reachable }) => isUnknownBecause(reachable, 'timeout'))
   if (all.some(({ registered, reachable }) => registered.known || isKnownTrue(reachable)))
     return silent.flatMap(({ registered, endpoint }) => (isKnownTrue(registered) ? (endpoint ?? []) : []))
-  return filterNodesByRole(nodes, 'broker')
+  return listSeenNodes(nodes, 'broker')
     .filter(({ name, state }) => isKnownAs(state, 'running') && silent.some(({ member }) => isKnownAs(member, name)))
     .flatMap(({ addresses }) => addresses.slice(0, 1))
 }
@@ -38,7 +39,7 @@ const QUORUM_LEADER = 'quorum leader'
 
 /** Whether ZooKeeper may be in an election: a server is down, and a majority answers without a leader. */
 const mayZooKeeperBeElecting = (now: Survey): boolean => {
-  const view = valueOr(now.coordination, null)
+  const view = valueOrSafeChoice(now.coordination, null)
   if (view?.kind !== 'zookeeper' || isKnownTrue(view.quorum) || !view.majority?.known) return false
   const answering = view.servers.filter(({ member, mode }) => {
     const node = findNodeByName(now, member)

@@ -3,7 +3,7 @@
 // ZooKeeper to which the controller should have reacted.
 import { parseJsonObject } from '../collections.ts'
 import { CONTROLLER_ZNODE } from '../model/formats/zookeeper-data.ts'
-import { isKnownFalse, isKnownTrue, known, valueOr } from '../model/known.ts'
+import { isKnownFalse, isKnownTrue, known } from '../model/known.ts'
 import { formatPartition, type PartitionRow } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -151,17 +151,19 @@ const checkLostBrokers: StallCheck = async (facts) => {
 const STALL_CHECKS = [checkEpoch, checkAnnounced, checkNewBrokers, checkNewTopics, checkLostBrokers]
 
 /**
- * Returns the view of the quorum, with `stalled` set if the controller is proven to have stalled. A check that fails or
- * times out proves nothing.
+ * Returns the view of the quorum, with `stalled` set if the controller is proven to have stalled. If a check fails or
+ * times out, it sets `stallUnread`.
  */
 export const checkControllerActs = async (
   context: SurveyContext,
   { coordination, metadata, zookeeper }: DiscoveryResult,
   brokers: Survey['brokers'],
 ): Promise<Survey['coordination']> => {
-  const [view, zk] = [valueOr(coordination, null), context.ports.coordination]
+  if (!coordination.known) return coordination
+  const [view, zk] = [coordination.value, context.ports.coordination]
   if (view?.kind !== 'zookeeper' || zk === null || zookeeper?.registrations.known !== true) return coordination
-  const controller = valueOr(view.controller, null)
+  if (!view.controller.known) return known({ ...view, stallUnread: view.controller.why }, coordination.by)
+  const controller = view.controller.value
   // During a migration to KRaft, or if ZooKeeper has lost topics (`forgot`), the checks do not apply.
   const isUsual = isKnownFalse(view.migrating) && view.forgot === undefined
   if (context.quick || controller === null || !isUsual || !metadata.known || !brokers.known) return coordination
@@ -191,6 +193,6 @@ export const checkControllerActs = async (
     }
     return null
   })
-  const stalled = valueOr(stallProof, null)
-  return stalled === null ? coordination : known({ ...view, stalled }, coordination.by)
+  if (!stallProof.known) return known({ ...view, stallUnread: stallProof.why }, coordination.by)
+  return stallProof.value === null ? coordination : known({ ...view, stalled: stallProof.value }, coordination.by)
 }

@@ -4,7 +4,7 @@
 import { omitUndefined, unique } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { corruptBatchError, hasValidBatchCrc, walkBatches } from '../model/batches/batch.ts'
-import { type Known, known, valueOr } from '../model/known.ts'
+import { type Known, known, valueOrSafeChoice } from '../model/known.ts'
 import { isCleanerEvent, type ReplicaLogEvent } from '../model/node.ts'
 import { type PartitionRow, parsePartition } from '../model/partitions.ts'
 import type { LaggingReplica, ReplicationThrottle, Survey } from '../model/survey.ts'
@@ -13,7 +13,7 @@ import type { MetadataView, TopicPartition } from '../ports/kafka.ts'
 import type { KafkaBackupReader } from '../ports/kafka-backup.ts'
 import { MIB } from '../units.ts'
 import { readReplicationThrottles, THROTTLE_KEYS } from './replica-details.ts'
-import { readInWave, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 
 // Kafka also logs the names of clients and groups, which may be any text. So an event is matched only from the first
 // character of a message.
@@ -222,10 +222,10 @@ export const listStillLagging = (
   { wants, base }: SurveyContext,
   lagging: Survey['lagging'],
 ): readonly LaggingReplica[] => {
-  if (!wants('stalls')) return []
-  if (base === null) return valueOr(lagging, [])
-  const laggedBefore = new Set(valueOr(base.lagging, []).map(toReplicaKey))
-  return valueOr(lagging, []).filter((each) => laggedBefore.has(toReplicaKey(each)))
+  if (!wants('stalls') || !lagging.known) return []
+  if (base === null) return lagging.value
+  const laggedBefore = new Set(valueOrSafeChoice(base.lagging, []).map(toReplicaKey))
+  return lagging.value.filter((each) => laggedBefore.has(toReplicaKey(each)))
 }
 
 /** Returns a lookup of the lowest rate that throttles a follower (KIP-73). It gives null if none does. */
@@ -257,7 +257,7 @@ export const explainLag = async (
 
   const view = metadata.value
   const previousEnds = new Map(
-    (base === null ? [] : valueOr(base.lagging, [])).map((each) => [toReplicaKey(each), each.end]),
+    (base === null ? [] : valueOrSafeChoice(base.lagging, [])).map((each) => [toReplicaKey(each), each.end]),
   )
   // Damage in the leader's records stops a replica completely, so only replicas that have not moved are checked.
   const unmoved = stalled.filter(
@@ -275,11 +275,14 @@ export const explainLag = async (
       const result = await readInWave(context, 'last', 'Fetch', (signal) =>
         checkLeaderRecords(ports.backup, parsePartition(each.partition), BigInt(each.end ?? 0), signal),
       )
+      noteIfUnread(context, 'whether the records of a leader are damaged', result)
       return [each, result.known && 'damage' in result.value ? result.value.damage : undefined] as const
     }),
   ])
 
-  const findRate = createRateLookup(valueOr(throttles, []))
+  const findRate = createRateLookup(
+    valueOrSafeChoice(noteIfUnread(context, 'whether a throttle holds replicas back', throttles), []),
+  )
   const damages = new Map(leaderChecks)
   const explained = lagging.value.map((each) => {
     const row = view.partitions.find(parsePartition(each.partition))

@@ -2,7 +2,7 @@
 // whether its first record can be fetched. The end of a log says nothing about the records that only the remote store
 // has.
 import { omitUndefined } from '../collections.ts'
-import { type Known, known, valueOr } from '../model/known.ts'
+import { type Known, known, valueOrSafeChoice } from '../model/known.ts'
 import { formatPartition, PartitionMap, type PartitionRow } from '../model/partitions.ts'
 import type { Survey, TieredLog } from '../model/survey.ts'
 import type { KafkaReader, MetadataView } from '../ports/kafka.ts'
@@ -83,7 +83,7 @@ const fetchFirstRecord = (context: SurveyContext, { topic, partition, start }: T
  * cluster are reused.
  */
 const addFirstRecords = async (context: SurveyContext, logs: readonly TieredLog[]): Promise<readonly TieredLog[]> => {
-  const earlier = context.base?.tiered === undefined ? [] : valueOr(context.base.tiered, [])
+  const earlier = context.base?.tiered === undefined ? [] : valueOrSafeChoice(context.base.tiered, [])
   const earlierResults = new PartitionMap(earlier.map((log) => [log, log.firstRecord]))
   const chosen = logs
     .filter(({ isEmpty }) => !isEmpty)

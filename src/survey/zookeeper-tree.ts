@@ -10,11 +10,12 @@ import {
   parseClusterIdZnode,
   parseZooKeeperConnect,
 } from '../model/formats/zookeeper-data.ts'
-import { type Known, unknown, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import { type Known, unknown, valueOrSafeChoice } from '../model/known.ts'
+import type { ClusterNode } from '../model/node.ts'
 import { mapConcurrently, suppressUnhandledRejection } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
 import type { Instant } from '../units.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 
 /** The voting servers, from the ensemble's own configuration. */
 export interface EnsembleVoterConfig {
@@ -38,7 +39,7 @@ export interface ClusterHints {
 }
 
 const listZooKeeperConnects = ({ members }: ClusterHints) =>
-  filterNodesByRole(members, 'broker').flatMap(({ zookeeperConnect }) =>
+  listSeenNodes(members, 'broker').flatMap(({ zookeeperConnect }) =>
     zookeeperConnect === undefined ? [] : [parseZooKeeperConnect(zookeeperConnect)],
   )
 
@@ -50,8 +51,8 @@ const findConfiguredChroot = (hints: ClusterHints): string | null => {
 
 /** The cluster.ids on the brokers' disks. */
 const listClusterIdsOnDisk = ({ members }: ClusterHints): readonly string[] =>
-  filterNodesByRole(members, 'broker').flatMap(({ volumes }) =>
-    volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []),
+  listSeenNodes(members, 'broker').flatMap(({ volumes }) =>
+    volumes.flatMap(({ clusterId }) => valueOrSafeChoice(clusterId, null) ?? []),
   )
 
 /**
@@ -59,7 +60,7 @@ const listClusterIdsOnDisk = ({ members }: ClusterHints): readonly string[] =>
  * use it.
  */
 const isOwnEnsemble = (servers: readonly string[], hints: ClusterHints): boolean => {
-  const own = filterNodesByRole(hints.members, 'zookeeper').flatMap(({ addresses }) => addresses)
+  const own = listSeenNodes(hints.members, 'zookeeper').flatMap(({ addresses }) => addresses)
   const used = listZooKeeperConnects(hints).flatMap((connect) => connect.servers)
   return servers.some((server) => own.includes(server) || used.includes(server))
 }

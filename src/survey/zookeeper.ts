@@ -3,8 +3,8 @@
 // or follows. `ruok` would only prove that a process runs.
 import { unique } from '../collections.ts'
 import { parseZooKeeperConnect } from '../model/formats/zookeeper-data.ts'
-import { isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
+import { isKnownTrue, type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../model/known.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
   countConfiguredVoters,
   countMajority,
@@ -15,6 +15,7 @@ import {
 import type { ZooKeeperReader } from '../ports/services.ts'
 import type { Millis } from '../units.ts'
 import { type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
+import { listSeenNodes } from './seen-nodes.ts'
 import {
   type ClusterHints,
   type EnsembleVoterConfig,
@@ -57,7 +58,7 @@ const stripPort = (address: string): string => address.slice(0, address.lastInde
  * one node has that host.
  */
 const findZooKeeperNode = (address: string, nodes: Known<readonly ClusterNode[]>): ClusterNode | undefined => {
-  const zookeeperNodes = filterNodesByRole(nodes, 'zookeeper')
+  const zookeeperNodes = listSeenNodes(nodes, 'zookeeper')
   const exact = zookeeperNodes.find(({ addresses }) => addresses.includes(address))
   if (exact !== undefined) return exact
   const [sameHost, ...otherSameHost] = zookeeperNodes.filter(({ addresses }) =>
@@ -239,7 +240,7 @@ export const buildZooKeeperView = (
   }
 }
 
-const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
+const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOrSafeChoice(workload, null)?.name ?? null
 
 /**
  * Lists the addresses of the other servers in the same StatefulSet, on the configured port. A user may configure only
@@ -273,14 +274,14 @@ export const resolveZooKeeperAddresses = (
   configured: readonly string[],
   nodes: Known<readonly ClusterNode[]>,
 ): readonly string[] => {
-  const servers = filterNodesByRole(nodes, 'zookeeper')
+  const servers = listSeenNodes(nodes, 'zookeeper')
   const nodeAddresses = servers.flatMap(({ addresses }) => addresses.slice(0, 1))
   const configuredNodes = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
   if (configuredNodes.length > 0) return [...configured, ...listPeerAddresses(configuredNodes, servers, configured)]
   if (nodeAddresses.length > 0) return nodeAddresses
   if (configured.length > 0) return configured
   return unique(
-    valueOr(nodes, []).flatMap(({ zookeeperConnect }) =>
+    valueOrSafeChoice(nodes, []).flatMap(({ zookeeperConnect }) =>
       zookeeperConnect === undefined ? [] : parseZooKeeperConnect(zookeeperConnect).servers,
     ),
   )

@@ -9,8 +9,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { hasFacts } from '../../model/facts.ts'
-import { isKnownFalse, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import {
   formatPartition,
   getEffectiveMinIsr,
@@ -19,7 +18,7 @@ import {
   type PartitionTable,
   parsePartition,
 } from '../../model/partitions.ts'
-import { listPartitionRows, listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
+import type { OpenTransaction, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listFailedLogDirs } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
@@ -86,8 +85,8 @@ const adviseRestart = (
  * Finds brokers that do not answer at their advertised address, which clients connect to. Such a broker still fetches
  * from the others, so it stays in every ISR.
  */
-const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
-  const misadvertised = valueOr(survey.brokers, []).filter(isMisadvertised)
+const checkAdvertisedAddresses = (survey: SurveyWith<'brokers'>): RuleResult => {
+  const misadvertised = survey.brokers.value.filter(isMisadvertised)
   const ids = misadvertised.map(({ id }) => id)
   if (misadvertised.length > 0) {
     const ledCount = survey.partitions.known
@@ -105,7 +104,7 @@ const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
     }
   }
 
-  const unreadable = valueOr(survey.brokers, []).find(({ advertised }) => advertised?.known === false)
+  const unreadable = survey.brokers.value.find(({ advertised }) => advertised?.known === false)
   if (unreadable?.advertised?.known === false)
     return ruleUnknown(`whether clients reach broker ${unreadable.id}: ${unreadable.advertised.why}`)
   return ruleExcluded(AT_RISK, 'every broker answers at its advertised address', survey.brokers.by)
@@ -118,7 +117,8 @@ type BrokerLogDir = ReturnType<typeof listFailedLogDirs>[number] & { readonly id
  * first, because followers can only catch up once their partition has a leader.
  */
 const sortByWaitingPartitions = (survey: Survey, brokers: readonly number[]): readonly number[] => {
-  const offline = listPartitionRows(survey).filter(({ leader }) => leader < 0)
+  if (!hasFacts(survey, 'partitions')) return sortIds(brokers)
+  const offline = listAllPartitions(survey).filter(({ leader }) => leader < 0)
   const countWaiting = (id: number) => offline.filter((row) => listElectableReplicas(row)?.includes(id)).length
   return brokers.toSorted((a, b) => countWaiting(b) - countWaiting(a) || a - b)
 }
@@ -153,13 +153,11 @@ const diagnoseFailedLogDirs = (survey: Survey, failed: readonly BrokerLogDir[]):
   }
 }
 
-const checkFailedLogDirs = (survey: Survey): RuleResult => {
-  const failed = listSurveyedBrokerIds(survey).flatMap((id) =>
-    listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })),
-  )
+const checkFailedLogDirs = (survey: SurveyWith<'brokers'>): RuleResult => {
+  const failed = listAllBrokerIds(survey).flatMap((id) => listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })))
   if (failed.length > 0) return diagnoseFailedLogDirs(survey, failed)
   if (findLack(survey, 'logDirs') !== null) return RULE_NOT_APPLICABLE
-  const unreadable = valueOr(survey.brokers, []).find(({ logDirs }) => !logDirs.known)
+  const unreadable = survey.brokers.value.find(({ logDirs }) => !logDirs.known)
   if (unreadable?.logDirs.known === false)
     return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
   return ruleExcluded(AT_RISK, 'no log directory has failed', 'DescribeLogDirs')
@@ -346,7 +344,9 @@ const checkOperator = (survey: Survey): RuleResult => {
       advise`unless that run still works, end its pause: ${shellLine(commands.unpause)}`,
     )
 
-  const problem = isKnownFalse(isRunning) ? findOperatorProblem(survey, 'pods') : null
+  if (!isRunning.known)
+    return { ...RULE_NOT_APPLICABLE, stillUnknown: `whether the operator of ${operator.name} runs: ${isRunning.why}` }
+  const problem = isRunning.value ? null : findOperatorProblem(survey, 'pods')
   return problem === null || listUncreatedNodes(survey).length > 0
     ? RULE_NOT_APPLICABLE
     : buildMatch(problem, advise`start the operator: ${shellLine(commands.restart)}`)
@@ -382,11 +382,17 @@ export const clientsAtRiskRule: DiagnosisTableRule = {
   scenario: null,
   instead: LAG_ADVICE,
   doNot: [KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION],
-  evaluate: (facts) => {
+  evaluate: ({ survey, status }) => {
+    if (!hasFacts(survey, 'brokers')) return ruleUnknown(explainUnread(survey, 'brokers').unknown)
     // While a broker is down, its own rule reports the cause.
-    if ([...facts.status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
-    const answers = RISK_CHECKS.map((check) => check(facts.survey))
+    if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
+    const answers = RISK_CHECKS.map((check) => check(survey))
     const deciding = answers.find((answer) => answer.holds === true) ?? answers.find((answer) => answer.holds === null)
-    return deciding ?? { ...RULE_NOT_APPLICABLE, evidence: answers.flatMap(({ evidence }) => evidence) }
+    return {
+      ...(deciding ?? { ...RULE_NOT_APPLICABLE, evidence: answers.flatMap(({ evidence }) => evidence) }),
+      stillUnknown: answers.flatMap(({ holds, because, stillUnknown = [] }) =>
+        holds === null ? because : stillUnknown,
+      ),
+    }
   },
 }

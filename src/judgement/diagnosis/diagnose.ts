@@ -8,7 +8,14 @@
 // The diagnosis then gets further details: full disks, repairs by hand, failing starts and the Kubernetes operator.
 
 import { compact } from '../../collections.ts'
-import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
+import {
+  advise,
+  adviseLongerTimeout,
+  joinAdvice,
+  type Message,
+  spellCommands,
+  uniqueMessages,
+} from '../../model/advice.ts'
 import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import {
@@ -39,13 +46,25 @@ import {
   ruleUnknown,
 } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
-import { adviseOnMigration, buildUnknownDiagnosis, explainDenial, findUndiagnosableReason } from './unknown.ts'
+import {
+  adviseOnMigration,
+  buildUnknownDiagnosis,
+  explainDenial,
+  findControllerDoubt,
+  findUndiagnosableReason,
+} from './unknown.ts'
 
 const describeHealthy = (survey: Survey, brokers: number, partitions: number): string => {
   const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
   const replicas = partitions === 0 ? 'there are no partitions yet' : 'every ISR is complete'
   return `${up}, ${isQuorumHidden(survey) ? '' : 'with a quorum, '}and ${replicas}`
 }
+
+/** Adds the open questions to an `unknown` diagnosis, except for the one that is its reason. */
+const addOtherQuestions = (diagnosis: Diagnosis, reason: Message, questions: readonly Message[]): Diagnosis => ({
+  ...diagnosis,
+  notSeen: [...diagnosis.notSeen, ...uniqueMessages([reason, ...questions]).slice(1)],
+})
 
 /**
  * Builds the diagnosis when no rule holds. That alone is not good news: for `healthy`, every broker must have been seen
@@ -62,6 +81,12 @@ const buildHealthyDiagnosis = (
   if (notUp !== undefined) return buildUnknownDiagnosis(`not known: ${notUp.because}`, facts, counterEvidence)
   if (!partitions.known)
     return buildUnknownDiagnosis(`not known: the partitions: ${partitions.why}`, facts, counterEvidence)
+
+  const doubt = findControllerDoubt(facts.survey)
+  if (doubt !== null) {
+    const diagnosis = buildUnknownDiagnosis(`not known: ${doubt}`, facts, counterEvidence)
+    return { ...addOtherQuestions(diagnosis, doubt, notSeen), instead: adviseLongerTimeout() }
+  }
 
   const evidence = toEvidence(statuses.length, 'broker')
   if (evidence === null)
@@ -165,7 +190,11 @@ const createRuleMatcher =
       const doubt = advise`not known: ${answer.because}`
       if (answer.holds === null) {
         const clues = [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)]
-        const unknownDiagnosis = buildUnknownDiagnosis(doubt, facts, clues)
+        const unknownDiagnosis = addOtherQuestions(
+          buildUnknownDiagnosis(doubt, facts, clues),
+          answer.because,
+          listOpenQuestions(evaluated, survey),
+        )
         return explainDenial({ ...unknownDiagnosis, instead: answer.advice ?? unknownDiagnosis.instead }, survey)
       }
       counterEvidence.push(...answer.evidence)
@@ -178,7 +207,7 @@ const createRuleMatcher =
           counterEvidence,
         )
     }
-    return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated))
+    return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated, survey))
   }
 
 /**

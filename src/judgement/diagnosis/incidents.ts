@@ -19,6 +19,7 @@ import { sortIds } from '../findings.ts'
 import { adviseOnForeignKraft, adviseRebuildOnNewDisks, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
 import { type DiagnosisFacts, type DiagnosisTableRule, nameDiagnosedBroker, type RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
+import { listUnfinishedChecks } from './unknown.ts'
 import { RESTORE_METADATA_FIRST } from './warnings.ts'
 
 const adviseOnLostZooKeeper = (): Message =>
@@ -103,10 +104,15 @@ const deferToQuorumRecovery = (incidents: readonly Incident[], survey: Survey): 
   return incidents.map((each) => (waits(each) ? { ...each, next: [], instead, consequenceOf: quorum.verdict } : each))
 }
 
-/** Lists everything that the rules could not find out. */
-export const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly Message[] =>
+/** Lists everything that the rules and the survey could not find out. */
+export const listOpenQuestions = (evaluated: readonly EvaluatedRule[], survey: Survey): readonly Message[] =>
   uniqueMessages(
-    compact(evaluated.map(({ answer: { holds, because, stillUnknown } }) => (holds === null ? because : stillUnknown))),
+    compact([
+      ...evaluated.flatMap(({ answer: { holds, because, stillUnknown } }) =>
+        [holds === null && because, stillUnknown].flat(),
+      ),
+      ...listUnfinishedChecks(survey),
+    ]),
   )
 
 /**
@@ -175,7 +181,7 @@ export const buildProblemDiagnosis = (
     })),
     mainLayer: main.layer,
     ...omitUndefined({ unfinishedRestore: match.answer.unfinishedRestore }),
-    notSeen: listOpenQuestions(evaluated),
+    notSeen: listOpenQuestions(evaluated, survey),
     doNot: listWarnings([match, ...rulePerLayer], facts),
     next: firstToRecover?.next ?? [],
     instead: main.instead,

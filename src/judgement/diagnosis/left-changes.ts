@@ -2,7 +2,7 @@
 // marks the platform's objects when it changes them. So this also finds the changes of a run on another machine.
 
 import { formatManageCommand, listUnmanagedTopics } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { describePause, findOperator, listHeldNodes } from '../operator.ts'
@@ -15,7 +15,7 @@ export interface LeftChange {
 
 /** Finds the topics that a restore has taken out of a Kubernetes topic operator's control, and not handed back. */
 const listUnmanagedByKdr = ({ declarations }: Survey): readonly LeftChange[] => {
-  const declared = declarations === undefined ? null : valueOr(declarations, null)
+  const declared = declarations === undefined ? null : valueForDisplay(declarations, null)
   const topics = declared === null ? [] : listUnmanagedTopics(declared)
   if (declared === null || topics.length === 0) return []
   const what =

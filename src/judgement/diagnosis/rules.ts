@@ -6,8 +6,8 @@ import { groupBy } from '../../collections.ts'
 import { advise, asNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Evidence } from '../../model/evidence.ts'
-import { isKnownFalse, isKnownTrue, type ValueSource, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { isKnownFalse, isKnownTrue, type ValueSource, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
 import {
@@ -15,8 +15,6 @@ import {
   type DiagnosisClue,
   findBrokerById,
   listIdlessStoppedNodes,
-  listPartitionRows,
-  listSurveyedBrokerIds,
   listUnmatchedBrokerNodes,
   type ProblemVerdict,
   type Survey,
@@ -74,8 +72,8 @@ export interface RuleResult {
   readonly holds: boolean | null
   readonly because: Message
   readonly evidence: readonly DiagnosisClue[]
-  /** What remains unknown although the rule does not hold. */
-  readonly stillUnknown?: Message
+  /** What remains unknown apart from this answer. */
+  readonly stillUnknown?: Message | readonly Message[]
   /** What was examined to exclude the problem, for a check that reports it as PASS. Null if there was nothing. */
   readonly examined?: Evidence | null
   /** The brokers that the answer is about. */
@@ -164,7 +162,8 @@ export interface DiagnosisFacts {
 
 /** Computes the facts that all rules share, such as the status of each broker. */
 export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): DiagnosisFacts => {
-  const ids = listSurveyedBrokerIds(survey)
+  // Without the brokers or the nodes, the diagnosis is `unknown` before any rule reads these lists.
+  const ids = valueOrSafeChoice(survey.brokers, []).map(({ id }) => id)
   return {
     survey,
     context,
@@ -173,7 +172,9 @@ export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): 
     nodeless: ids.filter((id) => isBrokerWithoutNode(survey, id)),
     nodesWithoutId: listUnmatchedBrokerNodes(survey),
     uninspectedNodes: listNames(
-      filterNodesByRole(survey.members, 'broker').filter((node) => !node.id.known && hasUninspectedDisks(node)),
+      valueOrSafeChoice(survey.members, []).filter(
+        (node) => node.roles.includes('broker') && !node.id.known && hasUninspectedDisks(node),
+      ),
     ),
   }
 }
@@ -211,9 +212,9 @@ export const toCheckOutcome = ({ holds: isBroken, because, examined = null }: Ru
 export const isQuorumLost = ({ coordination }: Survey): boolean =>
   coordination.known && isKnownFalse(coordination.value.quorum)
 
-/** Whether any broker answers. This also works without a quorum, where no broker counts as up. */
+/** Whether a broker is seen to answer. This also works without a quorum, where no broker counts as up. */
 export const doesBrokerAnswer = ({ brokers }: Survey): boolean =>
-  valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
+  brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable))
 
 /** Whether the partition refuses writes with acks=all. */
 export const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean => {
@@ -225,7 +226,7 @@ export const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean
 export const isKafkaUnusable = (survey: Survey): boolean => {
   const { partitions } = survey
   if (!partitions.known) return !doesBrokerAnswer(survey)
-  return listPartitionRows(survey).some((row) => refusesWrites(partitions.value, row))
+  return [...partitions.value.rows()].some((row) => refusesWrites(partitions.value, row))
 }
 
 /** False only if every volume of the node is proven lost or empty. */
@@ -340,8 +341,8 @@ export const describeNodelessBrokers = (ids: readonly number[]): string =>
 
 /** Names the Kubernetes operator that creates the broker pods. If a pod is missing, it may be the cause. */
 const findPodOperator = (survey: Survey): string | null =>
-  filterNodesByRole(survey.members, 'broker').flatMap(({ owner }) =>
-    owner.known && owner.value?.reconciles === 'restart' ? [owner.value.name] : [],
+  valueForDisplay(survey.members, []).flatMap(({ owner, roles }) =>
+    roles.includes('broker') && owner.known && owner.value?.reconciles === 'restart' ? [owner.value.name] : [],
   )[0] ?? null
 
 /**

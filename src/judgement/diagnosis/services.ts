@@ -4,7 +4,8 @@
 
 import { compact, unique } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import type { Connector, ConnectWorker } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated, listNames } from '../findings.ts'
@@ -82,8 +83,8 @@ export const connectFailureRule: DiagnosisTableRule = {
   doNot: [KEEP_CONNECT_WORKERS],
   lacksKafka: isKafkaUnusable,
   evaluate: ({ survey }) => {
-    const nodes = filterNodesByRole(survey.members, 'connect')
-    if (!survey.members.known) return ruleUnknown('whether Connect is expected')
+    if (!hasFacts(survey, 'members')) return ruleUnknown('whether Connect is expected')
+    const nodes = listNodesWithRole(survey, 'connect')
     if (!survey.connect.known) return ruleUnknown(`Connect: ${survey.connect.why}`)
     const workers = survey.connect.value
     if (workers === null) return ruleExcluded('connect', 'kdr is not configured to check Connect', survey.connect.by)
@@ -118,9 +119,9 @@ export const applicationFailureRule: DiagnosisTableRule = {
   doNot: [NO_APPLICATION_RESTART],
   lacksKafka: isKafkaUnusable,
   evaluate: ({ survey }) => {
-    if (!survey.members.known) return ruleUnknown('the applications')
+    if (!hasFacts(survey, 'members')) return ruleUnknown('the applications')
 
-    const all = filterNodesByRole(survey.members, 'service')
+    const all = listNodesWithRole(survey, 'service')
     // A compose file may have many services that this machine never runs.
     const absent = all.filter((node) => isWaitingFor(node, 'NoContainer'))
     const nodes = all.filter((node) => !absent.includes(node))

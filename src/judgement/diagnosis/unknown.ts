@@ -1,10 +1,12 @@
 // Builds the diagnosis `unknown`, which says why kdr cannot judge a cluster, and how to make the missing information
 // readable.
 
+import { compact, groupBy } from '../../collections.ts'
 import { adviseLogin } from '../../model/acl-advice.ts'
 import { advise, adviseDoctor, adviseLongerTimeout, kdr, type Message, spellCommands } from '../../model/advice.ts'
-import { isUnknownBecause } from '../../model/known.ts'
+import { isKnownTrue, isUnknownBecause } from '../../model/known.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
+import { getZooKeeperView } from '../survey-views.ts'
 import { findUnknownRoles, formatRolesHint } from '../unknown-roles.ts'
 import type { DiagnosisFacts } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
@@ -134,4 +136,24 @@ export const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: Diagnos
   )
     return 'nothing to judge by: kdr found no broker'
   return survey.members.known ? null : `kdr could not list the nodes: ${survey.members.why}`
+}
+
+/** Names the check for a stalled controller if it did not finish. Such a controller shows in no other fact. */
+export const findControllerDoubt = (survey: Survey): string | null => {
+  const why = getZooKeeperView(survey)?.stallUnread
+  return why === undefined ? null : `whether the controller still acts: ${why}`
+}
+
+/** Lists the checks that the survey could not finish, each once with its first reason. */
+export const listUnfinishedChecks = (survey: Survey): readonly string[] => {
+  const view = getZooKeeperView(survey)
+  const byQuestion = groupBy(survey.unfinishedChecks ?? [], ({ question }) => question)
+  return compact([
+    findControllerDoubt(survey),
+    view !== null &&
+      isKnownTrue(view.quorum) &&
+      !view.clusterId.known &&
+      `whether ZooKeeper has the metadata of this cluster: ${view.clusterId.why}`,
+    ...[...byQuestion].map(([question, [first]]) => `${question}: ${first?.why}`),
+  ])
 }

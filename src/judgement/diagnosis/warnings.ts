@@ -1,10 +1,12 @@
 // The warnings of a diagnosis, which tell the operator what not to do in an incident. Most have a condition, `holds`,
 // and are shown only if it is true of the cluster. A warning that does not apply, such as one about brokers that no
 // longer run, would make the operator doubt the others. `test/simulated/warning-facts.ts` checks each one.
-import { isKnownTrue, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown } from '../../model/node.ts'
-import type { PartitionRow } from '../../model/partitions.ts'
-import { findBrokerNode, listPartitionRows, type Survey } from '../../model/survey.ts'
+
+import { hasFacts, listAllPartitions, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { isKnownTrue, valueForDisplay } from '../../model/known.ts'
+import { type ClusterNode, isNodeDown } from '../../model/node.ts'
+import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { getQuorumRole } from '../quorum/status.ts'
 import {
   findDependencyProblem,
@@ -17,21 +19,22 @@ import { type DiagnosisFacts, type DiagnosisWarning, doesBrokerAnswer, isKafkaUn
 const isUp = ({ status }: DiagnosisFacts, id: number): boolean => status.get(id)?.status === 'up'
 
 const mayBrokersHaveData = ({ survey }: DiagnosisFacts): boolean =>
-  filterNodesByRole(survey.members, 'broker').some(mayHaveData)
+  !hasFacts(survey, 'members') || listNodesWithRole(survey, 'broker').some(mayHaveData)
 
 const mayHavePartitions = ({ volumes }: ClusterNode): boolean =>
   volumes.length === 0 || volumes.some(({ state, partitionFolders }) => !state.known || partitionFolders !== undefined)
 
 /** Whether no broker answers, and a disk may have records. This is used if kdr could not read the partitions. */
 const mayHaveOfflineRecords = (survey: Survey): boolean =>
-  !doesBrokerAnswer(survey) && filterNodesByRole(survey.members, 'broker').some(mayHavePartitions)
+  !doesBrokerAnswer(survey) &&
+  (!hasFacts(survey, 'members') || listNodesWithRole(survey, 'broker').some(mayHavePartitions))
 
 /**
  * Lists the partitions without a serving in-sync replica. The ISR decides, since Metadata may still name a dead leader.
  */
-const listOfflinePartitions = (facts: DiagnosisFacts): readonly PartitionRow[] => {
+const listOfflinePartitions = (facts: DiagnosisFacts, table: PartitionTable): readonly PartitionRow[] => {
   const mayServe = (id: number): boolean => isUp(facts, id) || facts.status.get(id)?.status === 'unknown'
-  return listPartitionRows(facts.survey).filter(({ isr }) => !isr.some(mayServe))
+  return [...table.rows()].filter(({ isr }) => !isr.some(mayServe))
 }
 
 /**
@@ -49,10 +52,12 @@ export const KEEP_OTHER_BROKERS: DiagnosisWarning = {
 export const KEEP_IN_SYNC_BROKERS: DiagnosisWarning = {
   text: 'do not stop or restart brokers that serve: they have the in-sync replicas that are left',
   holds: (facts) =>
-    listPartitionRows(facts.survey).some(({ isr, replicas }) => {
-      const servingInSync = isr.filter((id) => isUp(facts, id)).length
-      return servingInSync > 0 && servingInSync < replicas.length
-    }),
+    !hasFacts(facts.survey, 'partitions')
+      ? facts.ids.some((id) => isUp(facts, id))
+      : listAllPartitions(facts.survey).some(({ isr, replicas }) => {
+          const servingInSync = isr.filter((id) => isUp(facts, id)).length
+          return servingInSync > 0 && servingInSync < replicas.length
+        }),
 }
 
 export const KEEP_FAILED_DISKS: DiagnosisWarning = {
@@ -64,7 +69,9 @@ export const KEEP_FAILED_DISKS: DiagnosisWarning = {
       return node === undefined || mayHaveData(node)
     })
     if (!survey.partitions.known) return mayHaveOfflineRecords(survey)
-    return listOfflinePartitions(facts).some(({ replicas }) => replicas.some((id) => mayHaveDisks.includes(id)))
+    return listOfflinePartitions(facts, survey.partitions.value).some(({ replicas }) =>
+      replicas.some((id) => mayHaveDisks.includes(id)),
+    )
   },
 }
 
@@ -72,13 +79,15 @@ export const NO_UNCLEAN_ELECTION: DiagnosisWarning = {
   text: 'do not switch on unclean leader election: a replica that lacks records could become leader',
   holds: (facts) =>
     facts.survey.partitions.known
-      ? listOfflinePartitions(facts).some(hasStaleReplica)
+      ? listOfflinePartitions(facts, facts.survey.partitions.value).some(hasStaleReplica)
       : mayHaveOfflineRecords(facts.survey) && facts.ids.length + facts.uninspectedNodes.length > 1,
 }
 
 export const NO_PREFERRED_ELECTION: DiagnosisWarning = {
   text: 'do not elect preferred leaders before the repair: this broker would lead partitions',
-  holds: ({ survey }, brokers) => listPartitionRows(survey).some(({ replicas }) => brokers.includes(replicas[0] ?? -1)),
+  holds: ({ survey }, brokers) =>
+    !hasFacts(survey, 'partitions') ||
+    listAllPartitions(survey).some(({ replicas }) => brokers.includes(replicas[0] ?? -1)),
 }
 
 export const NO_USELESS_RESTART: DiagnosisWarning = { text: 'do not restart brokers: a restart does not repair this' }
@@ -97,8 +106,8 @@ export const KEEP_FILES_OF_RUNNING_BROKERS: DiagnosisWarning = {
 
 // Warnings about the quorum.
 
-const listQuorumNodes = ({ members: nodes, coordination }: Survey): readonly ClusterNode[] =>
-  coordination.known ? filterNodesByRole(nodes, getQuorumRole(coordination.value)) : []
+const listQuorumNodes = (survey: SurveyWith<'members' | 'coordination'>): readonly ClusterNode[] =>
+  listNodesWithRole(survey, getQuorumRole(survey.coordination.value))
 
 export const KEEP_BROKERS_RUNNING: DiagnosisWarning = {
   text: 'do not stop or restart brokers that still answer: they cannot start again without their quorum',
@@ -108,6 +117,7 @@ export const KEEP_BROKERS_RUNNING: DiagnosisWarning = {
 export const NO_EMPTY_QUORUM: DiagnosisWarning = {
   text: 'do not start the empty nodes of the quorum: they would elect each other, without the metadata',
   holds: (facts) => {
+    if (!hasFacts(facts.survey, 'members', 'coordination')) return true
     const nodes = listQuorumNodes(facts.survey)
     const empty = nodes.filter((node) => !mayHaveData(node))
     const isAnythingLeft = empty.length < nodes.length || mayBrokersHaveData(facts)
@@ -117,7 +127,7 @@ export const NO_EMPTY_QUORUM: DiagnosisWarning = {
 
 export const KEEP_QUORUM_DISKS: DiagnosisWarning = {
   text: 'do not delete or empty a disk of the quorum: it may have the last copy of the metadata',
-  holds: ({ survey }) => listQuorumNodes(survey).some(mayHaveData),
+  holds: ({ survey }) => !hasFacts(survey, 'members', 'coordination') || listQuorumNodes(survey).some(mayHaveData),
 }
 
 export const DISTRUST_METADATA: DiagnosisWarning = {
@@ -176,7 +186,7 @@ export const KEEP_SCHEMAS_TOPIC: DiagnosisWarning = {
   text: 'do not delete or recreate the topic of the registry: it stores the schemas',
   holds: (facts) => {
     const view = getRegistryView(facts.survey)
-    const rows = view === null ? undefined : valueOr(facts.survey.partitions, null)?.rowsOf(view.topic)
+    const rows = view === null ? undefined : valueForDisplay(facts.survey.partitions, null)?.rowsOf(view.topic)
     const isServed = [...(rows ?? [])].some(({ leader }) => isUp(facts, leader))
     return isServed && view?.standalone !== true && findDependencyProblem(facts.survey) === null
   },
@@ -184,7 +194,7 @@ export const KEEP_SCHEMAS_TOPIC: DiagnosisWarning = {
 
 export const KEEP_CONNECT_WORKERS: DiagnosisWarning = {
   text: 'do not restart Connect workers that answer: every restart moves their tasks',
-  holds: ({ survey }) => valueOr(survey.connect, null)?.some(({ connectors }) => connectors.known) === true,
+  holds: ({ survey }) => valueForDisplay(survey.connect, null)?.some(({ connectors }) => connectors.known) === true,
 }
 
 export const NO_APPLICATION_RESTART: DiagnosisWarning = {

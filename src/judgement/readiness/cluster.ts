@@ -6,7 +6,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { isKnownTrue, type Known, mapKnown, valueOr } from '../../model/known.ts'
+import { isKnownTrue, type Known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import {
   getEffectiveMinIsr,
   isProbeTopic,
@@ -14,7 +14,7 @@ import {
   type PartitionTable,
   type TopicInfo,
 } from '../../model/partitions.ts'
-import { listSurveyedBrokerIds, nameVerdict } from '../../model/survey.ts'
+import { nameVerdict, type SurveyedBroker } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
 import { isBrokerCordoned, placeReplica } from '../plans/reassignment.ts'
@@ -60,18 +60,17 @@ const formatAlterTopic = ({ commands }: ReadinessFacts, topic: string, setting: 
 
 /** Returns how many replicas a partition should have: the limit, capped at the number of brokers, but at least two. */
 const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number =>
-  Math.max(2, Math.min(limits.replicas, listSurveyedBrokerIds(survey).length))
+  Math.max(2, Math.min(limits.replicas, survey.brokers.known ? survey.brokers.value.length : limits.replicas))
 
 /**
  * Returns a function that extends a partition's replicas to `required`. It prefers brokers of other racks, and then
  * those with the fewest replicas.
  */
 const createReplicaAssigner = (
-  { survey }: ReadinessFacts,
+  brokers: readonly SurveyedBroker[],
   table: PartitionTable,
   required: number,
 ): ((row: PartitionRow) => readonly number[]) => {
-  const brokers = valueOr(survey.brokers, [])
   const racks = new Map(brokers.map(({ id, rack }) => [id, rack]))
   const load = new Map(brokers.map(({ id }) => [id, 0]))
   for (const { replicas } of table.rows()) for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1)
@@ -93,6 +92,8 @@ const checkReplicationFactor = (
   table: PartitionTable,
   isExamined: (topic: TopicInfo) => boolean,
 ): ReadinessAnswer => {
+  const { brokers } = facts.survey
+  if (!brokers.known) return unknownReadiness(brokers.why)
   const required = getRequiredReplicas(facts)
   const topics = new Set(listNonProbeTopics(table).flatMap((topic) => (isExamined(topic) ? [topic.name] : [])))
   const withTooFewReplicas = Array.from(table.rows()).filter(
@@ -109,10 +110,10 @@ const checkReplicationFactor = (
         'if that disk is lost, the records are lost'
       : `${plural(withTooFewReplicas.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(withTooFewReplicas)}: ` +
         'during a restart, only one is left'
-  if (listSurveyedBrokerIds(facts.survey).length < 2)
+  if (brokers.value.length < 2)
     return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
 
-  const assign = createReplicaAssigner(facts, table, required)
+  const assign = createReplicaAssigner(brokers.value, table, required)
   const partitions = withTooFewReplicas
     .slice(0, MAX_ITEMS_PER_COMMAND)
     .map((row) => ({ topic: row.topic, partition: row.partition, replicas: assign(row) }))
@@ -313,7 +314,7 @@ const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer =
     return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')
 
   // A throttle needs both a list of replicas and a rate.
-  const isInEffect = new Set(valueOr(survey.throttles, []).map(({ type }) => type)).size > 1
+  const isInEffect = new Set(survey.throttles.value.map(({ type }) => type)).size > 1
   const effect = isInEffect ? 'after a failure, replicas catch up slowly or never' : 'it may hold replicas back later'
 
   return failReadiness(
@@ -340,7 +341,7 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
 
   // The replication factor of an internal topic matters only until that topic exists. After that, the check
   // `internal-topics` judges it.
-  const existing = new Set(survey.partitions.known ? survey.partitions.value.topics.map(({ name }) => name) : [])
+  const existing = new Set(valueOrSafeChoice(survey.partitions, null)?.topics.map(({ name }) => name))
   const relevantKeys = REPLICATION_DEFAULT_KEYS.filter(
     (key) =>
       !(key.startsWith('offsets.') && existing.has('__consumer_offsets')) &&

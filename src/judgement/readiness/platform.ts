@@ -10,14 +10,9 @@ import { compact, groupBy } from '../../collections.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownAs, type Known, known, mapKnown, valueOr } from '../../model/known.ts'
-import {
-  type ClusterNode,
-  filterNodesByRole,
-  type NodePrecautions,
-  type NodeRole,
-  type NodeVolume,
-} from '../../model/node.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { isKnownAs, type Known, known, mapKnown } from '../../model/known.ts'
+import type { ClusterNode, NodePrecautions, NodeRole, NodeVolume } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
@@ -67,8 +62,8 @@ const failWithRemedy = (
 
 /** Groups the nodes of one role by machine, and returns the groups that have more than one node. */
 const groupBySharedMachine = (nodes: readonly ClusterNode[], role: NodeRole): readonly (readonly ClusterNode[])[] => {
-  const placed = nodes.filter(({ roles, machine }) => roles.includes(role) && valueOr(machine, null) !== null)
-  return [...groupBy(placed, ({ machine }) => valueOr(machine, null)).values()].filter(
+  const placed = nodes.filter(({ roles, machine }) => roles.includes(role) && machine.known && machine.value !== null)
+  return [...groupBy(placed, ({ machine }) => machine.known && machine.value).values()].filter(
     (onMachine) => onMachine.length > 1,
   )
 }
@@ -229,8 +224,9 @@ const buildNodeSettingCheck =
     const { precautions, survey } = facts
     if (precautions === null) return null
     if (!precautions.known) return unknownReadiness(precautions.why)
+    if (!hasFacts(survey, 'members')) return unknownReadiness(explainUnread(survey, 'members').unknown)
 
-    const brokers = listNames(filterNodesByRole(survey.members, 'broker'))
+    const brokers = listNames(listNodesWithRole(survey, 'broker'))
     const nodes = precautions.value.filter(({ member }) => brokersOnly !== true || brokers.includes(member))
     const examined = nodes.flatMap((node) => compact([read(node)]).map((setting) => ({ node, setting })))
     const problems = examined.flatMap(({ node, setting }) => {

@@ -12,10 +12,12 @@
 // failure, kdr checks on the cluster whether an open intent has taken effect, and never repeats it blindly.
 import { errorText } from '../errors.ts'
 import { advise, spellCommands } from '../model/advice.ts'
+import { explainUnread } from '../model/facts.ts'
 import type { OwnStep } from '../model/own-steps.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
+import { askAgain } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
 import {
@@ -31,6 +33,7 @@ import {
   withLoginFailure,
   wrapStepError,
 } from './outcome.ts'
+import { continueIfAllowed } from './step/facts.ts'
 import {
   type ChoicePart,
   type ForEachPart,
@@ -38,6 +41,7 @@ import {
   isHarmlessEffect,
   isWriteStep,
   type Step,
+  type StepResolution,
   type WriteStep,
 } from './step.ts'
 import {
@@ -102,11 +106,25 @@ export const createLiveInterpreter = (
   }
 }
 
-/** Takes a fresh survey if the part asks for one, or if there is none yet. Otherwise returns the last survey. */
+/**
+ * Takes a fresh survey if the part asks for one, or if there is none yet. Otherwise returns the last survey. Ends the
+ * run if a fact that the part needs stays unread.
+ */
 const surveyIfNeeded = async (
-  { surveyMemory, world }: RunContext,
-  { readsSurvey }: ForEachPart | ChoicePart,
-): Promise<Survey> => (readsSurvey !== true && surveyMemory.last !== null ? surveyMemory.last : world.survey())
+  context: RunContext,
+  { title, readsSurvey, needs = [] }: ForEachPart | ChoicePart,
+): Promise<Survey> => {
+  const { surveyMemory, world, journal } = context
+  const findUnreadNeed = (now: Survey) => (needs.every((fact) => now[fact].known) ? null : explainUnread(now, ...needs))
+  const survey = async (count: number) => {
+    if (count === 2) journal.note(`${title}: kdr could not read the cluster, and looks again`)
+    return count === 1 && readsSurvey !== true && surveyMemory.last !== null ? surveyMemory.last : world.survey()
+  }
+  const now = await askAgain(context, survey, findUnreadNeed, () => {})
+  const unread = findUnreadNeed(now)
+  if (unread !== null) throw toRunHalt(new StepFailure('unknown', unread.unknown, unread.hint), context.changed)
+  return now
+}
 
 /**
  * Calls `read`, which uses the results of earlier steps (decisions) to choose a branch or list the items of a loop. If
@@ -314,12 +332,8 @@ const attemptStep = async (context: RunContext, step: Step, key: string): Promis
   await performWrite(context, step, key, approved)
 }
 
-/** Resolves the target of a step. Returns undefined if there is nothing to do, and throws if it cannot go on. */
-const resolveStep = async (
-  context: RunContext,
-  step: Step,
-  key: string,
-): Promise<{ readonly value: unknown } | undefined> => {
+/** Calls the step's `resolve` once, within its deadline. */
+const resolveOnce = async (context: RunContext, step: Step, key: string): Promise<StepResolution<unknown>> => {
   const { clock } = context.deps.ports
   const timeout = startStallTimeout(clock, step.budget.deadline, context.deps.interrupt.signal)
   // The time of a survey does not count against the step's deadline. A survey has its own, which may be longer in a
@@ -331,10 +345,27 @@ const resolveStep = async (
   const world = { ...context.world, survey, reportProgress: createStepReporter(context, step, key, timeout) }
 
   const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end)
-  if ('target' in resolution) {
-    if (isWriteStep(step)) await step.precaution?.check(world, step.id)
-    return { value: resolution.target }
-  }
+  if ('target' in resolution && isWriteStep(step)) await step.precaution?.check(world, step.id)
+  return continueIfAllowed(resolution)
+}
+
+/** Resolves the target of a step. Returns undefined if there is nothing to do, and throws if it cannot go on. */
+const resolveStep = async (
+  context: RunContext,
+  step: Step,
+  key: string,
+): Promise<{ readonly value: unknown } | undefined> => {
+  const resolution = await askAgain(
+    context,
+    async (count) => {
+      // A step may use facts of the last survey that it does not read itself.
+      if (count > 1) await takeFullSurvey(context, step)
+      return resolveOnce(context, step, key)
+    },
+    (each) => ('unknown' in each ? each : null),
+    createStepReporter(context, step, key, { onProgress: () => step.budget.deadline }),
+  )
+  if ('target' in resolution) return { value: resolution.target }
   if ('nothing' in resolution) {
     context.journal.record({ type: 'step.nothing', step: step.id, key, why: resolution.nothing })
     context.skipped.delete(key)
@@ -427,5 +458,9 @@ const actOnce = async (
   journal.record({ type: 'step.acted', step: step.id, key, ...receipt })
 }
 
-const createStepReporter = ({ deps, journal }: RunContext, step: Step, key: string, { onProgress }: StallTimeout) =>
-  createProgressReporter(deps.ports.clock, (entry) => journal.show(entry), step, key, onProgress)
+const createStepReporter = (
+  { deps, journal }: RunContext,
+  step: Step,
+  key: string,
+  { onProgress }: Pick<StallTimeout, 'onProgress'>,
+) => createProgressReporter(deps.ports.clock, (entry) => journal.show(entry), step, key, onProgress)

@@ -26,6 +26,7 @@ import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from '
 import { withStepNumber } from './outline.ts'
 import { requireAnsweredSteps, withOwnSteps } from './own-steps/placement.ts'
 import { buildPreview } from './preview.ts'
+import { continueIfAllowed } from './step/facts.ts'
 import { isWriteStep, type Step, UndecidedError, type WriteStep } from './step.ts'
 import { classifyResult, createProgressReporter } from './wait.ts'
 import { type StepInterpreter, walkRunbook } from './walk.ts'
@@ -284,7 +285,9 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   const savedFilesBefore = rehearsal.savedFiles.length
   const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => step.budget.deadline)
   // Resolving may take hours, for example when it reads a whole backup.
-  const resolution = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
+  const resolution = continueIfAllowed(
+    await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal),
+  )
   const wouldSave = rehearsal.savedFiles.slice(savedFilesBefore)
 
   if ('nothing' in resolution)

@@ -7,7 +7,7 @@
 
 export { act, decide, inspect, ownStep, perform, UndecidedError, verify, waitFor } from './step/builders.ts'
 export { EFFECTS, type Effect, isDestructiveEffect, isHarmlessEffect } from './step/effects.ts'
-export { doneWith } from './step/facts.ts'
+export { doneWith, nothingUnless } from './step/facts.ts'
 export {
   type ActWorld,
   createReceipt,

@@ -2,7 +2,7 @@
 // they were read, and so has to give its own answer for the case that they were not.
 
 import { adviseOnUnknown, type Message } from './advice.ts'
-import type { Known } from './known.ts'
+import { type Known, mayStillCome } from './known.ts'
 import type { ClusterNode, NodeRole } from './node.ts'
 import type { PartitionRow } from './partitions.ts'
 import type { Survey } from './survey.ts'
@@ -45,6 +45,7 @@ const FACT_NAMES: Readonly<Record<Fact, string>> = {
 export interface UnreadFact {
   readonly unknown: string
   readonly hint?: Message
+  readonly isFinal?: boolean
 }
 
 /** Names the first of these facts that was not read, and the reason. Call it after `hasFacts` has answered no. */
@@ -52,7 +53,11 @@ export const explainUnread = (survey: Survey, ...needed: Fact[]): UnreadFact => 
   for (const fact of needed) {
     const observed = survey[fact]
     if (observed.known) continue
-    return { unknown: `kdr could not read ${FACT_NAMES[fact]}: ${observed.why}`, hint: adviseOnUnknown(observed) }
+    return {
+      unknown: `kdr could not read ${FACT_NAMES[fact]}: ${observed.why}`,
+      hint: adviseOnUnknown(observed),
+      isFinal: !mayStillCome(observed),
+    }
   }
   throw new Error(`no fact is unread among ${needed.join(', ')}`)
 }

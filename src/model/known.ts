@@ -69,11 +69,11 @@ const REFUSAL_CODES: readonly ErrorCode[] = [
 ] as const
 
 export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
-  if (hasCode(error, 'api-not-offered')) return 'not-offered'
+  if (hasCode(error, 'api-not-offered', 'no-platform')) return 'not-offered'
   if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
   if ([error, error instanceof Error && error.cause].some((each) => hasCode(each, 'authentication-failed')))
     return 'login-refused'
-  if (hasCode(error, ...REFUSAL_CODES)) return 'refused'
+  if (hasCode(error, 'forbidden', ...REFUSAL_CODES)) return 'refused'
   return hasCode(error, 'timeout') || (error instanceof Error && error.name === 'TimeoutError') ? 'timeout' : undefined
 }
 

@@ -9,7 +9,7 @@
 //
 // A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
 // brokers' disks, which the safety checks of a start need.
-import { act, forEach, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
+import { act, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
 import { errorMessage, hasCode, onCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { recordLossGuard } from '../judgement/guards/replicas.ts'
@@ -24,6 +24,7 @@ import {
   uncreatedNodesFitGuard,
 } from '../judgement/operator.ts'
 import { listBrokersOnNodes } from '../judgement/survey-views.ts'
+import { findUnread } from '../judgement/unread-facts.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../model/facts.ts'
 import { isKnownFalse } from '../model/known.ts'
 import type { Survey } from '../model/survey.ts'
@@ -39,6 +40,12 @@ const OPERATOR_UNSEEN = { state: 'unknown', detail: 'the resources of the operat
 
 const UNDO_ANNOUNCEMENT =
   'if the run ends early, kdr ends its pause and the held nodes start, unless you or a guard refuse their start'
+
+const findUnreadOperator = ({ members }: SurveyWith<'members'>) =>
+  findUnread(
+    'the operator and its pods',
+    members.value.flatMap(({ operator, waiting }) => (operator === undefined ? [] : [operator.isRunning, waiting])),
+  )
 
 interface OperatorTarget {
   /** Any node that the operator runs. The platform finds the operator through it. */
@@ -124,7 +131,8 @@ const pauseOperator = (
       const now = await world.survey()
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const [operator, members] = [findOperator(now), listToHold(now)]
-      if (operator === null || members.length === 0) return { nothing: 'kdr holds no node down' }
+      if (operator === null || members.length === 0)
+        return nothingUnless(findUnreadOperator(now), 'kdr holds no node down')
       if (operator.pause !== null) return { nothing: describePause(operator) }
       const sentence = `pause ${operator.resource}, to hold ${joinTruncated(members)} down`
       return { target: { member: operator.member, members, sentence, command: operator.commands.pause } }
@@ -169,7 +177,9 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
       const now = await world.survey(['members'])
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       const members = listPodsToHold(now)
-      return members.length === 0 ? { nothing: 'no pod waits for the operator to run again' } : { target: { members } }
+      return members.length === 0
+        ? nothingUnless(findUnreadOperator(now), 'no pod waits for the operator to run again')
+        : { target: { members } }
     },
     preview: ({ members }) => ({
       sentence: `take ${joinTruncated(members)} out of the operator's list of pods`,
@@ -222,7 +232,8 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       hasWaited = true
       const [operator, problem] = [findOperator(now), findOperatorProblem(now, need)]
-      if (operator === null || problem === null) return { nothing: 'the operator is not seen to be stuck' }
+      if (operator === null || problem === null)
+        return nothingUnless(findUnreadOperator(now), 'the operator is not seen to be stuck')
 
       const { member, name, isRunning, commands } = operator
       if (!isRunning.known) return { nothing: `${problem}. kdr cannot restart it: ${isRunning.why}` }
@@ -248,7 +259,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
     },
     expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
     done: (now) => {
-      if (result === null && !now.members.known) return OPERATOR_UNSEEN
+      if (result === null && findOperator(now)?.isRunning.known !== true) return OPERATOR_UNSEEN
       const problem = findOperatorProblem(now, need)
       return result === null && problem !== null
         ? { state: 'not-started', detail: problem }
@@ -278,7 +289,9 @@ const waitForOperator = (need: OperatorNeed): Step => {
       const now = await world.survey(['members'])
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       const wait = describeWait(now)
-      return wait === null ? { nothing: 'kdr waits for nothing of the operator' } : { target: { wait } }
+      return wait === null
+        ? nothingUnless(findUnreadOperator(now), 'kdr waits for nothing of the operator')
+        : { target: { wait } }
     },
     preview: ({ wait }) => ({ sentence: 'wait for the operator', changes: [wait] }),
     expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
@@ -300,6 +313,7 @@ const withOperator = (id: string, title: string, parts: readonly RunbookPart[], 
     isRare: true,
     sample: () => parts,
     readsSurvey: 'last',
+    needs: ['members'],
     items: (now) => {
       const operator = findOperator(now)
       return operator !== null && applies() ? [{ key: id, title: operator.name, parts }] : []

@@ -105,15 +105,12 @@ type IncidentSpec<T> = Omit<Extract<DecideSpec<T>, { readonly summary: unknown }
   readonly survey?: (world: ReadWorld) => Promise<Survey>
 }
 
-/** Builds the step that finds what a run has to repair. It repeats its survey while `spec.judge` answers `unknown`. */
+/** Builds the step that finds what a run has to repair. */
 export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): IncidentDecision<T> => {
   let before: Survey | null = null
-  const resolve = (world: ReadWorld) => {
-    const survey = async () => {
-      before = await (spec.survey?.(world) ?? world.survey())
-      return before
-    }
-    return retryWhileUnknown(world, spec.judge, { survey })
+  const resolve = async (world: ReadWorld) => {
+    before = await (spec.survey?.(world) ?? world.survey())
+    return spec.judge(before, world)
   }
   return { ...decide<T>({ ...spec, resolve }), before: () => before }
 }

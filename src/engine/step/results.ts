@@ -23,7 +23,15 @@ export type StepResolution<T> =
       readonly secondFailure?: true
       readonly nothingToRecover?: true
     }
-  | { readonly unknown: Message; readonly hint?: Message }
+  /** A fact is unread. The engine asks again while it may still come. */
+  | {
+      readonly unknown: Message
+      readonly hint?: Message
+      /** The fact was refused or is not offered, so waiting cannot help. */
+      readonly isFinal?: boolean
+      /** The run goes on without this task. See `nothingUnless`. */
+      readonly mayContinue?: true
+    }
 
 export interface GuardRefusal {
   readonly guard: GuardId

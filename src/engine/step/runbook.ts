@@ -4,6 +4,7 @@
 // A survey is one reading of the cluster's state, and its aspects are the parts that can be read separately, such as
 // the brokers or the logs. A decision is a result that one step finds and later steps read.
 
+import type { Fact } from '../../model/facts.ts'
 import type { LogEnds } from '../../model/loss.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
@@ -26,10 +27,12 @@ interface SurveyReader {
    * recent one. Omit this field if the function reads only decisions.
    */
   readonly readsSurvey?: true | 'last'
+  /** The facts that the function needs. A run does not call it without them. */
+  readonly needs?: readonly Fact[]
 }
 
 /** Forces a part whose function takes a survey to declare `readsSurvey`. */
-type SurveyRequirement<Key extends string> = Required<SurveyReader> | Record<Key, () => unknown>
+type SurveyRequirement<Key extends string> = Required<Pick<SurveyReader, 'readsSurvey'>> | Record<Key, () => unknown>
 
 /**
  * Repeats its parts for each item, and lists the items again after each one. The item's key is part of its steps' keys.

@@ -197,7 +197,7 @@ const requireCleanersWork = (): Step =>
       const [first] = remaining
       if (first !== undefined) return { blocked: describeFindings(remaining), hint: first.instead ?? kdr('diagnose') }
       const readLogCount = now.members.value.filter(({ replicaEvents }) => replicaEvents !== undefined).length
-      if (readLogCount === 0) return { nothing: 'not checked: kdr could not read the log of any broker' }
+      if (readLogCount === 0) return { unknown: 'kdr could not read the log of any broker', mayContinue: true }
       return { target: `the last lines of ${plural(readLogCount, 'broker')} show none` }
     },
     summary: (text) => text,

@@ -4,7 +4,7 @@
 //
 // A survey is one reading of the cluster's state.
 import { unique } from '../../collections.ts'
-import { act, forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
+import { act, forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -18,6 +18,7 @@ import {
 } from '../../judgement/plans/replica-copies.ts'
 import { planStartOrder } from '../../judgement/plans/start-order.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findUnreadForComparison } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
@@ -109,7 +110,7 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
       await disks.refresh(world, now, [])
       const members = listNodesToHold(now, disks)
       return members.length === 0
-        ? { nothing: 'no broker has to stop for a copy' }
+        ? nothingUnless(findUnreadForComparison(now, disks.facts()), 'no broker has to stop for a copy')
         : { target: { members, sets: listNames(findScaledSets(now, members)) } }
     },
     preview: (target, commands) => ({
@@ -161,6 +162,7 @@ export const inspectSilentBrokers = (applies: () => boolean): RunbookPart =>
     isRare: true,
     sample: () => [inspectStoppedBrokers()],
     readsSurvey: 'last',
+    needs: ['members'],
     items: (now) =>
       applies() && isEveryBrokerSilent(now) && listUninspectedBrokers(now).length > 0
         ? [{ key: 'brokers', title: 'the brokers', parts: [inspectStoppedBrokers()] }]

@@ -5,6 +5,7 @@
 // A survey (`now`) is one reading of the cluster's state. A "set" is a StatefulSet.
 
 import { act, type Decision, decide, type Guard, type Step } from '../../engine/step.ts'
+import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listUnsafeFullDiskBrokers } from '../../judgement/full-disks.ts'
 import { defineGuard, prefixRefusals } from '../../judgement/guards/define.ts'
@@ -12,6 +13,7 @@ import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgem
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkNodesStartingTogether, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findUnreadBrokerNode } from '../../judgement/unread-facts.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueForDisplay, valueOr } from '../../model/known.ts'
@@ -115,6 +117,14 @@ const hasLastKnownIsrs = (now: Survey): boolean =>
   hasFacts(now, 'partitions') &&
   listAllPartitions(now).every((row) => row.leader >= 0 || listElectableReplicas(row) !== null)
 
+/** Names a fact that kdr lacks to tell whether these brokers' pods wait. A broker that cannot start does not matter. */
+const findUnreadPod = (now: Survey, brokers: readonly number[]) =>
+  findUnreadBrokerNode(
+    now,
+    brokers.filter((broker) => classifyFailure(now, broker).kind !== 'node'),
+    (node) => [node.state, node.uid, node.waiting, ...(hasNoPod(node) ? [node.workload] : [])],
+  )
+
 const NO_POD_WAITS = 'no pod waits for a lower ordinal'
 
 /** Builds the step that finds the dead brokers whose pods wait for a pod with a lower ordinal. */
@@ -131,7 +141,7 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
       const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
       const now = await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 })
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
-      return { target: { blocked: findBlockedStatefulSets(now, brokers) } }
+      return findUnreadPod(now, brokers) ?? { target: { blocked: findBlockedStatefulSets(now, brokers) } }
     },
     preview: ({ blocked }) => ({
       sentence:
@@ -216,6 +226,9 @@ const buildPolicyChangeStep = (
       if (order.value().blocked.length === 0) return { nothing: NO_POD_WAITS }
       const now = await world.survey()
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
+      const brokers = order.value().blocked.flatMap(({ members }) => members.map(({ broker }) => broker))
+      const unread = findUnreadPod(now, brokers) ?? findUnreadBrokerNode(now, brokers, ({ workload }) => [workload])
+      if (unread !== null) return unread
       // Always restore the old policy. Switch to the new one only for a StatefulSet that still blocks a pod.
       const blocked = order.value().blocked.filter((set) => policy === 'OrderedReady' || isStillBlocked(now, set))
       if (blocked.length === 0) return { nothing: NO_POD_WAITS }

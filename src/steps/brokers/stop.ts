@@ -5,7 +5,7 @@
 // or pod.
 
 import { compact } from '../../collections.ts'
-import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import {
   findConnectionFailure,
@@ -20,9 +20,10 @@ import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
-import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, known, mayStillCome } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -122,6 +123,13 @@ const createWakeUpWait = () => {
   }
 }
 
+/** Names a fact that could have shown why a serving broker needs a restart. The verification looks for it again. */
+const findUnreadFault = (now: Survey, id: number) => {
+  const broker = findBrokerById(now, id)
+  const facts = [broker?.advertised, broker?.logDirs, now.partitions, now.lagging]
+  return findUnread(`whether broker ${id} needs a restart, and leaves it running`, compact(facts).filter(mayStillCome))
+}
+
 /** Builds the step that stops a broker which is hung or keeps failing. It leaves a recovered broker running. */
 export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
   const { from: failedBroker, disks, guards = brokerStopGuards(), isRestartWanted } = inputs
@@ -161,11 +169,18 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       // A broker that serves may only be between two pauses, so kdr watches it before it leaves it running.
       if (status === 'up' && failure.kind !== 'flapping' && !(await isRestartWanted?.(now, world))) {
         if (!(await watchForRelapse(world, { broker, member: name, uid: observed.uid, hasFailed: !healthy })))
-          return { nothing: `kdr leaves it running, because it serves again: ${because}` }
+          return nothingUnless(
+            findUnreadFault(now, broker),
+            `kdr leaves it running, because it serves again: ${because}`,
+          )
         history.relapse = true
       }
 
-      if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
+      if (failure.restart === 'wait')
+        return nothingUnless(
+          findUnread(`what ${name} waits for`, [observed.node.waiting]),
+          `kdr leaves it running: ${failure.because}`,
+        )
       if (failure.restart === 'no')
         return {
           blocked: `${failure.kind}: ${failure.because}`,
@@ -248,7 +263,8 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
         return { nothing: `the broker ${state === 'running' ? 'runs' : 'is paused'}, so the registration is its own` }
       if (retriesRegistrationItself(now, failedBroker.value().broker))
         return {
-          nothing:
+          mayContinue: true,
+          unknown:
             'no broker answers to show registrations; ' +
             'with KRaft the starting broker itself waits for the old one to expire',
         }

@@ -16,6 +16,7 @@ import {
   forEach,
   type Guard,
   inspect,
+  nothingUnless,
   type RunbookPart,
   type Step,
   type StepResolution,
@@ -43,6 +44,7 @@ import { checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
@@ -193,7 +195,8 @@ const checkFiles = (context: FileRepairContext): Step =>
         observed.state === 'stopped' || round === 'failed-dirs'
           ? await readSignals(world, member, false)
           : await findCrashLoop(world, now, observed.node)
-      if (signals === null) return { nothing: `${member} is ${observed.state}` }
+      if (signals === null)
+        return nothingUnless(findUnread('the quorum', [now.coordination]), `${member} is ${observed.state}`)
 
       Object.assign(state, { signals, dirs: await readNodeFiles(world, now, context) })
       const findings = findDamagedFiles(now, valueForDisplay(state.dirs, []), signals)
@@ -381,7 +384,13 @@ const resolveFilesToMove = async (
   const unmovableFindings = new Set(unmovable.map(({ finding }) => finding))
   const findings = allFindings.filter((finding) => !unmovableFindings.has(finding))
   const left = refusal === null ? [] : [`NOT MOVED: ${refusal.because}`]
-  if (findings.length === 0) return { nothing: left[0] ?? 'no file is damaged any more' }
+  if (findings.length === 0) {
+    const [unknown] = unmovable.some(({ lacksData }) => lacksData) ? left : []
+    return nothingUnless(
+      unknown === undefined ? findUnread('the quorum', [now.coordination]) : { unknown },
+      left[0] ?? 'no file is damaged any more',
+    )
+  }
 
   if (observed.uid === null) await disks.refresh(world, now, listBrokersOnNodes(now, [member]))
   return { target: { member, uid: observed.uid, findings, left } }

@@ -7,7 +7,7 @@
 // A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
 
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Guard, nothingUnless, type Step, type StepProgress } from '../../engine/step.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import {
   describeFullDisk,
@@ -26,7 +26,9 @@ import {
   quorumStopGuards,
 } from '../../judgement/guards/start-stop.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findUnread, findUnreadDiskSpace } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownTrue, known } from '../../model/known.ts'
 import { findBrokerById, findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -141,7 +143,10 @@ const buildCleanupStop = (
         node.restartPolicy !== 'always' &&
         (measured.value().leftovers ?? 0) > 0 &&
         describeFullDisk(now, broker) !== null
-      return helps && mayStop(now, broker) ? { target: { broker, member: name } } : { nothing: 'it would make no room' }
+      if (helps && mayStop(now, broker)) return { target: { broker, member: name } }
+      const unread =
+        findUnreadDiskSpace(now, broker) ?? findUnread('its log directories', [findBrokerById(now, broker)?.logDirs])
+      return nothingUnless(unread, 'it would make no room')
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `stop ${member}, broker ${broker}`,
@@ -247,8 +252,9 @@ export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): Leftove
     resolve: async (world) => {
       const { broker, member: name } = owner.value()
       const now = await waitForCrashExit(world, owner.value())
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const { freeSpace } = getDiskSpaceStatus(now, broker)
-      if (freeSpace === 'enough') return { nothing: 'no disk was seen to be full' }
+      if (freeSpace === 'enough') return nothingUnless(findUnreadDiskSpace(now, broker), 'no disk was seen to be full')
 
       const state = getNodeState(findNodeByName(now, name))
       if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: kdr('doctor') }
@@ -269,7 +275,7 @@ export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): Leftove
 
       // kdr cannot list the leftovers from here. Some platforms can still delete them, through a pod of kdr's own.
       if (world.platform.disks?.canClearUninspected !== true)
-        return { nothing: `what could be deleted was not seen: ${usage.why}` }
+        return { unknown: `what could be deleted was not seen: ${usage.why}`, mayContinue: true }
       // Growing the volumes is simpler than starting a pod that mounts them, and gives more space.
       if (await canGrowVolume(world, now, name)) return { nothing: 'the volume can grow instead' }
       return { target: { broker, member: name, leftovers: null } }
@@ -295,6 +301,9 @@ export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): Leftove
     expect: withLeftoversDeleted,
     done: (now, { broker }) => {
       if (cleared !== null) return { state: 'done', detail: `${formatBytes(cleared.bytes)} were deleted` }
+      // Without the free space, a resume offers the task again, which deletes only what is still there.
+      const unread = findUnreadDiskSpace(now, broker)
+      if (unread !== null) return { state: 'not-started', detail: unread.unknown }
       return describeFullDisk(now, broker) === null && getDiskSpaceStatus(now, broker).freeSpace === 'enough'
         ? { state: 'done', detail: 'the disk has room' }
         : { state: 'not-started', detail: 'the disk is still full' }

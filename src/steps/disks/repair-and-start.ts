@@ -31,6 +31,7 @@ export const repairFailedLogDirs = ({ from: failedBroker, disks }: BrokerStartIn
     title: 'if the broker serves without a log directory: check the files in it',
     sample: () => repairDamagedFiles({ member: () => SAMPLE_NAME, disks, round: 'failed-dirs' }).parts,
     readsSurvey: true,
+    needs: ['members', 'brokers'],
     items: (now) => {
       const member = failedBroker.valueOrNull()?.member
       if (member === undefined || !isServing(now, member) || listFailedDirPaths(now, member).length === 0) return []

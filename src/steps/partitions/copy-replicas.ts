@@ -7,7 +7,7 @@
 // A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
 // brokers' disks (see replica-disks.ts).
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
-import { forEach, type Guard, perform, type RunbookPart, type Step } from '../../engine/step.ts'
+import { forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { findMissedFact, hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -25,6 +25,7 @@ import {
   planCopiesForOrder,
   staysStopped,
 } from '../../judgement/plans/replica-copies.ts'
+import { findUnreadForComparison } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
 import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import type { ReplicaFolder } from '../../model/disks.ts'
@@ -152,7 +153,7 @@ const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean)
       const copies = await plan(world, now)
       return copies.length > 0 && copies.some(({ isRequired }) => isRequired) === required
         ? { target: { routes: groupIntoRoutes(now, copies) } }
-        : { nothing: 'no partition needs this copy now' }
+        : nothingUnless(findUnreadForComparison(now, disks.facts()), 'no partition needs this copy now')
     },
     preview: ({ routes }) => ({
       sentence: `copy ${plural(countFolders(routes), 'partition folder')} between stopped brokers`,

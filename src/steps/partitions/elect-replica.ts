@@ -9,7 +9,7 @@
 // brokers' disks (see replica-disks.ts). A partition is "endangered" if a broker would lead it without all its records.
 
 import { compact, sumBy } from '../../collections.ts'
-import { act, forEach, type Guard, type RunbookPart, type Step } from '../../engine/step.ts'
+import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -20,6 +20,7 @@ import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss
 import { countUnacceptedRecords } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
+import { findUnread, findUnreadForComparison } from '../../judgement/unread-facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -310,8 +311,13 @@ const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: n
     elections = planProtectiveElections(now, disks, broker, step)
     return now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1)
   }
-  await surveyUntil(world, areLeaderless, { timeout: minutes(1) })
-  return elections.length === 0 ? { nothing: 'no partition needs this election now' } : { target: { elections } }
+  const now = await surveyUntil(world, areLeaderless, { timeout: minutes(1) })
+  return elections.length === 0
+    ? nothingUnless(
+        findUnread('the partitions', [now.partitions]) ?? findUnreadForComparison(now, disks.facts()),
+        'no partition needs this election now',
+      )
+    : { target: { elections } }
 }
 
 const describeLoss = ({ name, lost }: ProtectiveElection): string =>

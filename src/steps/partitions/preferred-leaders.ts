@@ -4,11 +4,12 @@
 //
 // A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { compact, unique } from '../../collections.ts'
-import { act, type Step } from '../../engine/step.ts'
+import { act, nothingUnless, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { listNonPreferredLeaders, needsPreferredElection } from '../../judgement/plans/reassignment.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
@@ -191,11 +192,11 @@ export const electPreferredLeaders = ({
 
       const [first] = ledByOthers.length === 0 ? [] : unreachable
       if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }
-      return {
-        nothing:
-          `broker ${first.id} does not answer at its advertised address ${first.endpoint}: ` +
+      return nothingUnless(
+        findUnread(`whether broker ${first.id} answers at ${first.endpoint}`, [first.advertised]),
+        `broker ${first.id} does not answer at its advertised address ${first.endpoint}: ` +
           'clients could not reach the partitions it would lead',
-      }
+      )
     },
     preview: ({ broker, partitions }, commands) => ({
       sentence: describePreferredElection({ broker, partitions }),

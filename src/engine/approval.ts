@@ -67,7 +67,10 @@ const summarizeRefusals = (open: readonly GuardRefusal[]): GuardRefusal | null =
     ...first,
     because: unique(sameFlag.map(({ because }) => because)).join('; '),
     protects: unique(sameFlag.flatMap(({ protects }) => protects)),
-    force: { as: raiseByForce(first.force.as, sameFlag), partitions: listForcedPartitions(sameFlag) },
+    force: {
+      as: raiseByForce(first.force.as, sameFlag),
+      partitions: listForces(sameFlag).some(risksAnyPartition) ? [] : listForcedPartitions(sameFlag),
+    },
   }
 }
 
@@ -102,6 +105,16 @@ export const describeRefusal = ({ guard, because, protects }: GuardRefusal): str
   return `${getGuardName(guard)} refuses: ${because}${protectedNames}`
 }
 
+type Force = NonNullable<GuardRefusal['force']>
+
+/** Whether forcing may lose records of partitions that kdr cannot name. */
+const risksAnyPartition = ({ as, partitions }: Force): boolean => as === 'lose-data' && partitions.length === 0
+
+const describeForce = (force: Force): string => {
+  if (risksAnyPartition(force)) return 'continues and may lose records of any partition'
+  return force.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force.partitions.join(', ')}`
+}
+
 /**
  * Builds the hint for a refusal: what to do instead, or how to make missing information readable, and what a forced
  * step would risk.
@@ -112,9 +125,7 @@ export const formatRefusalHint = ({
   lacksData,
   instead = lacksData === true ? adviseDoctor() : undefined,
 }: GuardRefusal): Message | null => {
-  const forceEffect =
-    force?.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force?.partitions.join(', ')}`
-  const hints = compact([instead, force !== null && `--force=${getGuardName(guard)} ${forceEffect}`])
+  const hints = compact([instead, force !== null && `--force=${getGuardName(guard)} ${describeForce(force)}`])
   return hints.length === 0 ? null : joinAdvice(hints, '; ')
 }
 
@@ -150,12 +161,10 @@ interface GateRequest {
   readonly cluster: string
 }
 
-/**
- * Returns the sentence that begins the question about a loss. `byForce` lists the partitions that the forced guards
- * protect.
- */
-const describeLoss = (stepLosses: PossibleLosses | undefined, byForce: readonly string[]): string => {
-  const forced = byForce.length > 0 && `With --force, records of ${joinTruncated(byForce)} may be lost.`
+/** Returns the sentence that begins the question about a loss. */
+const describeLoss = (stepLosses: PossibleLosses | undefined, refusals: readonly GuardRefusal[]): string => {
+  const atRisk = listForces(refusals).some(risksAnyPartition) ? ['any partition'] : listForcedPartitions(refusals)
+  const forced = atRisk.length > 0 && `With --force, records of ${joinTruncated(atRisk)} may be lost.`
   return compact([stepLosses?.headline, forced]).join(' ') || 'This step may lose records.'
 }
 
@@ -194,7 +203,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   if (effect === 'lose-data')
     flags.push(...(losesAll ? [ALL_PARTITIONS, ...forcedPartitions] : losses).map(formatAcceptLossFlag))
 
-  const loss = effect === 'lose-data' ? describeLoss(stepLosses, forcedPartitions) : undefined
+  const loss = effect === 'lose-data' ? describeLoss(stepLosses, forced) : undefined
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...compact([loss]), ...preview.changes]
   for (const line of stepLosses?.statement ?? []) text.push(line)
   for (const refusal of forced)

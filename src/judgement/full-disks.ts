@@ -9,7 +9,7 @@ import { formatBytes } from '../units.ts'
 import { getDiskSpaceStatus } from './brokers/classify-failure.ts'
 import { KEEP_SEGMENTS } from './diagnosis/warnings.ts'
 import { joinTruncated } from './findings.ts'
-import { checkStartAfterRoom } from './guards/partitions.ts'
+import { startAfterRoomGuard } from './guards/partitions.ts'
 import { getQuorumStatus } from './quorum/status.ts'
 
 const MAX_NAMED_TOPICS = 3
@@ -21,7 +21,7 @@ export const listFullDiskBrokers = (now: SurveyWith<'brokers'>): readonly number
 
 /** The brokers with a full disk that must not get room yet, because they would start by themselves and could lead. */
 export const listUnsafeFullDiskBrokers = (now: SurveyWith<'brokers'>): readonly number[] =>
-  listFullDiskBrokers(now).filter((broker) => checkStartAfterRoom(now, { broker }) !== null)
+  listFullDiskBrokers(now).filter((broker) => startAfterRoomGuard().check(now, { broker }).length > 0)
 
 /** Whether the quorum is lost, and cannot come back without one of these nodes. */
 export const isNeededForQuorum = (now: Survey, nodes: readonly string[]): boolean => {

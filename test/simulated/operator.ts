@@ -104,9 +104,12 @@ const attach = (simulation: Simulation, operator: SimOperator): OperatedSimulati
 }
 
 /** `given`: its state from the beginning. */
-export const openOperatedSimulation = (given: Partial<SimOperator> = {}): OperatedSimulation => {
+export const openOperatedSimulation = (
+  given: Partial<SimOperator> = {},
+  options: Partial<Parameters<typeof openSimulation>[0]> = {},
+): OperatedSimulation => {
   const topics = [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }]
-  const simulation = openSimulation({ mode: 'kraft', topics })
+  const simulation = openSimulation({ mode: 'kraft', topics, ...options })
   const cluster = simulation.state
   const defaults = { pause: null, runs: true, isStuck: false, isVisible: true }
   const operator: SimOperator = { ...defaults, held: new Map(), lost: new Set(), calls: [], ...given }

@@ -4,7 +4,6 @@
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import type { RunningGroup } from '../../model/contents.ts'
-import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../findings.ts'
 import { defineGuard } from './define.ts'
@@ -46,6 +45,8 @@ const describeGroup = ({ group, clients }: RunningGroup, topics: readonly string
   return `group ${group}${members} ${topics.length === 0 ? 'is running' : `reads ${joinTruncated(topics, 3)}`}`
 }
 
+const getCommittedGroups = (rights: Survey['rights']) => (rights.known ? rights.value.groups : rights)
+
 /** Lists the running groups that use the scope, by their subscriptions or their committed offsets. */
 export const listRunningReaders = (
   groups: readonly RunningGroup[],
@@ -53,12 +54,15 @@ export const listRunningReaders = (
   scope: ClientScope,
 ) => {
   const [scopeTopics, scopeGroups] = [new Set(scope.topics), new Set(scope.groups)]
-  const committed = accessAndGroups.known ? valueOr(accessAndGroups.value.groups, null) : null
+  const committed = getCommittedGroups(accessAndGroups)
   return groups.flatMap((running) => {
     const used = unique([
       ...(running.topics ?? []),
       ...running.patterns.flatMap((pattern) => listMatches(pattern, scope.topics)),
-      ...Array.from(committed?.get(running.group)?.offsets ?? [], ([{ topic }]) => topic),
+      ...Array.from(
+        (committed.known ? committed.value.get(running.group)?.offsets : undefined) ?? [],
+        ([{ topic }]) => topic,
+      ),
     ]).filter((topic) => scopeTopics.has(topic))
     if (used.length === 0 && !scopeGroups.has(running.group)) return []
     return [{ group: running.group, topics: used, description: describeGroup(running, used) }]
@@ -107,6 +111,14 @@ export const describeUnwatchedTopics = ({ clients }: Survey, { topics }: ClientS
 const refuseUnseenClients = (because: string): GuardRefusal =>
   buildRefusal('CLIENTS', because, [], undefined, { force: FORCE_AS_CHANGE, lacksData: true })
 
+/** Refuses if a running group shows no subscription, and its committed offsets are unread too. */
+const checkUnseenReaders = (groups: readonly RunningGroup[], rights: Survey['rights']): GuardRefusal | null => {
+  const committed = getCommittedGroups(rights)
+  const unseen = groups.filter(({ topics }) => topics === null).map(({ group }) => group)
+  if (committed.known || unseen.length === 0) return null
+  return refuseUnseenClients(`kdr cannot see which topics group ${joinTruncated(unseen)} reads: ${committed.why}`)
+}
+
 /**
  * Returns the guard that refuses while clients use the scope, or may use it. A run that has this guard must include
  * `clients`, `contents` and `rights` in its surveys.
@@ -121,10 +133,15 @@ export const runningClientsGuard = <T>(getScope: (now: Survey, target: T) => Cli
       if (!now.clients.known) return refuseUnseenClients(`kdr cannot see which clients run: ${now.clients.why}`)
       const running = listRunningClients(now, scope)
       const unwatched = describeUnwatchedTopics(now, scope)
-      if (running.length === 0) return unwatched === null ? null : refuseUnseenClients(unwatched)
       const protects = unique(running.flatMap(({ topics }) => topics))
-      return buildRefusal('CLIENTS', describeRunningClients(running), protects, adviseStop(running), {
-        force: FORCE_AS_CHANGE,
-      })
+      return [
+        running.length === 0
+          ? null
+          : buildRefusal('CLIENTS', describeRunningClients(running), protects, adviseStop(running), {
+              force: FORCE_AS_CHANGE,
+            }),
+        unwatched === null ? null : refuseUnseenClients(unwatched),
+        scope.topics.length === 0 ? null : checkUnseenReaders(now.clients.value.groups, now.rights),
+      ]
     },
   })

@@ -53,7 +53,7 @@ const FORCIBLE = { force: { as: 'stop', partitions: [] } } as const
 const buildPairGuard = <T = unknown>(name: GuardId, check: (now: Survey, target: T) => Refusals): Guard<T> =>
   defineGuard({
     name,
-    needs: [],
+    needs: ['contents'],
     check: (now, target) => {
       const { record, to } = getPair(now)
       return record.known
@@ -88,18 +88,23 @@ export const rightPairGuard = buildPairGuard('right-pair', (now) => {
     return buildRefusal('right-pair', `${from.cluster} and ${to.cluster} are the same cluster`, [to.cluster])
 
   const recordedIds = new Map(Object.entries(getPairRecord(now).clusterIds))
-  for (const [{ alias, cluster }, side] of [
+  const sides = [
     [from, source],
     [to, now],
-  ] as const) {
+  ] as const
+  return sides.map(([{ alias, cluster }, side]) => {
     const [id, recordedId] = [findClusterId(side), recordedIds.get(alias)]
-    if (id === null || recordedId === undefined || id === recordedId) continue
+    if (recordedId === undefined || id === recordedId) return null
+    // The source may be lost. The target has to answer.
+    if (id === null)
+      return side === now
+        ? buildUnknownRefusal('right-pair', `the id of ${cluster} could not be read`, [cluster])
+        : null
     const because = `${cluster} has the id ${id}, but the pair was recorded with ${recordedId}`
     // Only a new id of the idle cluster can be forced. The active cluster must be the one that the record describes.
     const isIdle = alias !== getPairRecord(now).active
     return buildRefusal('right-pair', because, [cluster], `check pairs.${settings.name}`, isIdle ? FORCIBLE : {})
-  }
-  return null
+  })
 })
 
 /**
@@ -264,14 +269,23 @@ export const canDrainGuard = buildPairGuard('drained', (now) => {
   const moved = new Set(listMovedTopics(now))
   // In a failback, find the partitions that the primary mirrors and that have grown on the standby since the cut, but
   // that the reverse mirror does not copy. Their new records would stay on the standby.
-  const leftBehind = getPairRecord(now).cut.filter(
+  const leftOut = getPairRecord(now).cut.filter(
     (row) =>
       from.alias === settings.standby.alias &&
       !moved.has(row.topic) &&
       listTopicsOf(now).has(row.topic) &&
-      isTopicMirrored(outgoing.route, outgoing.settings, row.topic) &&
-      (findEndOffset(source, row) ?? 0n) > row.end,
+      isTopicMirrored(outgoing.route, outgoing.settings, row.topic),
   )
+  const unread = source.contents.known
+    ? listUnservedPartitions(source, unique(leftOut.map(({ topic }) => topic)))
+    : leftOut.map(formatPartition)
+  if (unread.length > 0 && !hasSwitched(now))
+    return buildUnknownRefusal(
+      'drained',
+      `kdr cannot tell whether topics that the reverse mirror leaves out have got records`,
+      unread,
+    )
+  const leftBehind = leftOut.filter((row) => (findEndOffset(source, row) ?? 0n) > row.end)
   if (leftBehind.length === 0) return null
 
   const names = leftBehind.map(formatPartition)
@@ -396,14 +410,23 @@ export const replayReadGuard = buildPairGuard('replay-read', (now) => {
   if (from.alias !== settings.standby.alias) return null
 
   const { cut, replay } = getPairRecord(now)
+  if (replay.length === 0 || hasSwitched(now)) return null
+  const { rights } = getPair(now).source
+  const groups = rights.known ? rights.value.groups : rights
+  if (!groups.known)
+    return buildRefusal('replay-read', `the groups could not be read: ${groups.why}`, [from.cluster], undefined, {
+      ...FORCIBLE,
+      lacksData: true,
+    })
+
   const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
-  const groupsBeforeReplayEnd = [...listGroupsOf(getPair(now).source)].filter(([, { offsets }]) =>
+  const groupsBeforeReplayEnd = [...groups.value].filter(([, { offsets }]) =>
     replay.some((row) => {
       const offset = offsets.get(row)?.offset ?? 0n
       return offset > (cutEnds.get(row) ?? 0n) && offset < (row.to ?? 0n)
     }),
   )
-  if (groupsBeforeReplayEnd.length === 0 || hasSwitched(now)) return null
+  if (groupsBeforeReplayEnd.length === 0) return null
 
   const idle = groupsBeforeReplayEnd.filter(([, group]) => !isGroupRunning(group)).map(([name]) => name)
   const instead = idle.length === 0 ? 'let them catch up' : `start ${joinTruncated(idle)}, and let it catch up`

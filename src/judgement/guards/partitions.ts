@@ -1,5 +1,4 @@
-// The guards that protect the partitions of a broker that stops or starts. A guard is a safety check that runs right
-// before a change, and returns a refusal or null. Users know these guards by their ids:
+// The guards that protect the partitions of a broker that stops or starts. Users know these guards by their ids:
 // - G1: a stop must leave every partition with at least min.insync.replicas.
 // - UNCLEAN: a start must not allow an unclean election.
 // - G2: a broker with a stale or empty disk must not become leader.
@@ -8,9 +7,10 @@ import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
+import { listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { BLANK_DISK_GUARD, type GuardId, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownTrue } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import {
   formatPartition,
   getEffectiveMinIsr,
@@ -18,13 +18,7 @@ import {
   type PartitionRow,
   type PartitionTable,
 } from '../../model/partitions.ts'
-import {
-  findBrokerNode,
-  findNodeByName,
-  listSurveyedBrokerIds,
-  listUnmatchedBrokerNodes,
-  type Survey,
-} from '../../model/survey.ts'
+import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import {
   findConnectionFailure,
   getBrokerStatus,
@@ -44,12 +38,21 @@ import {
   listNames,
 } from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
-import { defineGuard } from './define.ts'
+import { defineGuard, type Refusals } from './define.ts'
+
+/** The facts that every guard of a broker needs. The platform and the disks give them while no broker answers. */
+const BROKER_FACTS = ['brokers', 'members'] as const
+export type BrokerSurvey = SurveyWith<(typeof BROKER_FACTS)[number]>
+
+export const defineBrokerGuard = <T extends BrokerTarget>(
+  name: GuardId,
+  check: (now: BrokerSurvey, target: T) => Refusals,
+): Guard<T> => defineGuard({ name, needs: BROKER_FACTS, protects: labelBroker, check })
 
 /** Refuses if another broker is not up, or if a broker node runs no broker that kdr knows. */
-const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
+const checkOtherBrokersUp = (now: BrokerSurvey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
   const nodesWithoutBroker = listUnmatchedBrokerNodes(now)
-  const others = listSurveyedBrokerIds(now).filter((id) => id !== target.broker)
+  const others = listAllBrokerIds(now).filter((id) => id !== target.broker)
   const notUp = others.map((id) => ({ id, ...getBrokerStatus(now, id) })).filter(({ status }) => status !== 'up')
   if (notUp.length === 0 && nodesWithoutBroker.length === 0) return null
 
@@ -111,14 +114,12 @@ const listOtherBrokers = (ids: readonly number[], excluded: readonly number[]): 
  * have a failed log directory. Those replicas never catch up by themselves. Returns null if waiting can still help.
  */
 const adviseOnFailedLogDirs = (
-  now: Survey,
+  now: BrokerSurvey,
   table: PartitionTable,
   { broker }: BrokerTarget,
   belowMinIsr: readonly PartitionRow[],
 ): Message | null => {
-  const withFailedLogDir = listSurveyedBrokerIds(now).filter(
-    (id) => id !== broker && listFailedLogDirs(now, id).length > 0,
-  )
+  const withFailedLogDir = listAllBrokerIds(now).filter((id) => id !== broker && listFailedLogDirs(now, id).length > 0)
   const listOffline = ({ replicas, isr }: PartitionRow) =>
     replicas.filter((id) => withFailedLogDir.includes(id) && !isr.includes(id))
   const stuck = belowMinIsr.filter(
@@ -157,7 +158,7 @@ const adviseOnFailedLogDirs = (
 
 /** Refuses if the stop would leave a partition below its min ISR. The `absent` brokers do not count as in sync. */
 const checkMinIsr = (
-  now: Survey,
+  now: BrokerSurvey,
   table: PartitionTable,
   target: BrokerTarget,
   absent: readonly number[] = [],
@@ -198,11 +199,7 @@ const checkMinIsr = (
 
 export const labelBroker = (target: BrokerTarget): readonly string[] => [`broker ${target.broker}`]
 
-const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
-  if (!now.brokers.known)
-    return buildUnknownRefusal(MIN_ISR_GUARD, `the brokers could not be read: ${now.brokers.why}`, labelBroker(target))
-  if (!now.members.known)
-    return buildUnknownRefusal(MIN_ISR_GUARD, `the platform could not be read: ${now.members.why}`, labelBroker(target))
+const checkBrokerKnown = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   if (now.brokers.value.some((broker) => broker.id === target.broker)) return null
 
   const because = `broker ${target.broker} could not be read`
@@ -219,20 +216,24 @@ const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | nul
  * down or replicas move. Its old connections keep it in its ISRs, so these still count. The operator may accept a pause
  * in writes, because no record is lost.
  */
-const checkUnreachableBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+const checkUnreachableBrokerStop = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   // A dead broker stays in its ISRs until its session has ended and a controller has acted.
-  const absent = listSurveyedBrokerIds(now).filter(
+  const absent = listAllBrokerIds(now).filter(
     (id) => !isBrokerUp(now, id) && (findConnectionFailure(now, id) === null || isOutOfService(now, id)),
   )
   const refusal = now.partitions.known
     ? checkMinIsr(now, now.partitions.value, target, absent)
     : buildUnknownRefusal(MIN_ISR_GUARD, `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
+  // Forcing the pause must not also cover partitions with one replica, whose loss the operator has to accept by name.
+  const atStake = now.partitions.known ? listPartitionsAtStake(now, now.partitions.value, target) : []
+  const unreplicated = atStake.filter(({ replicas }) => replicas.length === 1).map(formatPartition)
+  const force = unreplicated.length > 0 ? forceAsLoss(unreplicated) : ({ as: 'stop', partitions: [] } as const)
   // The refusal is marked as temporary, because a broker that has just been restarted needs a moment to be in sync.
-  return refusal && { ...refusal, lacksData: true, force: refusal.force ?? { as: 'stop', partitions: [] } }
+  return refusal && { ...refusal, lacksData: true, force }
 }
 
 /** Checks that the broker can be stopped: all other brokers are up, no reassignment runs, and min ISR still holds. */
-const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+const checkRestart = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null) return unreadable
   if (isOutOfService(now, target.broker)) return null
@@ -267,26 +268,25 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
  * Refuses a stop that would leave a partition below min.insync.replicas (G1). Stopping a broker that is out of service
  * takes nothing away, so it need not wait for other brokers or for a reassignment.
  */
-export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> =>
-  defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkRestart })
+export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => defineBrokerGuard(MIN_ISR_GUARD, checkRestart)
 
 /** Applies the min ISR check before a node of the quorum stops, if that node is a broker too. */
 export const checkCombinedNodeMinIsr = (
-  now: Survey,
+  now: SurveyWith<'members'>,
   { member: node }: { readonly member: string },
-): GuardRefusal | null => {
+): Refusals => {
   if (findNodeByName(now, node)?.roles.includes('broker') !== true) return null
   const [broker] = listBrokersOnNodes(now, [node])
   return broker === undefined
     ? buildUnknownRefusal(MIN_ISR_GUARD, `kdr cannot see which broker runs in ${node}`, [node])
-    : checkRestart(now, { broker })
+    : minIsrGuard().check(now, { broker })
 }
 
 /**
  * Refuses to stop a broker that may still serve. The recovery of several dead brokers uses this, because a surviving
  * broker may have the last in-sync replicas.
  */
-export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+export const checkNotSurvivor = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isOutOfService(now, target.broker)) return unreadable
   if (findConnectionFailure(now, target.broker) !== null) return checkUnreachableBrokerStop(now, target)
@@ -316,7 +316,7 @@ const isCutOff = (now: Survey, { broker }: BrokerTarget): boolean =>
  * Refuses to start a broker that may still serve. Other dead brokers and running reassignments are no obstacle to a
  * start: they are reasons for it.
  */
-export const checkNotServing = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+export const checkNotServing = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isCutOff(now, target) || isOutOfService(now, target.broker)) return unreadable
   return buildRefusal(
@@ -353,12 +353,8 @@ const STALE_LEADER_RISK =
   'if it starts now, it could lead although it lacks records, and the other replicas would delete theirs'
 
 /** Whether the cluster has no other broker, which could have more records. */
-const isOnlyBroker = (now: Survey, broker: number): boolean =>
-  now.brokers.known &&
-  now.brokers.value.length === 1 &&
-  now.brokers.value[0]?.id === broker &&
-  now.members.known &&
-  listUnmatchedBrokerNodes(now).length === 0
+const isOnlyBroker = (now: BrokerSurvey, broker: number): boolean =>
+  now.brokers.value.length === 1 && now.brokers.value[0]?.id === broker && listUnmatchedBrokerNodes(now).length === 0
 
 const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
@@ -367,10 +363,10 @@ const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
  * node has to start to bring the quorum back. So this refuses only if a broker's own configuration file switches
  * unclean election on. Kafka's default is off.
  */
-const checkUncleanInConfig = (now: Survey, broker: number): GuardRefusal | null => {
+const checkUncleanInConfig = (now: BrokerSurvey, broker: number): GuardRefusal | null => {
   const isEnabled = ({ configured }: ClusterNode) =>
     configured?.known === true && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true'
-  const enabled = filterNodesByRole(now.members, 'broker').filter(isEnabled)
+  const enabled = listNodesWithRole(now, 'broker').filter(isEnabled)
   if (enabled.length === 0) return null
   const because =
     `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinTruncatedNames(enabled)}, ` +
@@ -395,7 +391,7 @@ const adviseUncleanOff = (electable: readonly number[]): string => {
  * Refuses to start a broker that may lack records, if kdr cannot tell whether unclean election is on. The operator can
  * force the start by confirming the possible loss of data.
  */
-export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardRefusal | null => {
+const checkUncleanKnown = (now: BrokerSurvey, { broker }: BrokerTarget): GuardRefusal | null => {
   if (!now.partitions.known) {
     if (isOnlyBroker(now, broker)) return null
     if (!hasQuorum(now) && hasQuorumRole(now, findBrokerNode(now, broker))) return checkUncleanInConfig(now, broker)
@@ -419,14 +415,16 @@ export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardR
   return buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData: true })
 }
 
+export const uncleanKnownGuard = <T extends BrokerTarget>(): Guard<T> => defineBrokerGuard('UNCLEAN', checkUncleanKnown)
+
 /**
  * Refuses a start while unclean election is on for any topic. The operator cannot overrule that. If kdr merely cannot
  * read the setting, the operator can force the start by accepting a loss of data.
  */
-export const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+export const checkUncleanOff = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   // While no broker is up, kdr cannot switch unclean election off, so this check does not demand it. The guard G2 then
   // judges each partition by its last known ISR.
-  const isAnyBrokerUp = listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
+  const isAnyBrokerUp = listAllBrokerIds(now).some((id) => isBrokerUp(now, id))
   const topics = isAnyBrokerUp && now.partitions.known ? now.partitions.value.topics : []
   const enabled = listNames(topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)))
   if (enabled.length === 0) return checkUncleanKnown(now, target)
@@ -526,7 +524,7 @@ const checkStaleReplica = (
  * it lacks records. If the partitions cannot be read, this refuses only if a configuration file switches unclean
  * election on, because the broker may have to start before they can be read.
  */
-export const checkStartAfterRoom = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+const checkStartAfterRoom = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   const { broker } = target
   const node = findBrokerNode(now, broker)
   if (node?.restartPolicy !== 'always' || isBrokerUp(now, broker)) return null
@@ -541,14 +539,10 @@ export const checkStartAfterRoom = (now: Survey, target: BrokerTarget): GuardRef
 
 /** Runs `checkStartAfterRoom` before a step that makes room on a disk. */
 export const startAfterRoomGuard = <T extends BrokerTarget>(): Guard<T> =>
-  defineGuard({
-    name: 'UNCLEAN',
-    needs: [],
-    check: checkStartAfterRoom,
-  })
+  defineBrokerGuard('UNCLEAN', checkStartAfterRoom)
 
 /** Refuses if the broker could lead with a stale replica, or with a disk that may be empty. */
-const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardRefusal | null => {
+const checkDisk = (now: BrokerSurvey, target: BrokerTarget, disk: DiskFitness): Refusals => {
   if (!now.partitions.known)
     return disk.fit
       ? null
@@ -560,10 +554,10 @@ const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardR
         )
 
   const hosted = listHostedPartitions(now.partitions.value, target.broker)
-  return (
-    checkStaleReplica(now.partitions.value, hosted, target) ??
-    (disk.fit ? null : checkEmptyDisk(now, target, hosted, disk))
-  )
+  return [
+    checkStaleReplica(now.partitions.value, hosted, target),
+    disk.fit ? null : checkEmptyDisk(now, target, hosted, disk),
+  ]
 }
 
 /** Whether this broker could become the leader, and no other live broker of the last known ISR would come first. */
@@ -584,12 +578,12 @@ const adviseEmptyDisk = (others: readonly number[], isDiskStateKnown: boolean): 
 
 /** Refuses to start a broker with an unfit disk if it would lead a partition with an empty log. */
 const checkEmptyDisk = (
-  now: Survey,
+  now: BrokerSurvey,
   target: BrokerTarget,
   hosted: readonly PartitionRow[],
   disk: DiskFitness & { fit: false },
 ): GuardRefusal | null => {
-  const live = new Set(listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)))
+  const live = new Set(listAllBrokerIds(now).filter((id) => isBrokerUp(now, id)))
   const endangered = hosted.filter((row) => couldLeadAlone(row, target.broker, live))
   if (endangered.length === 0) return null
 
@@ -610,22 +604,18 @@ const checkEmptyDisk = (
   })
 }
 
-export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
+const checkDiskBeforeStart = (now: BrokerSurvey, target: BrokerTarget): Refusals =>
   checkDisk(now, target, getDiskFitness(findBrokerNode(now, target.broker)))
 
 /** Refuses to start a broker that could become leader with a stale or empty disk (G2). */
 export const noEmptyDiskLeaderGuard = <T extends BrokerTarget>(): Guard<T> =>
-  defineGuard({
-    name: BLANK_DISK_GUARD,
-    needs: [],
-    check: checkDiskBeforeStart,
-  })
+  defineBrokerGuard(BLANK_DISK_GUARD, checkDiskBeforeStart)
 
 /**
  * Checks the disk before a stop, if the platform restarts every stopped node. The stop is then also a start, so the
  * disk must be fit and must survive the stop.
  */
-export const checkDiskBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+export const checkDiskBeforeRestart = (now: BrokerSurvey, target: BrokerTarget): Refusals => {
   const node = findBrokerNode(now, target.broker)
   if (node?.restartPolicy !== 'always') return null
   const disk = getDiskFitness(node)

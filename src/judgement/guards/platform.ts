@@ -8,11 +8,11 @@
 // The operator can overrule most of these refusals by giving the id to `--force`, because no records are at risk. That
 // is never possible for CLAIMS.
 
-import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, asNext, type Message } from '../../model/advice.ts'
+import type { SurveyWith } from '../../model/facts.ts'
 import type { GuardId } from '../../model/guards.ts'
-import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, valueForDisplay } from '../../model/known.ts'
 import { adviseToolPause, type ClusterNode, listBlockingPods } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -20,13 +20,10 @@ import { isOutOfService } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, listNames } from '../findings.ts'
 import { isSilentController } from '../quorum/status.ts'
 import { isWaitingFor } from '../survey-views.ts'
-import { defineGuard } from './define.ts'
+import { defineGuard, type Refusals } from './define.ts'
 
 /** A broker by its id, or any node by its name. */
 export type NodeOrBrokerTarget = { readonly broker: number } | { readonly member: string }
-
-const findTargetNode = (now: Survey, target: NodeOrBrokerTarget): ClusterNode | undefined =>
-  'broker' in target ? findBrokerNode(now, target.broker) : findNodeByName(now, target.member)
 
 /** Lets the operator overrule a guard that protects only the platform. */
 const FORCE_AS_STOP: GuardRefusal['force'] = { as: 'stop', partitions: [] }
@@ -42,9 +39,23 @@ export const buildForcibleRefusal = (
 export const buildForcibleUnknown = (guard: GuardId, because: string, protects: readonly string[]): GuardRefusal =>
   buildRefusal(guard, because, protects, undefined, { force: FORCE_AS_STOP, lacksData: true })
 
-/** Refuses if the platform could not be read. Nothing else can tell what manages a node, or would start it again. */
-const checkPlatformKnown = (guard: GuardId, { members: nodes }: Survey): GuardRefusal | null =>
-  nodes.known ? null : buildForcibleUnknown(guard, `the platform could not be read: ${nodes.why}`, [])
+type NodeCheck = (now: SurveyWith<'members'>, node: ClusterNode, target: NodeOrBrokerTarget) => Refusals
+
+/** Builds a guard for the target's node. A name that the platform no longer lists has no node to protect. */
+const defineNodeGuard = <T extends NodeOrBrokerTarget>(name: GuardId, check: NodeCheck): Guard<T> =>
+  defineGuard({
+    name,
+    needs: ['members'],
+    forceUnread: FORCE_AS_STOP,
+    check: (now, target: NodeOrBrokerTarget) => {
+      const ofBroker = 'broker' in target ? findBrokerNode(now, target.broker) : undefined
+      if (ofBroker !== undefined) return check(now, ofBroker, target)
+      if (!('member' in target))
+        return buildForcibleUnknown(name, `kdr cannot see which node runs broker ${target.broker}`, [])
+      const node = findNodeByName(now, target.member)
+      return node === undefined ? null : check(now, node, target)
+    },
+  })
 
 /** Refuses if a tool would undo kdr's changes. A passive tool, such as Helm, acts only when a person runs it. */
 const checkUnmanaged = ({ name, owner, operator }: ClusterNode): GuardRefusal | null => {
@@ -63,12 +74,10 @@ const checkUnmanaged = ({ name, owner, operator }: ClusterNode): GuardRefusal | 
   )
 }
 
-const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
-  const node = findTargetNode(now, target)
-  if (node === undefined) return checkPlatformKnown('OWNER', now)
+const checkOwner: NodeCheck = (_, node) => {
   // A tool that only reconciles the manifest (`spec`) does not object to a restart. The exception is a scaled-down
   // node, because bringing it back changes the manifest.
-  return valueOr(node.owner, null)?.reconciles === 'spec' && !isWaitingFor(node, 'ScaledDown')
+  return node.owner.known && node.owner.value?.reconciles === 'spec' && !isWaitingFor(node, 'ScaledDown')
     ? null
     : checkUnmanaged(node)
 }
@@ -78,16 +87,9 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
  * node: kdr uses Strimzi's if it can read its resources, and competes with no other. Argo CD and Flux restore declared
  * values (replicas, templates), but a restart does not change those.
  */
-export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> =>
-  defineGuard({
-    name: 'OWNER',
-    needs: [],
-    check: checkOwner,
-  })
+export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => defineNodeGuard('OWNER', checkOwner)
 
-const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
-  const node = findTargetNode(now, target)
-  if (node === undefined) return checkPlatformKnown('PDB', now)
+const checkDisruptionBudget: NodeCheck = (now, node, target) => {
   const { disruption, state } = node
   // A stopped node cannot be disrupted.
   if (isKnownAs(state, 'stopped')) return null
@@ -110,13 +112,7 @@ const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRe
 
 const REPLICA_SET_KINDS: ReadonlySet<string> = new Set(['ReplicaSet', 'Deployment'])
 
-const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
-  const node = findTargetNode(now, target)
-  if (node === undefined) return checkPlatformKnown('RETURN', now)
-  // With any other policy, kdr starts the node itself.
-  if (node.restartPolicy !== 'always') return null
-
-  const { name, workload, nodeTrouble, machine: kubernetesNode } = node
+const checkWorkload = ({ name, workload }: ClusterNode): GuardRefusal | null => {
   if (!workload.known)
     return buildForcibleUnknown('RETURN', `kdr cannot see what would start ${name} again: ${workload.why}`, [name])
   if (workload.value !== null && REPLICA_SET_KINDS.has(workload.value.kind)) {
@@ -125,17 +121,26 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
       'the new pod would start next to the old one, on the same disk'
     return buildRefusal('RETURN', because, [name], 'scale it to 0, wait until the pod is deleted, then scale it to 1')
   }
-  if (node.operator !== undefined && isKnownFalse(node.operator.isRunning)) {
-    const because = `${name} would not be created again: the operator of ${node.operator.name} does not run`
-    return buildForcibleRefusal('RETURN', because, [name], `start it first: ${node.operator.commands.restart}`)
-  }
-  if (nodeTrouble.known && nodeTrouble.value !== null) {
-    const where = valueOr(kubernetesNode, null) ?? 'its Kubernetes node'
-    const instead = `repair ${where} first (kubectl uncordon, if it was cordoned)`
-    return buildForcibleRefusal('RETURN', `${name} could not return to ${where}: ${nodeTrouble.value}`, [name], instead)
-  }
+  return null
+}
 
-  const blockers = listNames(listBlockingPods(node, valueOr(now.members, [])))
+const checkOperatorRuns = ({ name, operator }: ClusterNode): GuardRefusal | null => {
+  if (operator === undefined || !isKnownFalse(operator.isRunning)) return null
+  const because = `${name} would not be created again: the operator of ${operator.name} does not run`
+  return buildForcibleRefusal('RETURN', because, [name], `start it first: ${operator.commands.restart}`)
+}
+
+const checkKubernetesNode = ({ name, nodeTrouble, machine }: ClusterNode): GuardRefusal | null => {
+  // A login for one namespace may never read Kubernetes nodes.
+  if (!nodeTrouble.known || nodeTrouble.value === null) return null
+  const where = valueForDisplay(machine, null) ?? 'its Kubernetes node'
+  const instead = `repair ${where} first (kubectl uncordon, if it was cordoned)`
+  return buildForcibleRefusal('RETURN', `${name} could not return to ${where}: ${nodeTrouble.value}`, [name], instead)
+}
+
+const checkLowerOrdinals = (node: ClusterNode, all: readonly ClusterNode[]): GuardRefusal | null => {
+  const { name } = node
+  const blockers = listNames(listBlockingPods(node, all))
   if (blockers.length === 0) return null
   const because =
     `${name} would not be created again while ${blockers.join(', ')} is not ready ` +
@@ -143,27 +148,29 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
   return buildForcibleRefusal('RETURN', because, [name], 'repair the pods with lower ordinals first')
 }
 
+/** With any other policy than `always`, kdr starts the node itself. */
+const checkCanRestart: NodeCheck = (now, node) =>
+  node.restartPolicy === 'always'
+    ? [
+        checkWorkload(node),
+        checkOperatorRuns(node),
+        checkKubernetesNode(node),
+        checkLowerOrdinals(node, now.members.value),
+      ]
+    : null
+
 /**
  * Refuses a stop if the platform has to start the node again and cannot (RETURN). The restart would otherwise become a
  * permanent outage.
  */
-export const canRestartGuard = <T extends NodeOrBrokerTarget>(): Guard<T> =>
-  defineGuard({
-    name: 'RETURN',
-    needs: [],
-    check: checkCanRestart,
-  })
+export const canRestartGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => defineNodeGuard('RETURN', checkCanRestart)
 
 /**
  * Refuses a stop that a PodDisruptionBudget forbids (PDB). Deleting a pod does not check the budgets, so kdr keeps to
  * what an eviction would allow (policy/v1).
  */
 export const disruptionBudgetGuard = <T extends NodeOrBrokerTarget>(): Guard<T> =>
-  defineGuard({
-    name: 'PDB',
-    needs: [],
-    check: checkDisruptionBudget,
-  })
+  defineNodeGuard('PDB', checkDisruptionBudget)
 
 /** Several nodes whose StatefulSets kdr will recreate. */
 interface StatefulSetNodesTarget {
@@ -179,9 +186,9 @@ const listTargetNodes = (now: Survey, { members: nodes }: StatefulSetNodesTarget
 export const noToolManagesStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> =>
   defineGuard({
     name: 'OWNER',
-    needs: [],
-    check: (now, target) =>
-      compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
+    needs: ['members'],
+    forceUnread: FORCE_AS_STOP,
+    check: (now, target) => listTargetNodes(now, target).map(checkUnmanaged),
   })
 
 const buildClaimsRefusal = (
@@ -211,20 +218,15 @@ export const checkApplicationClaims = ({ name, replicas, retainCommand }: KafkaA
 export const claimRetentionGuard = <T extends StatefulSetNodesTarget>(): Guard<T> =>
   defineGuard({
     name: 'CLAIMS',
-    needs: [],
-    check: (now, target) => {
-      for (const { name, workload, retainCommand } of listTargetNodes(now, target)) {
+    needs: ['members'],
+    check: (now, target) =>
+      listTargetNodes(now, target).map(({ name, workload, retainCommand }) => {
         if (!workload.known)
           return buildUnknownRefusal('CLAIMS', `kdr cannot see what creates ${name}: ${workload.why}`, [name])
         const statefulSet = workload.value
         if (statefulSet === null || !(statefulSet.deletesClaims.whenScaled || statefulSet.deletesClaims.whenDeleted))
-          continue
+          return null
         const when = statefulSet.deletesClaims.whenScaled ? 'scaled down' : 'deleted'
         return buildClaimsRefusal(`${statefulSet.kind} ${statefulSet.name}`, when, name, retainCommand)
-      }
-
-      return now.members.known
-        ? null
-        : buildUnknownRefusal('CLAIMS', `the platform could not be read: ${now.members.why}`, [])
-    },
+      }),
   })

@@ -15,13 +15,21 @@ import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
 import { RESTORE_EPOCHS_BY_HAND } from '../../model/damaged-files/tiering.ts'
-import { valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { isBrokerUp, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, forceAsLoss, joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
+import {
+  type BrokerTarget,
+  buildRefusal,
+  buildUnknownRefusal,
+  forceAsLoss,
+  joinTruncated,
+  joinTruncatedBy,
+  listNames,
+} from '../findings.ts'
 import {
   compareOfflinePartitions,
   compareReplicas,
@@ -36,8 +44,8 @@ import { listContestedCopies } from '../loss/folder-identity.ts'
 import { lacksTieredEpochs } from '../loss/tiering.ts'
 import { staysStopped } from '../plans/replica-copies.ts'
 import { hasDied, listBrokersOnNodes, listDamageLines } from '../survey-views.ts'
-import { defineGuard } from './define.ts'
-import { getDiskFitness } from './partitions.ts'
+import { defineGuard, listRefusals, type Refusals } from './define.ts'
+import { type BrokerSurvey, getDiskFitness } from './partitions.ts'
 
 const refuseAsDataLoss = (
   because: string,
@@ -49,6 +57,9 @@ const refuseAsDataLoss = (
 const joinDetails = (found: readonly { readonly detail: string }[]): string =>
   joinTruncatedBy(found, ({ detail }) => detail, 3)
 
+const adviseReadableDisk = (): Message =>
+  advise`make its disk readable for kdr, then run this again; ${kdr('doctor')} shows what kdr cannot reach`
+
 /** Refuses if the broker may become leader and kdr could not read its disk. */
 const checkUnreadDisk = (
   { disks }: ReplicaFacts,
@@ -57,19 +68,38 @@ const checkUnreadDisk = (
 ): GuardRefusal | null => {
   const listing = disks.get(broker)
   // A partition with a single replica is safe to start, because there is no follower that could truncate its log.
-  const shared = mayLead.filter(({ replicas }) => replicas.length > 1)
-  if (listing?.known === true || shared.length === 0) return null
+  const shared = mayLead.filter(
+    ({ replicas, copies }) => replicas.length > 1 && !copies.some((copy) => copy.broker === broker),
+  )
+  const [first] = shared
+  if (first === undefined) return null
 
+  const why = listing?.known ? listing.value.replicas.get(first.name)?.unread : listing?.why
   const because =
     `broker ${broker} may become the leader of these partitions, and kdr could not read them on its disk ` +
-    `(${listing?.why ?? 'not read yet'}). If it lacks records, the other replicas delete theirs`
+    `(${why ?? 'not read yet'}). If it lacks records, the other replicas delete theirs`
 
-  return refuseAsDataLoss(
-    because,
-    listNames(shared),
-    advise`make its disk readable for kdr, then run this again; ${kdr('doctor')} shows what kdr cannot reach`,
-    true,
-  )
+  return refuseAsDataLoss(because, listNames(shared), adviseReadableDisk(), true)
+}
+
+/**
+ * Refuses if the partitions are unknown, and the disks of this broker and of another are both unread. Only the disks
+ * could then name the partitions that the two share, so no other check sees them.
+ */
+const checkUnnamedPartitions = (
+  now: BrokerSurvey,
+  { disks, gone }: ReplicaFacts,
+  broker: number,
+): GuardRefusal | null => {
+  const listing = disks.get(broker)
+  if (now.partitions.known || listing?.known) return null
+  const isUnread = (id: number) => id !== broker && !gone.includes(id) && !disks.get(id)?.known
+  if (!listAllBrokerIds(now).some(isUnread) && listUnmatchedBrokerNodes(now).length === 0) return null
+
+  const because =
+    `broker ${broker} may become a leader, and kdr could read neither the partitions nor its disk ` +
+    `(${listing?.why ?? 'not read yet'}). If it lacks records, the other replicas delete theirs`
+  return refuseAsDataLoss(because, [], adviseReadableDisk(), true)
 }
 
 const adviseOnUnreadDisks = (brokers: string): string =>
@@ -212,7 +242,9 @@ const checkDamagedSegment = (
   broker: number,
 ): GuardRefusal | null => {
   const node = findBrokerNode(now, broker)
-  const signals = node === undefined ? [] : valueOr(node.signals, [])
+  // Many platforms and logins offer no log. The other checks compare the files themselves.
+  if (node?.signals.known !== true) return null
+  const signals = node.signals.value
   const segments = hasDied(signals) ? listLoggedSegments(listDamageLines(signals)) : []
   const found = offline.flatMap(({ name, replicas, eligible, whole }) => {
     const file = segments.find(({ folder }) => folder === name)?.file
@@ -331,21 +363,12 @@ const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): Gu
   )
 }
 
-/** Merges refusals into one that names every partition, so that --force covers none that the operator was not shown. */
-const mergeRefusals = (refusals: readonly (GuardRefusal | null)[]): GuardRefusal | null => {
-  const all = refusals.filter((each) => each !== null)
-  const [first] = all
-  if (first === undefined || all.length === 1) return first ?? null
-  return refuseAsDataLoss(
-    all.map(({ because }) => because).join('; '),
-    unique(all.flatMap(({ protects }) => protects)),
-    first.instead ?? '',
-  )
-}
-
-const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly (GuardRefusal | null)[] => {
-  // A disk that is empty or not mounted is left to another guard, `noEmptyDiskLeaderGuard`.
-  if (!getDiskFitness(findBrokerNode(now, broker)).fit) return []
+const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): Refusals => {
+  const asFollower = [checkLeaderEnds(now, facts, broker), checkRunningDisks(now, facts, broker)]
+  // `noEmptyDiskLeaderGuard` keeps a broker from leading with a disk that is empty or not mounted. Its other disks may
+  // still have records that a leader lacks.
+  const disk = getDiskFitness(findBrokerNode(now, broker))
+  if (!disk.fit && (disk.stateKnown || !facts.disks.get(broker)?.known)) return asFollower
 
   const offline = compareOfflinePartitions(now, facts, [broker])
   const mayLead = offline.filter(({ replicas, eligible }) => (eligible ?? replicas).includes(broker))
@@ -357,8 +380,17 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
     checkMissingFolder(mayLead, broker),
     checkDamagedSegment(now, offline, broker),
     checkTieredEpochs(now, mayLead, broker),
-    checkLeaderEnds(now, facts, broker),
-    checkRunningDisks(now, facts, broker),
+    asFollower,
+  ]
+}
+
+const checkBrokers = (now: BrokerSurvey, facts: ReplicaFacts, brokers: readonly number[]): Refusals => {
+  const named = listRefusals(brokers.map((broker) => checkBroker(now, facts, broker)))
+  const withFitDisk = brokers.filter((broker) => getDiskFitness(findBrokerNode(now, broker)).fit)
+  return [
+    // Several refusals are final, so that an unattended run stops before its first change.
+    named.length > 1 ? named.map(({ lacksData: _, ...final }) => final) : named,
+    withFitDisk.map((broker) => checkUnnamedPartitions(now, facts, broker)),
   ]
 }
 
@@ -379,8 +411,15 @@ export const recordLossGuard = <T>(
 ): Guard<T> =>
   defineGuard({
     name: 'UNCLEAN',
-    needs: [],
-    check: (now, target) => mergeRefusals(starting(now, target).flatMap((broker) => checkBroker(now, facts(), broker))),
+    needs: ['members'],
+    check: (now, target) => {
+      const brokers = starting(now, target)
+      // A quorum node that starts alone must not wait for the list of brokers, which may need that quorum.
+      if (brokers.length === 0) return null
+      return hasFacts(now, 'brokers')
+        ? checkBrokers(now, facts(), brokers)
+        : buildUnknownRefusal('UNCLEAN', explainUnread(now, 'brokers').unknown, [])
+    },
   })
 
 /** Applies `recordLossGuard` to the target broker and to those that start with it. */

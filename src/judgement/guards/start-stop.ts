@@ -26,22 +26,22 @@ import {
   getMetadataLossAdvice,
 } from '../quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
-import { isVoterLive, listVotersBlockingStop } from '../quorum/voters.ts'
+import { judgeBrokerVote, judgeVoterStop, listVotersBlockingStop } from '../quorum/voters.ts'
 import { getKraftView, getZooKeeperView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import { defineGuard, prefixRefusals, type Refusals } from './define.ts'
 import {
   checkCombinedNodeMinIsr,
   checkDiskBeforeRestart,
-  checkDiskBeforeStart,
   checkNotServing,
   checkNotSurvivor,
-  checkUncleanKnown,
   checkUncleanOff,
+  defineBrokerGuard,
   getDiskFitness,
   hasQuorumRole,
   labelBroker,
   minIsrGuard,
   noEmptyDiskLeaderGuard,
+  uncleanKnownGuard,
 } from './partitions.ts'
 import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from './platform.ts'
 
@@ -93,29 +93,22 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
   if (view === null) return null
   if (!view.voters.known)
     return buildUnknownRefusal(MAJORITY_GUARD, `the voters could not be read: ${view.voters.why}`, [node.name])
-  if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
+  const voters = view.voters.value
+  if (!voters.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
 
-  const otherVotersLive = view.voters.value
-    .filter(({ id }) => id !== target.broker)
-    .map((voter) => isVoterLive(now, view, voter))
-  const liveCount = otherVotersLive.filter((live) => live === true).length
-  const majority = Math.floor(view.voters.value.length / 2) + 1
-  if (liveCount >= majority) return null
-
+  const { keepsMajority, remaining, majority } = judgeBrokerVote(now, view, voters, target.broker)
+  if (keepsMajority === true) return null
   const because =
-    `${node.name} is a voter: without it ${liveCount} of ${view.voters.value.length} live voters would be left, ` +
+    `${node.name} is a voter: without it ${remaining} of ${voters.length} live voters would be left, ` +
     `and a majority is ${majority}`
-  if (liveCount + otherVotersLive.filter((live) => live === null).length >= majority)
+  if (keepsMajority === null)
     return buildUnknownRefusal(MAJORITY_GUARD, `${because}; kdr cannot tell whether the other voters take part`, [
       node.name,
     ])
   return buildRefusal(MAJORITY_GUARD, because, [node.name], adviseOtherVoter())
 }
 
-/**
- * Refuses to stop a KRaft voter while another voter is missing. With five voters a majority would still be left, but
- * the next failure would end the quorum.
- */
+/** Refuses to stop a KRaft voter while another voter is missing. */
 const checkNoVoterMissing = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
   const missing = listVotersBlockingStop(now, target.broker)
   const voter = missing.find(({ isProven }) => isProven) ?? missing[0]
@@ -169,26 +162,22 @@ export const hasQuorumGuard = <T>(): Guard<T> =>
 
 /** Refuses a stop that would leave no majority of the voters, or take a second voter down (G5). This cannot be forced. */
 export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> =>
-  defineGuard({
-    name: MAJORITY_GUARD,
-    needs: [],
-    check: checkQuorumBeforeStop,
-  })
+  defineBrokerGuard(MAJORITY_GUARD, checkQuorumBeforeStop)
 
 /**
  * Checks before a stop that the broker's next start cannot cause an unclean election. This is needed if the platform
  * restarts a stopped node by itself, because kdr then gets no chance to check that start.
  */
-const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
-  findBrokerNode(now, target.broker)?.restartPolicy === 'always' ? checkUncleanKnown(now, target) : null
+const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): Refusals =>
+  findBrokerNode(now, target.broker)?.restartPolicy === 'always' ? uncleanKnownGuard().check(now, target) : null
 
 const buildStopGuards = <T extends BrokerTarget>(replicaGuard: Guard<T>): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
   replicaGuard,
-  defineGuard({ name: 'UNCLEAN', needs: [], check: checkUncleanBeforeRestart }),
-  defineGuard({ name: BLANK_DISK_GUARD, needs: [], check: checkDiskBeforeRestart }),
+  defineBrokerGuard('UNCLEAN', checkUncleanBeforeRestart),
+  defineBrokerGuard(BLANK_DISK_GUARD, checkDiskBeforeRestart),
   voterMajorityGuard(),
 ]
 
@@ -200,14 +189,14 @@ export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] 
  * broker may still serve, because it may then have the last in-sync replicas.
  */
 export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
-  buildStopGuards<T>(defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkNotSurvivor }))
+  buildStopGuards<T>(defineBrokerGuard(MIN_ISR_GUARD, checkNotSurvivor))
 
 /** Checks the start of the broker on this node for an unfit disk (G2) and for an unclean election (UNCLEAN). */
 export const checkBrokerStartOnNode = (now: Survey, name: string): Refusals => {
   const [broker] = listBrokersOnNodes(now, [name])
   if (broker === undefined)
     return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which broker runs in ${name}`, [name])
-  return [checkDiskBeforeStart(now, { broker }), checkUncleanKnown(now, { broker })]
+  return [noEmptyDiskLeaderGuard().check(now, { broker }), uncleanKnownGuard().check(now, { broker })]
 }
 
 /**
@@ -251,25 +240,24 @@ const checkCoStartedBrokers = (now: SurveyWith<'members'>, target: BrokerTarget)
   return checkNodesStartingTogether(now, coStarted, (name) => `${node.name} can start only together with ${name}`)
 }
 
-const buildStartGuards = <T extends BrokerTarget>(
-  checkUnclean: (now: Survey, target: T) => Refusals,
-): readonly Guard<T>[] => [
+const buildStartGuards = <T extends BrokerTarget>(uncleanGuard: Guard<T>): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
-  defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkNotServing }),
-  defineGuard({ name: 'UNCLEAN', needs: [], check: checkUnclean }),
+  defineBrokerGuard(MIN_ISR_GUARD, checkNotServing),
+  uncleanGuard,
   noEmptyDiskLeaderGuard(),
-  defineGuard({ name: BLANK_DISK_GUARD, needs: ['members'], check: checkCoStartedBrokers }),
-  defineGuard({ name: MAJORITY_GUARD, needs: [], check: checkQuorumBeforeStart }),
+  defineBrokerGuard(BLANK_DISK_GUARD, checkCoStartedBrokers),
+  defineBrokerGuard(MAJORITY_GUARD, checkQuorumBeforeStart),
 ]
 
 /** Returns the guards for the start of a stopped broker. */
 export const brokerStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
-  buildStartGuards<T>(checkUncleanKnown)
+  buildStartGuards<T>(uncleanKnownGuard())
 
 /**
  * Returns the guards for the start of one of several dead brokers, in a run that first switches unclean election off.
  */
-export const outageStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards<T>(checkUncleanOff)
+export const outageStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
+  buildStartGuards<T>(defineBrokerGuard('UNCLEAN', checkUncleanOff))
 
 // The next guards are for nodes of the metadata quorum. They prevent stopping a second node, starting empty disks
 // together, and continuing in a different cluster. They also refuse if they lack information, and cannot be forced.
@@ -301,6 +289,35 @@ const adviseOnLostDisks = () => ({
   kraft: advise`format the new ones with kafka-storage, start none of them, and run ${kdr('recover', 'quorum')}`,
 })
 
+/** Words the refusal for `suspects`, a majority whose disks are empty or unread. */
+const refuseEmptyMajority = (
+  { members: nodes, majority, kind }: QuorumStatus,
+  suspects: readonly QuorumNode[],
+  startingCount: number,
+): GuardRefusal => {
+  const names = joinTruncatedNames(suspects)
+  const risk = 'they could elect each other, and the others would then delete their data'
+  const unread = suspects.filter(({ disk }) => disk === 'unknown')
+  if (suspects.length - unread.length < majority) {
+    const because =
+      `kdr could not read the disk of ${joinTruncatedNames(unread)}. ` +
+      `${names} are a majority of ${nodes.length} nodes: if their disks are empty, ${risk}`
+    const instead = advise`attach and mount the disk of ${joinTruncatedNames(unread)}, and make it readable for kdr;
+      ${kdr('doctor')} shows what kdr cannot reach`
+    // The next survey may show that a running node has data.
+    const lacksData = suspects.length - unread.filter(({ state }) => state === 'running').length < majority
+    return buildRefusal(BLANK_DISK_GUARD, because, listNames(nodes), instead, { lacksData })
+  }
+
+  const blank = joinTruncatedNames(suspects.filter((node) => !unread.includes(node)))
+  const because = `${blank} would run without data and are a majority of ${nodes.length} nodes: ${risk}`
+  const instead =
+    startingCount > 1
+      ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
+      : advise`attach and mount the disks of ${blank}; if they are lost, ${adviseOnLostDisks()[kind]}`
+  return buildRefusal(BLANK_DISK_GUARD, because, listNames(nodes), instead)
+}
+
 /**
  * Prevents a majority of empty disks: they would elect each other (ZooKeeper: db.autocreate, ZOOKEEPER-3781; KRaft:
  * apache/kafka#12597).
@@ -308,31 +325,19 @@ const adviseOnLostDisks = () => ({
 const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[]): GuardRefusal | null => {
   const { members: nodes, majority, kind } = quorum
   const startingWithData = starting.filter(({ disk }) => disk === 'intact')
-  const startingWithoutData = starting.filter(({ disk }) => disk !== 'intact')
+  const startingUnproven = starting.filter(({ disk }) => disk !== 'intact')
   const othersNotStopped = nodes.filter(
     ({ state, name }) => state !== 'stopped' && !starting.some((each) => each.name === name),
   )
-  if (startingWithoutData.length === 0) return null
+  if (startingUnproven.length === 0) return null
 
-  const empties = [...startingWithoutData, ...othersNotStopped.filter(({ disk }) => disk !== 'intact')]
-  if (empties.length >= majority) {
-    const because =
-      `${joinTruncatedNames(empties)} would run without data and are a majority of ${nodes.length} nodes: ` +
-      'they could elect each other, and the others would then delete their data'
-    const instead =
-      startingWithoutData.length > 1
-        ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
-        : advise`attach and mount the disks of ${joinTruncatedNames(empties)}; if they are lost, ${adviseOnLostDisks()[kind]}`
-    // The next survey may show that a running node has data.
-    const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
-    return buildRefusal(BLANK_DISK_GUARD, because, listNames(nodes), instead, {
-      lacksData: empties.length - unreadable.length < majority,
-    })
-  }
-  if (!startingWithoutData.some(({ disk }) => disk === 'blank')) return null
+  const suspects = [...startingUnproven, ...othersNotStopped.filter(({ disk }) => disk !== 'intact')]
+  if (suspects.length >= majority) return refuseEmptyMajority(quorum, suspects, startingUnproven.length)
+  const blank = startingUnproven.filter(({ disk }) => disk === 'blank')
+  if (blank.length === 0) return null
   if (kind === 'kraft') {
     const risk = 'no majority has the committed log yet (apache/kafka#12597)'
-    const because = `${joinTruncatedNames(startingWithoutData)} has an empty disk, and ${risk}`
+    const because = `${joinTruncatedNames(blank)} has an empty disk, and ${risk}`
     return buildRefusal(
       BLANK_DISK_GUARD,
       because,
@@ -357,7 +362,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   if (survivors.length > 0) return null
   return buildRefusal(
     BLANK_DISK_GUARD,
-    `${joinTruncatedNames(startingWithoutData)} has no running node with data to follow`,
+    `${joinTruncatedNames(blank)} has no running node with data to follow`,
     listNames(nodes),
     'start a node that has its data first',
   )
@@ -404,7 +409,7 @@ const checkUnreadEnsemble = (
  */
 const checkEmptyEnsemble = (now: Survey, { hasQuorum }: QuorumStatus, name: string): GuardRefusal | null => {
   const view = getZooKeeperView(now)
-  if (hasQuorum !== true || view === null || !isKnownAs(view.clusterId, null)) return null
+  if (hasQuorum === false || view === null || !isKnownAs(view.clusterId, null)) return null
   const risk = `${name} would delete its own data to follow them`
   const because = `the running ZooKeeper servers have no cluster data, and ${risk}`
   return buildRefusal(
@@ -470,9 +475,9 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   if (!target.serves) return null
 
   const others = nodes.filter((node) => node.name !== name)
-  const notServing = others.filter(({ serves }) => serves !== true)
-  if (notServing.length > 0) return refuseSecondStop(notServing, status.value)
-  if (others.length >= majority) return null
+  const { missing, keepsMajority } = judgeVoterStop(target.serves, others, majority)
+  if (missing.length > 0) return refuseSecondStop(missing, status.value)
+  if (keepsMajority) return null
 
   const remaining = `${others.length} of ${nodes.length} nodes`
   const because = `without ${name}, ${remaining} would be left, and a majority is ${majority}`
@@ -515,7 +520,7 @@ const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardT
 /** Returns the guards for the start of a controller or a ZooKeeper server. */
 export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
-  defineGuard({ name: 'CLUSTER', needs: [], check: checkSameCluster }),
+  defineGuard({ name: 'CLUSTER', needs: ['members', 'coordination'], check: checkSameCluster }),
   defineGuard({ name: BLANK_DISK_GUARD, needs: [], check: checkQuorumNodeStart }),
   defineGuard({ name: BLANK_DISK_GUARD, needs: ['members'], check: checkCombinedNodeStart }),
 ]
@@ -525,9 +530,9 @@ export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<
   noToolManagesNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
-  defineGuard({ name: 'CLUSTER', needs: [], check: checkSameCluster }),
+  defineGuard({ name: 'CLUSTER', needs: ['members', 'coordination'], check: checkSameCluster }),
   defineGuard({ name: MAJORITY_GUARD, needs: [], check: checkQuorumNodeStop }),
-  defineGuard({ name: MIN_ISR_GUARD, needs: [], check: checkCombinedNodeMinIsr }),
+  defineGuard({ name: MIN_ISR_GUARD, needs: ['members'], check: checkCombinedNodeMinIsr }),
 ]
 
 // The last guards are for a KRaft quorum that is rebuilt from a copy of its metadata log.

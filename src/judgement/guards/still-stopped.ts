@@ -2,7 +2,8 @@
 // A person or a tool such as Argo CD may have started them again, and kdr cannot see whether such a tool is paused.
 import { unique } from '../../collections.ts'
 import type { Guard } from '../../engine/step.ts'
-import { valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import { adviseToolPause } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -15,13 +16,13 @@ import { buildForcibleRefusal, buildForcibleUnknown } from './platform.ts'
  * (`savedReplicas`) on the platform until it starts the application again. So this also works across runs. Platforms
  * that drop the mark as soon as the application runs set `isHoldBroken` instead.
  */
-const listRestarted = ({ applications }: Survey): readonly KafkaApplication[] =>
-  valueOr(applications, []).filter(
+const listRestarted = ({ applications }: SurveyWith<'applications'>): readonly KafkaApplication[] =>
+  applications.value.filter(
     ({ savedReplicas, replicas, isHoldBroken }) => isHoldBroken || (savedReplicas !== null && replicas > 0),
   )
 
 /** Names the applications that were started again, or returns null if kdr sees none. */
-export const describeRestartedApplications = (now: Survey): string | null => {
+export const describeRestartedApplications = (now: SurveyWith<'applications'>): string | null => {
   const restarted = listRestarted(now)
   if (restarted.length === 0) return null
   return `kdr had stopped ${joinTruncatedNames(restarted)}, which a tool or a person has started again`
@@ -38,13 +39,15 @@ export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guar
     check: (now) => {
       const side = getSide(now)
       if (side === null) return null
-      if (!side.applications.known)
-        return buildForcibleUnknown('still-stopped', `the applications could not be read: ${side.applications.why}`, [])
+      if (!hasFacts(side, 'applications'))
+        return buildForcibleUnknown('still-stopped', explainUnread(side, 'applications').unknown, [])
 
       const because = describeRestartedApplications(side)
       if (because === null) return null
       const restarted = listRestarted(side)
-      const tools = restarted.flatMap(({ owner }) => valueOr(owner, null) ?? []).filter(({ pause }) => pause !== null)
+      const tools = restarted
+        .flatMap(({ owner }) => valueForDisplay(owner, null) ?? [])
+        .filter(({ pause }) => pause !== null)
       const instead = [
         ...unique(tools.map(adviseToolPause)),
         `stop ${joinTruncatedNames(restarted)}, then resume the run`,

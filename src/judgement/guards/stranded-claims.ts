@@ -5,10 +5,11 @@
 
 import type { Guard } from '../../engine/step.ts'
 import { advise, kdr } from '../../model/advice.ts'
+import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { listStrandedVolumes } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp, listHostedPartitions } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../findings.ts'
 import { listBrokersOnNodes } from '../survey-views.ts'
@@ -35,10 +36,10 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
   if (quorumRefusals.length > 0 || !node.roles.includes('broker')) return quorumRefusals
 
   const [broker] = listBrokersOnNodes(now, [member])
-  if (broker === undefined || !now.partitions.known)
+  if (broker === undefined || !hasFacts(now, 'brokers', 'partitions'))
     return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which partitions are on ${subject}`, [member])
 
-  const live = new Set(listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)))
+  const live = new Set(listAllBrokerIds(now).filter((id) => isBrokerUp(now, id)))
   const withoutLiveReplica = listHostedPartitions(now.partitions.value, broker).filter(
     ({ isr }) => !isr.some((id) => live.has(id)),
   )
@@ -55,6 +56,6 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
 export const strandedClaimsGuard = <T extends { readonly member: string }>(): Guard<T> =>
   defineGuard({
     name: BLANK_DISK_GUARD,
-    needs: [],
+    needs: ['members'],
     check: checkStrandedClaims,
   })

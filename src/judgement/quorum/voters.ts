@@ -1,17 +1,67 @@
-// Tells which voters of a KRaft quorum take part in it. kdr never stops a voter while another one is missing. The guard
-// of a broker's stop and the start order of dead brokers both use this judgement, so that they agree.
+// Decides which voters of a quorum may stop. The guards of brokers and of quorum nodes, and the start order of dead
+// brokers, all use this judgement, so that they agree.
 
-import { isKnownAs, valueOr } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
-import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { isKnownAs } from '../../model/known.ts'
+import { countMajority, isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { getKraftView } from '../survey-views.ts'
 
-/** Whether a voter runs and takes part. Returns null if that is not known. */
-export const isVoterLive = (now: Survey, view: KraftView, voter: QuorumVoter): boolean | null => {
-  const state = filterNodesByRole(now.members, 'controller').find((node) => isKnownAs(node.id, voter.id))?.state
-  if (state?.known === true) return state.value === 'running' && isVoterActive(view, voter)
-  return isVoterActive(view, voter) === false ? false : null
+interface Vote {
+  /** Whether the voter leads or follows, or null if that is not known. */
+  readonly serves: boolean | null
+  /** The voter fetches from the leader, but kdr cannot see its node. It is not missing, and no majority relies on it. */
+  readonly isUnconfirmed?: boolean
+}
+
+interface VoterStop<V> {
+  /** The voters that must come back first. */
+  readonly missing: readonly V[]
+  /** How many voters certainly serve after the stop. */
+  readonly remaining: number
+  readonly majority: number
+  /** Null if that depends on voters whose state is not known. */
+  readonly keepsMajority: boolean | null
+}
+
+/**
+ * Judges the stop of a voter, which `serves` or not. It must leave a majority, and must take no vote away while another
+ * is missing. With five voters a majority would survive that, but the next failure would end the quorum.
+ */
+export const judgeVoterStop = <V extends Vote>(
+  serves: boolean | null,
+  others: readonly V[],
+  majority: number,
+): VoterStop<V> => {
+  const remaining = others.filter((other) => other.serves === true && !other.isUnconfirmed).length
+  const mayKeepMajority = others.filter((other) => other.serves !== false).length >= majority
+  return {
+    missing: serves === false ? [] : others.filter((other) => other.serves !== true),
+    remaining,
+    majority,
+    keepsMajority: remaining >= majority || (mayKeepMajority ? null : false),
+  }
+}
+
+const readVote = (now: Survey, view: KraftView, voter: QuorumVoter): Vote & { readonly id: number } => {
+  const { id } = voter
+  const node = hasFacts(now, 'members')
+    ? listNodesWithRole(now, 'controller').find((each) => isKnownAs(each.id, id))
+    : undefined
+  return node?.state.known === true
+    ? { id, serves: node.state.value === 'running' && isVoterActive(view, voter) }
+    : { id, serves: isVoterActive(view, voter), isUnconfirmed: true }
+}
+
+/** Judges what a KRaft quorum with these voters loses without this broker. */
+export const judgeBrokerVote = (now: Survey, view: KraftView, voters: readonly QuorumVoter[], broker: number) => {
+  const votes = voters.map((voter) => readVote(now, view, voter))
+  const mayServe = votes.some(({ id, serves }) => id === broker && serves !== false)
+  return judgeVoterStop(
+    mayServe,
+    votes.filter(({ id }) => id !== broker),
+    countMajority(votes.length),
+  )
 }
 
 interface MissingVoter {
@@ -21,18 +71,12 @@ interface MissingVoter {
 }
 
 /**
- * Lists the missing voters that must come back before this broker may stop. The list is empty if the broker has no vote
- * to lose, because it is no voter or is known to take no part. A voter whose node kdr cannot see is not missing as long
- * as it fetches from the leader.
+ * Lists the voters that must come back before this broker may stop. It names none while the voters are unread, when the
+ * guard `quorum-majority` refuses every stop.
  */
 export const listVotersBlockingStop = (now: Survey, broker: number): readonly MissingVoter[] => {
   const view = getKraftView(now)
-  if (view === null) return []
-  const voters = valueOr(view.voters, [])
-  if (!voters.some((voter) => voter.id === broker && isVoterLive(now, view, voter) !== false)) return []
-
-  return voters.flatMap((voter) => {
-    const takesPart = isVoterLive(now, view, voter) ?? isVoterActive(view, voter)
-    return voter.id === broker || takesPart === true ? [] : [{ id: voter.id, isProven: takesPart === false }]
-  })
+  if (view === null || !view.voters.known) return []
+  const { missing } = judgeBrokerVote(now, view, view.voters.value, broker)
+  return missing.map(({ id, serves }) => ({ id, isProven: serves === false }))
 }

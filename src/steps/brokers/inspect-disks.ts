@@ -8,7 +8,7 @@ import { act, type Step } from '../../engine/step.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { checkDiskBeforeStart } from '../../judgement/guards/partitions.ts'
+import { noEmptyDiskLeaderGuard } from '../../judgement/guards/partitions.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import {
@@ -138,7 +138,7 @@ const listUninspectedBrokers = (now: Survey): readonly ClusterNode[] =>
 const selectLastReplicaNode = (now: Survey, { broker }: FailedBroker): readonly ClusterNode[] => {
   const node = findBrokerNode(now, broker)
   if (node === undefined || !hasUninspectedDisks(node) || isAutoRestarting(node)) return []
-  return checkDiskBeforeStart(now, { broker }) !== null || selectDisksToList(now, [broker]).includes(broker)
+  return noEmptyDiskLeaderGuard().check(now, { broker }).length > 0 || selectDisksToList(now, [broker]).includes(broker)
     ? [node]
     : []
 }

@@ -25,7 +25,7 @@ import {
   listUnsafeFullDiskBrokers,
 } from '../../judgement/full-disks.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
-import { checkUncleanKnown, hasQuorumRole } from '../../judgement/guards/partitions.ts'
+import { hasQuorumRole, uncleanKnownGuard } from '../../judgement/guards/partitions.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -133,7 +133,7 @@ const postponedDiskGuard = ({ broker }: DiskOwner): Guard<unknown> =>
   defineGuard({
     name: 'UNCLEAN',
     needs: [],
-    check: (now) => (now.partitions.known ? null : checkUncleanKnown(now, { broker })),
+    check: (now) => (now.partitions.known ? null : uncleanKnownGuard().check(now, { broker })),
   })
 
 const guardPostponedDisk = (owner: DiskOwner, step: Step): Step =>

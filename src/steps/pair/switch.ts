@@ -407,7 +407,11 @@ const listOpenItems = async (
     : listMovedTopics(now).filter((topic) => toTargetTopic(incoming.route, topic) !== topic)
   const lateArchive = lateSaved.valueOrNull()?.archive ?? null
   const stoppedApplications = findStoppedApplications(move, now)
-  const restarted = stoppedApplications && describeRestartedApplications(stoppedApplications)
+  const restarted =
+    stoppedApplications &&
+    (hasFacts(stoppedApplications, 'applications')
+      ? describeRestartedApplications(stoppedApplications)
+      : explainUnread(stoppedApplications, 'applications').unknown)
 
   return compact([
     restarted !== null && `${restarted}: make sure that no application uses ${from.cluster}`,

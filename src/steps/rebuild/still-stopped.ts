@@ -2,6 +2,7 @@
 // started in the meantime.
 import { decide, type Step } from '../../engine/step.ts'
 import { describeRestartedApplications } from '../../judgement/guards/still-stopped.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { minutes, seconds } from '../../units.ts'
 import { retryWhileUnknown } from '../polling.ts'
 
@@ -19,9 +20,9 @@ export const checkStillStopped = (): Step =>
       retryWhileUnknown(
         world,
         (now) =>
-          now.applications.known
+          hasFacts(now, 'applications')
             ? { target: { problem: describeRestartedApplications(now) } }
-            : { unknown: `the applications could not be read: ${now.applications.why}` },
+            : explainUnread(now, 'applications'),
         { aspects: ['applications'] },
       ),
     isRoutine: ({ problem }) => problem === null,
